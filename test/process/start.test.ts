@@ -9,7 +9,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Child } from "../support/processes/child.ts";
-import { freePorts, isFree } from "../support/processes/ports.ts";
+import { freePorts, isFree, reserve } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -25,12 +25,25 @@ beforeEach(async () => {
 
 afterEach(() => removeTempDir(dataDir));
 
-/** A first client port whose relatives for three members are free too: the rule is in `--help`. */
+/** Of three members, by the rule in `--help`. */
+function memberPorts(first: number): number[] {
+  return [first, first + 20_000, first + 30_000].flatMap((each) => [each, each + 1]);
+}
+
+/** Members end one by one, and each closes its port for clients before that for members. */
+async function expectAllEnded(): Promise<void> {
+  for (const port of [...memberPorts(ports.client), ports.edge]) {
+    await expect.poll(() => isFree(port), { timeout: 30_000 }).toBe(true);
+  }
+}
+
+/** A first client port whose relatives are free too, and are given to no other test. */
 async function freeMemberPort(): Promise<number> {
   for (let attempt = 0; attempt < 50; attempt += 1) {
     // All below what the system gives to outgoing connections, which may take a port at any time.
     const port = 2400 + Math.floor(Math.random() * 360);
-    const wanted = [port, port + 20_000, port + 30_000].flatMap((each) => [each, each + 1]);
+    const wanted = memberPorts(port);
+    if (!wanted.every(reserve)) continue;
     const free = await Promise.all(wanted.map(isFree));
     if (free.every(Boolean)) return port;
   }
@@ -90,7 +103,7 @@ test("what a killed peer needs is said; all die with a starter that is killed", 
     child.kill("SIGKILL");
     await child.ended();
   }
-  for (const port of [ports.client, ports.edge]) await expect.poll(() => isFree(port)).toBe(true);
+  await expectAllEnded();
 
   const other = await start(["--members=1", ...clusterArgs()]);
   await other.ended();
@@ -104,7 +117,7 @@ test("Ctrl-C while it starts ends what has been started", async () => {
   await child.ended();
   expect(child.exitCode).toBe(0);
   expect(child.log).not.toContain("quorate is ready");
-  for (const port of [ports.client, ports.edge]) await expect.poll(() => isFree(port)).toBe(true);
+  await expectAllEnded();
 });
 
 test("all ends with npm, as a script stops it that has begun it", async () => {
@@ -118,7 +131,7 @@ test("all ends with npm, as a script stops it that has begun it", async () => {
   expect(await isFree(ports.client)).toBe(false);
   child.kill("SIGTERM");
   await child.ended();
-  await expect.poll(() => isFree(ports.client), { timeout: 30_000 }).toBe(true);
+  await expectAllEnded();
 });
 
 test("a busy port is named, with what to do", async () => {

@@ -25,8 +25,8 @@ process.on("exit", () => {
   for (const port of given) rmSync(join(FOLDER, String(port)), { force: true });
 });
 
-/** False: this process or another one has it. */
-function reserve(port: number): boolean {
+/** Keeps a port from other tests. False: this process or another one has it. */
+export function reserve(port: number): boolean {
   const file = join(FOLDER, String(port));
   mkdirSync(FOLDER, { recursive: true });
   try {
