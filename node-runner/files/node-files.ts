@@ -205,3 +205,14 @@ export function syncDirectory(path: string): void {
     if (!isWindows || !NO_DIRECTORY_SYNC.has((error as NodeJS.ErrnoException).code)) throw error;
   }
 }
+
+/** A file's bytes, or the names in a directory, survive a crash once this resolves. Another thread waits for the disk. */
+export async function syncInPool(path: string, kind: "file" | "directory"): Promise<void> {
+  if (kind === "directory" && process.platform === "win32") return syncDirectory(path);
+  const handle = await fs.promises.open(path, kind === "file" ? "r+" : "r");
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}

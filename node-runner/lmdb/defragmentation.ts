@@ -6,7 +6,7 @@
  *    transaction of its own. Reads, applies and commits go on in the old one.
  * 2. Every batch that is committed to the old one from then on is kept, and committed to the copy too,
  *    in the same order. Batches that the copy already has may be among them: a row's last write wins,
- *    so writing them again changes nothing.
+ *    so writing them again changes nothing. A batch of which the copy has a part is always among them.
  * 3. When few are left, or the writers are too fast for that, new batches wait for the length of one
  *    commit; then the copy has all that the old one has, and becomes the generation in use in one
  *    durable step (`generations.ts`).
@@ -14,21 +14,17 @@
  * A crash before that step leaves the old generation as it was, one behind it the new one whole.
  * What is kept in memory is bounded: past `LIMITS.defragmentBytesMax` the backend is congested.
  */
-import { open } from "node:fs/promises";
 import type { BackendSizes } from "../../shared/backend/backend.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { syncInPool } from "../files/node-files.ts";
+import type { Batch } from "./batch.ts";
 import { Environment } from "./environment.ts";
 import type { Generations } from "./generations.ts";
 import { layersHaveLonger } from "./layers.ts";
-import type { Overlay } from "../../shared/backend/overlay.ts";
+import { OverlayWalk } from "../../shared/backend/overlay.ts";
 
 /** How often the copy runs after the writers before they wait. */
 const ROUNDS_MAX = 5;
-
-export interface CommittedBatch {
-  readonly overlay: Overlay;
-  readonly index: number;
-}
 
 /** The backend, as its defragmentation sees it. */
 export interface DefragmentationOwner {
@@ -45,7 +41,7 @@ export interface DefragmentationOwner {
 export class Defragmentation {
   readonly #owner: DefragmentationOwner;
   readonly #source: Environment;
-  #kept: CommittedBatch[] = [];
+  #kept: Batch[] = [];
   #keptBytes = 0;
 
   constructor(owner: DefragmentationOwner, source: Environment) {
@@ -59,7 +55,7 @@ export class Defragmentation {
   }
 
   /** A batch is in the old environment. */
-  committed(batch: CommittedBatch): void {
+  committed(batch: Batch): void {
     this.#kept.push(batch);
     this.#keptBytes += batch.overlay.bytes;
   }
@@ -73,7 +69,8 @@ export class Defragmentation {
     let copy: Environment | undefined;
     try {
       await this.#source.copyTo(path);
-      await syncCopy(path);
+      await syncInPool(`${path}/data.mdb`, "file");
+      await syncInPool(path, "directory");
       copy = Environment.open(path);
       for (let round = 0; round < ROUNDS_MAX && this.#kept.length > 1; round += 1) {
         await this.#catchUp(copy);
@@ -105,35 +102,26 @@ export class Defragmentation {
       const batches = this.#takeBatches(left);
       left -= batches.length;
       const overlays = batches.map((batch) => batch.overlay);
-      const { index } = batches.at(-1) as CommittedBatch;
+      const { index } = batches.at(-1) as Batch;
       copy.refresh();
       const hasLonger = layersHaveLonger(overlays.toReversed(), copy);
-      await copy.commit({ overlays, index, hasLonger, installs: false });
+      const rows = new OverlayWalk(overlays);
+      // The copy isn't in use yet, so a crash between these steps needs no batch file.
+      do await copy.commit({ rows, rowsMax: LIMITS.backendUncutRowsMax, index, hasLonger });
+      while (rows.left > 0);
       copy.refresh();
       for (const overlay of overlays) this.#keptBytes -= overlay.bytes;
     }
   }
 
-  /** At least one, at most `most`, as many as one synchronous stretch may write. */
-  #takeBatches(most: number): readonly CommittedBatch[] {
+  /** At least one, at most `most`, as many as fill a commit. */
+  #takeBatches(most: number): readonly Batch[] {
     let [count, rows] = [0, 0];
-    while (count < most && rows < LIMITS.stretchRowsMax) {
-      rows += (this.#kept[count] as CommittedBatch).overlay.rows;
+    while (count < most && rows < LIMITS.backendUncutRowsMax) {
+      rows += (this.#kept[count] as Batch).overlay.rows;
       count += 1;
     }
     return this.#kept.splice(0, count);
-  }
-}
-
-/** The copy's bytes and its name survive a crash. Not on the main thread: it may be gigabytes. */
-async function syncCopy(path: string): Promise<void> {
-  for (const each of [`${path}/data.mdb`, path]) {
-    const handle = await open(each, "r");
-    try {
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
   }
 }
 

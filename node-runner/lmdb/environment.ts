@@ -28,10 +28,12 @@ import { checkDatabaseFile } from "./file-check.ts";
 import { fullDisk } from "./full-disk.ts";
 import { CHUNK_BYTES, longKeys } from "./long-keys.ts";
 import { DELETED } from "../../shared/backend/overlay.ts";
-import type { Overlay } from "../../shared/backend/overlay.ts";
+import type { OverlayWalk } from "../../shared/backend/overlay.ts";
 
-/** Counts up when the layout of the database changes so that older programs can't read it. */
-export const DATABASE_FORMAT = 1;
+/** Formats count up when the layout of the database changes so that older programs can't read it. */
+const WHOLE_FORMAT = 1;
+/** The same layout between two steps of a batch (`batch.ts`): older programs would take the part for the whole. */
+const PARTIAL_FORMAT = 2;
 
 const PAGE_BYTES = 4096;
 /** Address space only; lmdb-js maps more when the database outgrows it. */
@@ -49,13 +51,14 @@ type Visit = (key: Bytes, value: Bytes) => boolean;
 export type ReadTransaction = Transaction;
 
 export interface Commit {
-  /** The oldest first. */
-  readonly overlays: readonly Overlay[];
+  readonly rows: OverlayWalk;
+  /** If rows are left behind so many, the database is partial until a commit takes the last of them. */
+  readonly rowsMax: number;
   readonly index: number;
-  /** Must answer for the state with the overlays on top. */
+  /** Must answer for the state with all the rows on top. */
   readonly hasLonger: HasLonger;
   /** This completes a snapshot. */
-  readonly installs: boolean;
+  readonly installs?: boolean;
 }
 
 export interface StoredRow {
@@ -106,7 +109,7 @@ const TREE_OPTIONS: RootDatabaseOptions = {
 };
 
 export class Environment {
-  readonly #directory: string;
+  readonly directory: string;
   readonly #root: RootDatabase<Bytes, Bytes>;
   readonly #tables: Record<Table, Tree>;
   readonly #finders: Record<Table, FirstFinder>;
@@ -130,7 +133,7 @@ export class Environment {
   }
 
   private constructor(directory: string) {
-    this.#directory = directory;
+    this.directory = directory;
     this.#root = open<Bytes, Bytes>({
       path: directory,
       noSubdir: false,
@@ -155,11 +158,20 @@ export class Environment {
   }
 
   #checkFormat(directory: string): void {
-    const format = this.#number(FORMAT_KEY) ?? DATABASE_FORMAT;
-    if (format === DATABASE_FORMAT) return;
+    const format = this.#format;
+    if (format === WHOLE_FORMAT || format === PARTIAL_FORMAT) return;
     void this.#root.close();
-    const text = `the database in ${directory} has format ${format}, this version reads ${DATABASE_FORMAT}`;
-    throw new BackendError(format > DATABASE_FORMAT ? `${text}: a newer version wrote it` : text);
+    const text = `the database in ${directory} has format ${format}, this version reads ${WHOLE_FORMAT} and ${PARTIAL_FORMAT}`;
+    throw new BackendError(format > PARTIAL_FORMAT ? `${text}: a newer version wrote it` : text);
+  }
+
+  get #format(): number {
+    return this.#number(FORMAT_KEY) ?? WHOLE_FORMAT;
+  }
+
+  /** Some rows up to `index` are missing. */
+  get isPartial(): boolean {
+    return this.#format === PARTIAL_FORMAT;
   }
 
   /**
@@ -170,7 +182,7 @@ export class Environment {
    */
   #fillFreeList(): void {
     const { free } = this.#root.getStats() as { readonly free?: { readonly entryCount?: number } };
-    if (free?.entryCount === 0) this.#store.putSync(FORMAT_KEY, eightBytes(DATABASE_FORMAT));
+    if (free?.entryCount === 0) this.#store.putSync(FORMAT_KEY, eightBytes(this.#format));
   }
 
   /** The index of the last commit; 0 for a new environment. */
@@ -284,35 +296,28 @@ export class Environment {
     }
   }
 
-  /** Commits all rows of the overlays and the index in one transaction; resolves once flushed. */
+  /** Commits the next rows and the index in one transaction; resolves once flushed. */
   async commit(commit: Commit): Promise<void> {
-    const { overlays, index, hasLonger } = commit;
+    const { rows, rowsMax, index, hasLonger } = commit;
     const committed = this.#root.batch(() => {
-      for (const overlay of overlays) this.#writeAll(overlay, hasLonger);
-      void this.#store.put(FORMAT_KEY, eightBytes(DATABASE_FORMAT));
+      rows.take(rowsMax, (table, key, value) => {
+        if (key.length > CHUNK_BYTES) this.#writeLong(table, key, value, hasLonger);
+        else if (value === DELETED) void this.#tables[table].remove(key);
+        else void this.#tables[table].put(key, value);
+      });
+      void this.#store.put(FORMAT_KEY, eightBytes(rows.left > 0 ? PARTIAL_FORMAT : WHOLE_FORMAT));
       void this.#store.put(INDEX_KEY, eightBytes(index));
-      if (commit.installs) void this.#store.put(INSTALLED_KEY, eightBytes(index));
+      if (commit.installs === true) void this.#store.put(INSTALLED_KEY, eightBytes(index));
     });
     try {
       await committed;
     } catch (cause) {
       const reason = await reasonOf(cause);
-      throw fullDisk(reason, this.#directory) ?? reason;
+      throw fullDisk(reason, this.directory) ?? reason;
     } finally {
       this.#sizes = undefined;
     }
     await this.#root.flushed;
-  }
-
-  #writeAll(overlay: Overlay, hasLonger: HasLonger): void {
-    for (const table of TABLES) {
-      overlay.maps[table].scan({}, (key, value) => {
-        if (key.length > CHUNK_BYTES) this.#writeLong(table, key, value, hasLonger);
-        else if (value === DELETED) void this.#tables[table].remove(key);
-        else void this.#tables[table].put(key, value);
-        return true;
-      });
-    }
   }
 
   #writeLong(table: Table, key: Bytes, value: Bytes, hasLonger: HasLonger): void {

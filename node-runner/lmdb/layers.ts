@@ -15,8 +15,7 @@ export function layeredGet(
   transaction?: ReadTransaction,
 ): Bytes | undefined {
   for (const layer of layers) {
-    const map = layer.maps[table];
-    const value = map.size === 0 ? undefined : map.get(key);
+    const value = layer.maps[table].get(key);
     if (value !== undefined) return value === DELETED ? undefined : value;
   }
   return base.get(table, key, transaction);

@@ -3,16 +3,16 @@
  * memory on top.
  *
  * `apply` writes to the active overlay only; reads merge active, frozen and base. A batch freezes
- * the active overlay and commits it, with its index, in one LMDB transaction on another thread;
- * when that is flushed, `durableIndex` is the batch's index and the frozen overlay goes. One batch
+ * the active overlay and commits it, with its index, on another thread (`batch.ts`). Once it is
+ * durable, `durableIndex` is its index; once LMDB has all of it, the frozen overlay goes. One batch
  * is under way at a time; the next one takes all that came meanwhile. Readers may see a commit in
  * LMDB before its overlay goes: both then say the same.
  *
  * A batch waits for `commitLimit`, the log's durable index: otherwise a crash could leave the
  * backend ahead of the log, with entries that a quorum holds but this log doesn't.
  *
- * The JS heap holds what waits to be committed, never all keys. A pin holds an LMDB read
- * transaction and O(1) clones of the overlays. The first fault of LMDB is final: every later call
+ * Memory holds what waits to be committed, never all keys. A pin holds an LMDB read
+ * transaction and O(1) snapshots of the overlays. The first fault of LMDB is final: every later call
  * throws it.
  */
 import { assert, assertCount } from "../../shared/base/assert.ts";
@@ -30,10 +30,11 @@ import type {
   Table,
 } from "../../shared/backend/backend.ts";
 import type { Files } from "../files/files.ts";
+import { Batch } from "./batch.ts";
 import { Defragmentation, sizesWith } from "./defragmentation.ts";
 import { Environment } from "./environment.ts";
 import { Generations } from "./generations.ts";
-import { layeredGet, layeredScan, layersHaveLonger } from "./layers.ts";
+import { layeredGet, layeredScan } from "./layers.ts";
 import { HeldEnvironment } from "./held-environment.ts";
 import { Overlay } from "../../shared/backend/overlay.ts";
 import { LmdbPin } from "./pin.ts";
@@ -46,17 +47,12 @@ export interface LmdbBackendOptions {
   readonly commitLimit?: () => number;
   /** Hears the first fault, at the latest when a call throws it; the peer must stop. */
   readonly onFault?: (fault: BackendError) => void;
-  /** Hears how many seconds each committed batch took. */
+  /** Hears how many seconds each of LMDB's transactions took. */
   readonly onCommit?: ((seconds: number) => void) | undefined;
 }
 
 /** How often a batch looks whether the log has caught up. */
 const LIMIT_POLL_MILLISECONDS = 2;
-
-interface Frozen {
-  readonly overlay: Overlay;
-  readonly index: number;
-}
 
 /** Half at least: the commit of one huge deletion, which takes seconds, must not hold up all writes behind it. */
 function roomBeside(frozen: number, max: number): number {
@@ -68,7 +64,7 @@ export class LmdbBackend implements Backend {
   readonly #generations: Generations;
   #base: HeldEnvironment;
   #active = new Overlay();
-  #frozen: Frozen | undefined;
+  #frozen: Batch | undefined;
   #layers: readonly Overlay[] = [this.#active];
   #visibleIndex: number;
   #durableIndex: number;
@@ -103,6 +99,15 @@ export class LmdbBackend implements Backend {
     this.#base = new HeldEnvironment(environment);
     this.#visibleIndex = environment.index;
     this.#durableIndex = this.#visibleIndex;
+    try {
+      this.#frozen = Batch.interrupted(environment);
+    } catch (cause) {
+      void environment.close();
+      throw cause;
+    }
+    if (this.#frozen === undefined) return;
+    this.#layers = [this.#active, this.#frozen.overlay];
+    void this.#commit(this.#frozen);
   }
 
   get visibleIndex(): number {
@@ -121,9 +126,9 @@ export class LmdbBackend implements Backend {
 
   get congested(): boolean {
     const { rows, bytes } = this.#active;
-    const frozen = this.#frozen?.overlay;
-    if (rows > roomBeside(frozen?.rows ?? 0, LIMITS.backendPendingRowsMax)) return true;
-    if (bytes > roomBeside(frozen?.bytes ?? 0, LIMITS.backendPendingBytesMax)) return true;
+    if (rows > roomBeside(this.#frozen?.rowsLeft ?? 0, LIMITS.backendPendingRowsMax)) return true;
+    if (bytes > roomBeside(this.#frozen?.bytesLeft ?? 0, LIMITS.backendPendingBytesMax))
+      return true;
     return (this.#defragmentation?.work.keptBytes ?? 0) > LIMITS.defragmentBytesMax;
   }
 
@@ -191,7 +196,7 @@ export class LmdbBackend implements Backend {
 
   sizes(): BackendSizes {
     this.#assertUsable();
-    const pendingBytes = this.#active.bytes + (this.#frozen?.overlay.bytes ?? 0);
+    const pendingBytes = this.#active.bytes + (this.#frozen?.bytesLeft ?? 0);
     return sizesWith(this.#base.environment.sizes(), pendingBytes);
   }
 
@@ -300,7 +305,7 @@ export class LmdbBackend implements Backend {
       this.#flushWanted = false;
       return this.#becomeIdle();
     }
-    const frozen = { overlay: this.#active, index: this.#visibleIndex };
+    const frozen = new Batch(this.#active, this.#visibleIndex);
     this.#active = new Overlay();
     this.#frozen = frozen;
     this.#layers = [this.#active, frozen.overlay];
@@ -308,7 +313,7 @@ export class LmdbBackend implements Backend {
     this.#commitWhenAllowed(frozen);
   }
 
-  #commitWhenAllowed(frozen: Frozen): void {
+  #commitWhenAllowed(frozen: Batch): void {
     if (this.#frozen !== frozen) return;
     const limit = this.#options.commitLimit?.() ?? Infinity;
     if (frozen.index > limit) {
@@ -322,32 +327,30 @@ export class LmdbBackend implements Backend {
       setTimeout(() => this.#commitWhenAllowed(frozen), LIMIT_POLL_MILLISECONDS).unref();
       return;
     }
-    const environment = this.#base.environment;
-    const overlays = [frozen.overlay];
-    const hasLonger = layersHaveLonger(overlays, environment);
-    const began = performance.now();
-    environment.commit({ overlays, index: frozen.index, hasLonger, installs: false }).then(
-      () => {
-        this.#options.onCommit?.((performance.now() - began) / 1000);
-        this.#endBatch(frozen);
-      },
-      (cause: unknown) => {
-        this.#faultOf(cause);
-        this.#becomeIdle();
-      },
-    );
+    void this.#commit(frozen);
   }
 
-  #endBatch(frozen: Frozen): void {
-    // A shadow may have replaced the environment meanwhile.
-    if (this.#frozen === frozen) {
-      this.#base.environment.refresh();
-      this.#frozen = undefined;
-      this.#layers = [this.#active];
+  async #commit(frozen: Batch): Promise<void> {
+    // A shadow may replace the environment meanwhile, and its files go.
+    const isWanted = (): boolean => this.#frozen === frozen;
+    const committed = (seconds: number): void => {
       this.#durableIndex = frozen.index;
-      this.#defragmentation?.work.committed(frozen);
+      this.#options.onCommit?.(seconds);
+    };
+    try {
+      await frozen.commitTo(this.#base.environment, { isWanted, committed });
+    } catch (cause) {
+      if (!isWanted()) return;
+      this.#faultOf(cause);
+      return this.#becomeIdle();
     }
-    if (this.#frozen !== undefined) return;
+    if (isWanted()) this.#endBatch(frozen);
+  }
+
+  #endBatch(frozen: Batch): void {
+    this.#frozen = undefined;
+    this.#layers = [this.#active];
+    this.#defragmentation?.work.committed(frozen);
     if (this.#batchesPaused) return this.#becomeIdle();
     if (this.#isBatchFull || this.#flushWanted || this.#state === "closing") this.#startBatch();
     else if (this.#active.rows > 0 || this.#visibleIndex > this.#durableIndex)

@@ -8,9 +8,9 @@ import { LIMITS } from "../../shared/base/limits.ts";
 import type { BatchWriter, ShadowBackend } from "../../shared/backend/backend.ts";
 import type { Environment } from "./environment.ts";
 import { layersHaveLonger } from "./layers.ts";
-import { Overlay } from "../../shared/backend/overlay.ts";
+import { Overlay, OverlayWalk } from "../../shared/backend/overlay.ts";
 
-/** Small rows take ten times their bytes in memory. Two batches keep the disk busy; nobody waits for an answer. */
+/** Two batches keep the disk busy; nobody waits for an answer. */
 const BATCHES_WAITING_MAX = 2;
 
 export interface ShadowOwner {
@@ -38,7 +38,7 @@ export class LmdbShadow implements ShadowBackend {
 
   /** True while more rows wait for the disk than should. */
   get congested(): boolean {
-    const rowsMax = BATCHES_WAITING_MAX * LIMITS.backendBatchRowsMax;
+    const rowsMax = BATCHES_WAITING_MAX * LIMITS.backendUncutRowsMax;
     return this.#pendingRows > rowsMax || this.#pendingBytes > LIMITS.backendPendingBytesMax;
   }
 
@@ -47,7 +47,7 @@ export class LmdbShadow implements ShadowBackend {
     assert(this.#open, "the shadow is gone");
     if (this.#fault !== undefined) throw this.#fault;
     fill(this.#overlay);
-    if (this.#overlay.rows >= LIMITS.backendBatchRowsMax) this.#commit(0);
+    if (this.#overlay.rows >= LIMITS.backendUncutRowsMax) this.#commit(0);
     else if (this.#overlay.bytes >= LIMITS.stretchBytesMax) this.#commit(0);
   }
 
@@ -101,7 +101,13 @@ export class LmdbShadow implements ShadowBackend {
   async #write(overlay: Overlay, index: number): Promise<void> {
     this.#environment.refresh();
     const hasLonger = layersHaveLonger([overlay], this.#environment);
-    const overlays = [overlay];
-    await this.#environment.commit({ overlays, index, hasLonger, installs: index !== 0 });
+    const rows = new OverlayWalk([overlay]);
+    await this.#environment.commit({
+      rows,
+      rowsMax: rows.left,
+      index,
+      hasLonger,
+      installs: index !== 0,
+    });
   }
 }

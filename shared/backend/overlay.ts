@@ -1,50 +1,75 @@
 /**
  * Rows that lie over a store's own, by table and in order: the value of each key, or that it is
  * deleted. LMDB has its uncommitted writes in overlays, SQLite what a pinned view saw before it was
- * overwritten. A clone costs O(1) (`OrderedMap`).
+ * overwritten. Keys and values are copied (`row-blocks.ts`). A snapshot costs O(1) (`row-index.ts`).
  */
-import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
-import { OrderedMap } from "../base/ordered-map.ts";
 import type { OrderedMapCursor } from "../base/ordered-map.ts";
-import { KEY_BYTES_MAX, TABLES } from "./backend.ts";
+import { TABLES } from "./backend.ts";
 import type { BatchWriter, ScanOptions, Table } from "./backend.ts";
+import { DELETED, type RowBlock, RowBlocks } from "./row-blocks.ts";
+import { RowIndex } from "./row-index.ts";
 
-/** Stands for "deleted"; told by identity, as a value may be empty too. */
-export const DELETED: Bytes = new Uint8Array(0);
+export { DELETED };
 
-/** What an entry costs beside its bytes, roughly. */
+/** What a row costs beside its bytes, roughly: in the store beneath it is more than here. */
 const ENTRY_BYTES = 100;
 
-type Maps = Record<Table, OrderedMap<Bytes>>;
+type Maps = Record<Table, RowIndex>;
 
 export class Overlay implements BatchWriter {
   readonly maps: Maps;
+  /** Every write, in their order. */
+  readonly blocks: readonly RowBlock[];
   /** Rows written, and their bytes; later writes to a key count again. */
   rows = 0;
   bytes = 0;
 
+  /** With a source: a snapshot of it, of which only `maps` are read. */
   constructor(source?: Overlay) {
-    const maps = TABLES.map((table) => [
+    const blocks = new RowBlocks();
+    const maps = TABLES.map((table, place) => [
       table,
-      source === undefined ? new OrderedMap<Bytes>() : source.maps[table].clone(),
+      source === undefined ? new RowIndex(blocks, place) : source.maps[table].snapshot(),
     ]);
     this.maps = Object.fromEntries(maps) as Maps;
+    this.blocks = blocks.all;
   }
 
   put(table: Table, key: Bytes, value: Bytes): void {
-    assert(key.length > 0 && key.length <= KEY_BYTES_MAX, `a key of ${key.length} bytes`);
     this.maps[table].set(key, value);
     this.rows += 1;
     this.bytes += key.length + value.length + ENTRY_BYTES;
   }
 
   delete(table: Table, key: Bytes): void {
-    assert(key.length > 0 && key.length <= KEY_BYTES_MAX, `a key of ${key.length} bytes`);
-    this.maps[table].set(key, DELETED);
-    this.rows += 1;
-    this.bytes += key.length + ENTRY_BYTES;
+    this.put(table, key, DELETED);
+  }
+}
+
+/** Hands out all rows of overlays that don't change: overlay by overlay, table by table, in the order of keys. */
+export class OverlayWalk {
+  readonly #tables: { readonly table: Table; readonly cursor: OrderedMapCursor<Bytes> }[] = [];
+  /** Rows that are yet to come. */
+  left = 0;
+
+  constructor(overlays: readonly Overlay[]) {
+    for (const { maps } of overlays) {
+      for (const table of TABLES) {
+        this.#tables.push({ table, cursor: maps[table].cursor() });
+        this.left += maps[table].size;
+      }
+    }
+  }
+
+  /** Visits the next rows. The value of a deleted one is `DELETED`. */
+  take(rowsMax: number, visit: (table: Table, key: Bytes, value: Bytes) => void): void {
+    const stop = Math.max(0, this.left - rowsMax);
+    for (const { table, cursor } of this.#tables) {
+      for (; this.left > stop && cursor.next(); this.left -= 1)
+        visit(table, cursor.key, cursor.value);
+    }
   }
 }
 
@@ -126,7 +151,7 @@ export function mergedScan(
     while (!overlay.atEnd) {
       const order = overlay.compareTo(key);
       if (order > 0) break;
-      const [newerKey, newer] = [overlay.key, overlay.value];
+      const { key: newerKey, value: newer } = overlay;
       overlay.next();
       if (newer !== DELETED && !visit(newerKey, newer)) return false;
       if (order === 0) return true;

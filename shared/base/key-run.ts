@@ -140,16 +140,15 @@ export function insertAt<Item>(items: Item[], position: number, item: Item): voi
 }
 
 /** How many bytes `a` and `b` begin with alike, `most` at most. */
-function sharedBytes(a: Bytes, b: Bytes, most: number): number {
+export function sharedBytes(a: Bytes, b: Bytes, most: number): number {
   const end = Math.min(a.length, b.length, most);
   let offset = 0;
   while (offset < end && a[offset] === b[offset]) offset += 1;
   return offset;
 }
 
-/** Four bytes from `offset` on, as a small integer whose order is theirs; zeros stand for bytes behind the end. */
-function headOf(key: Bytes, offset: number): number {
-  const { length } = key;
+/** Four bytes from `offset` on, as a small integer whose order is theirs; zeros stand for those from `length` on. */
+export function headOf(key: Bytes, offset: number, length: number = key.length): number {
   let head = 0;
   if (offset + 4 <= length) {
     head =

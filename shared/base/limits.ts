@@ -149,23 +149,24 @@ export const LIMITS = {
 
   /**
    * A batch of the LMDB backend begins after so long, or so many rows or bytes (etcd: 100 ms and 10 000). Keys that are
-   * spread over the tree dirty a page each, and the more of them one commit has, the fewer pages it writes for a row:
-   * beside batches of 4000 rows and 100 ms, half of the disk's writes (2500 puts/s) and 3 to 4 us less CPU a put, as
-   * long as the tree isn't far larger than a batch. Beside 300 ms a put to three members (8000/s) takes 7 % less CPU.
-   * But a batch is queued in one go, a microsecond a row, and rows that wait longer outlive collections of the
-   * young generation. The log is what makes a write durable; a restart applies so much more of it again. LMDB keeps
-   * the memory of as many pages as its largest commit has changed: batches of half the rows save 10 MB of it under
-   * puts, and a put then takes 5 % more CPU.
+   * spread over the tree dirty a page each, and the more of them one batch has, the fewer pages it writes for a row, as
+   * long as the tree isn't far larger than a batch. The log is what makes a write durable; a restart applies so much
+   * more of it again.
    */
   backendBatchMilliseconds: 1000,
-  backendBatchRowsMax: 12_000,
-  backendBatchBytesMax: 8 * MIB,
+  backendBatchRowsMax: 96_000,
+  backendBatchBytesMax: 24 * MIB,
   /**
-   * Rows and their bytes that wait for LMDB, past which the backend is congested. Where it can't follow, its batches
-   * grow with these, and a row costs it less: with a third as many, a fifth fewer transactions of 8 new keys are made
-   * (4100/s), and their p99 is three times as long.
+   * Rows of a batch that LMDB gets in one transaction, and of each step of a larger one. Queuing a row takes the main
+   * thread a microsecond, and LMDB up to a page of memory. Each step costs two flushes.
    */
-  backendPendingRowsMax: 144_000,
+  backendUncutRowsMax: 8000,
+  backendStepRows: 4000,
+  /**
+   * Rows and their bytes that wait for LMDB, past which the backend is congested; half as many new ones may always wait
+   * beside the batch under way. Where LMDB can't follow, its batches grow with these, and a row costs it less.
+   */
+  backendPendingRowsMax: 240_000,
   backendPendingBytesMax: 64 * MIB,
 
   /** Batches that a defragmentation keeps for its copy, past which writes wait for the copy. */

@@ -1,6 +1,5 @@
 /**
- * An ordered map from byte strings to values: the in-memory tables of backends and their overlays of unflushed
- * writes.
+ * An ordered map from byte strings to values: the tables of the backend in memory.
  *
  * It is a B+tree (Comer, "The Ubiquitous B-Tree", 1979): entries stand sorted in leaves of up to `NODE_MAX` keys; a
  * branch holds children and, between each two, a separator s with keys(left) < s <= keys(right). With NODE_MAX = 4:

@@ -12,19 +12,22 @@ const BLOCK_BYTES = 64 * 1024;
 export const CUT_BYTES_MAX = 4 * 1024;
 
 export class Slab {
-  #block: Bytes = new Uint8Array(0);
+  #block = new ArrayBuffer(0);
   #used = 0;
+  /** Of the block: asking it is a call into the runtime. */
+  #length = 0;
 
   /** An array that the caller fills; nobody else has it. */
   take(length: number): Bytes {
     if (length > CUT_BYTES_MAX) return new Uint8Array(length);
-    if (this.#used + length > this.#block.length) {
-      this.#block = new Uint8Array(BLOCK_BYTES);
+    if (this.#used + length > this.#length) {
+      this.#block = new ArrayBuffer(BLOCK_BYTES);
+      this.#length = BLOCK_BYTES;
       this.#used = 0;
     }
     const start = this.#used;
     this.#used += length;
-    return new Uint8Array(this.#block.buffer, start, length);
+    return new Uint8Array(this.#block, start, length);
   }
 
   copyOf(source: Bytes): Bytes {

@@ -6,7 +6,7 @@
 import type { BatchWriter, ShadowBackend } from "../backend/backend.ts";
 import { TABLES } from "../backend/backend.ts";
 import { MemoryBackend } from "../backend/memory-backend.ts";
-import { DELETED, Overlay } from "../backend/overlay.ts";
+import { DELETED, Overlay, OverlayWalk } from "../backend/overlay.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
 import { messageOf } from "../base/message-of.ts";
@@ -141,11 +141,8 @@ export class StoredBackend extends MemoryBackend {
 
 function rowsOf(changes: Overlay): StoredRow[] {
   const rows: StoredRow[] = [];
-  for (const table of TABLES) {
-    changes.maps[table].scan({}, (key, value) => {
-      rows.push({ table, key, value: value === DELETED ? undefined : value });
-      return true;
-    });
-  }
+  new OverlayWalk([changes]).take(Infinity, (table, key, value) => {
+    rows.push({ table, key, value: value === DELETED ? undefined : value });
+  });
   return rows;
 }

@@ -7,12 +7,16 @@
 import { writeSync } from "node:fs";
 import { openStorage } from "../../node-runner/data-dir/storage.ts";
 import { EMPTY, readUint64, writeUint64 } from "../../shared/base/bytes.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
 import type { Backend, BatchWriter } from "../../shared/backend/backend.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 
 export const IDENTITY = { clusterId: 5n, memberId: 6n };
 export const KEYS = 500;
 export const TERM = 3;
+/** Some entries write more rows than LMDB gets in one transaction. */
+const LARGE_EVERY = 300;
+const LARGE_ROWS = 2 * LIMITS.backendUncutRowsMax;
 
 function bytesOf(number: number): Bytes {
   const bytes = new Uint8Array(8);
@@ -30,10 +34,24 @@ function applyEntry(writer: BatchWriter, index: number): void {
   writer.put("key", bytesOf(index % KEYS), bytesOf(index));
   writer.put("revision", bytesOf(index), entryData(index));
   if (index > KEYS) writer.delete("revision", bytesOf(index - KEYS));
+  if (index % LARGE_EVERY !== 0) return;
+  for (let row = 0; row < LARGE_ROWS; row += 1) writer.put("lease", bytesOf(row), bytesOf(index));
+}
+
+function checkLargeEntry(backend: Backend): void {
+  const last = backend.visibleIndex - (backend.visibleIndex % LARGE_EVERY);
+  let rows = 0;
+  backend.scan("lease", {}, (_key, value) => {
+    if (readUint64(value, 0) !== last) throw new Error(`row ${rows} isn't that of entry ${last}`);
+    rows += 1;
+    return true;
+  });
+  if (rows !== (last === 0 ? 0 : LARGE_ROWS)) throw new Error(`${rows} rows of entry ${last}`);
 }
 
 /** Throws unless the backend is exactly what the entries up to its index make. */
 export function checkContent(backend: Backend): void {
+  checkLargeEntry(backend);
   const applied = backend.visibleIndex;
   const indexes: number[] = [];
   backend.scan("revision", {}, (key, value) => {

@@ -257,6 +257,8 @@ describe("log and database together", () => {
     const store = root.openDB({ name: "store", encoding: "binary", keyEncoding: "binary" });
     await store.put(Buffer.from("format"), format);
     await root.close();
-    await expect(open()).rejects.toThrow("has format 9, this version reads 1: a newer version");
+    await expect(open()).rejects.toThrow(
+      "has format 9, this version reads 1 and 2: a newer version",
+    );
   });
 });
