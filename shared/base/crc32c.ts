@@ -6,10 +6,12 @@
 import type { Bytes } from "./bytes.ts";
 
 const POLYNOMIAL = 0x82f63b78;
+/** V8 keeps arrays up to this length in its heap; a view of one costs more than its checksum byte by byte. */
+const SHORT_BYTES_MAX = 64;
 const TABLES = makeTables();
 
-function makeTables(): readonly Uint32Array[] {
-  const first = new Uint32Array(256);
+function makeTables(): readonly Int32Array[] {
+  const first = new Int32Array(256);
   for (let byte = 0; byte < 256; byte += 1) {
     let value = byte;
     for (let bit = 0; bit < 8; bit += 1) {
@@ -19,21 +21,21 @@ function makeTables(): readonly Uint32Array[] {
   }
   const tables = [first];
   for (let slice = 1; slice < 8; slice += 1) {
-    const previous = tables[slice - 1] as Uint32Array;
+    const previous = tables[slice - 1] as Int32Array;
     tables.push(previous.map((value) => (value >>> 8) ^ (first[value & 0xff] as number)));
   }
   return tables;
 }
 
 const [T0, T1, T2, T3, T4, T5, T6, T7] = TABLES as [
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
-  Uint32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
+  Int32Array,
 ];
 
 /**
@@ -47,26 +49,31 @@ export function crc32c(
 ): number {
   const end = options.end ?? bytes.length;
   let position = options.start ?? 0;
-  let crc = ~(options.previous ?? 0) >>> 0;
-  for (; position + 8 <= end; position += 8) {
-    const b = bytes as { [at: number]: number };
-    crc ^=
-      (b[position] as number) |
-      ((b[position + 1] as number) << 8) |
-      ((b[position + 2] as number) << 16) |
-      ((b[position + 3] as number) << 24);
+  let crc = ~(options.previous ?? 0);
+  const words = end - position > SHORT_BYTES_MAX ? (end - position) >>> 3 : 0;
+  if (words > 0)
+    crc = ofWords(crc, new DataView(bytes.buffer, bytes.byteOffset + position, 8 * words));
+  for (position += 8 * words; position < end; position += 1) {
+    crc = (crc >>> 8) ^ (T0[(crc ^ (bytes[position] as number)) & 0xff] as number);
+  }
+  return ~crc >>> 0;
+}
+
+function ofWords(before: number, view: DataView): number {
+  const { byteLength } = view;
+  let crc = before;
+  for (let position = 0; position < byteLength; position += 8) {
+    crc ^= view.getInt32(position, true);
+    const high = view.getInt32(position + 4, true);
     crc =
       (T7[crc & 0xff] as number) ^
       (T6[(crc >>> 8) & 0xff] as number) ^
       (T5[(crc >>> 16) & 0xff] as number) ^
       (T4[crc >>> 24] as number) ^
-      (T3[b[position + 4] as number] as number) ^
-      (T2[b[position + 5] as number] as number) ^
-      (T1[b[position + 6] as number] as number) ^
-      (T0[b[position + 7] as number] as number);
+      (T3[high & 0xff] as number) ^
+      (T2[(high >>> 8) & 0xff] as number) ^
+      (T1[(high >>> 16) & 0xff] as number) ^
+      (T0[high >>> 24] as number);
   }
-  for (; position < end; position += 1) {
-    crc = (crc >>> 8) ^ (T0[(crc ^ (bytes[position] as number)) & 0xff] as number);
-  }
-  return ~crc >>> 0;
+  return crc;
 }

@@ -271,12 +271,12 @@ export const LIMITS = {
   filteredKeysMin: 16_384,
   filteredKeysMax: 33_554_432,
   /**
-   * Keys whose newest state is in memory, for the first writes and at most, in 0.3 and in 17 MB; powers of two. Longer
-   * keys are looked for in the backend.
+   * Keys whose newest state is in memory: how many there is room for at first, a power of two, and the bytes of all, 33
+   * for each beside its own. The length of one fits a byte; longer keys are looked for in the backend.
    */
   recentKeysMin: 2048,
-  recentKeysMax: 131_072,
-  recentKeyBytesMax: 96,
+  recentKeysBytesMax: 12 * MIB,
+  recentKeyBytesMax: 255,
 
   /** Watchers that one catch-up pass serves (etcd: the same). */
   watchersPerPassMax: 512,

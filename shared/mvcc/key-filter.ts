@@ -11,9 +11,9 @@
  * go, is replaced in the same way.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { crc32c } from "../base/crc32c.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { BackendReader } from "../backend/backend.ts";
+import { keyHash, spread } from "./key-hash.ts";
 import { changeOfRevisionRow, FIRST_REVISION, isTombstoneRow, revisionRow } from "./key-layout.ts";
 
 /** Bits that stand for a key, and that there are for each: a full filter takes 3 of 100 absent keys for possible. */
@@ -56,13 +56,13 @@ export class KeyFilter {
 
   /** False: the key doesn't exist now. */
   mayHave(key: Bytes): boolean {
-    return this.#whole === undefined || this.#whole.has(crc32c(key));
+    return this.#whole === undefined || this.#whole.has(keyHash(key));
   }
 
   /** Hears of every put at `revision`, right after its rows are written. */
   put(key: Bytes, revision: number, isNew: boolean): void {
     if (!isNew && this.#filling === undefined) return;
-    const hash = crc32c(key);
+    const hash = keyHash(key);
     this.#whole?.add(hash);
     this.#filling?.bits.add(hash);
     if (!isNew) return;
@@ -90,7 +90,7 @@ export class KeyFilter {
     const { start, end, bits } = filling;
     let rows = 0;
     this.#store.reader.scan("revision", { start, end, lent: true }, (row, key) => {
-      if (!isTombstoneRow(row)) bits.add(crc32c(key));
+      if (!isTombstoneRow(row)) bits.add(keyHash(key));
       rows += 1;
       if (rows < ROWS_AT_ONCE) return true;
       const { main, sub } = changeOfRevisionRow(row);
@@ -119,7 +119,7 @@ class Bits {
     for (let nth = 0; nth < BITS_OF_A_KEY; nth += 1) {
       const word = this.#words[(bit >>> 5) & (this.#words.length - 1)] as number;
       if (((word >>> (bit & 31)) & 1) === 0) return false;
-      bit = nextBit(bit);
+      bit = spread(bit);
     }
     return true;
   }
@@ -131,12 +131,7 @@ class Bits {
     for (let nth = 0; nth < BITS_OF_A_KEY; nth += 1) {
       const at = (bit >>> 5) & (this.#words.length - 1);
       this.#words[at] = (this.#words[at] as number) | (1 << (bit & 31));
-      bit = nextBit(bit);
+      bit = spread(bit);
     }
   }
-}
-
-/** Spreads bits that differ little, a permutation of 32 bits. */
-function nextBit(bit: number): number {
-  return Math.imul(bit ^ (bit >>> 15), 0x9e37_79b1);
 }

@@ -3,147 +3,145 @@
  * and lease. A put needs no more of what was there before, nor do most conditions of transactions. To look for it in
  * the backend was a fifth of the CPU time of overwriting keys.
  *
- * A key stands in one of four places, which its hash names. If others have them all, it replaces one of them. Where
- * that happens often there is soon twice the room, up to a limit.
+ * Each key has a record. Records lie one behind the other in blocks and never move: an object for each key would take
+ * three times the memory, and each collection's time. A hash table with linear probing leads to them, and only that is
+ * made again when the keys double. Once the blocks are full, all is forgotten and they fill again.
  */
-import { assert } from "../base/assert.ts";
 import type { Bytes } from "../base/bytes.ts";
-import { crc32c } from "../base/crc32c.ts";
 import { LIMITS } from "../base/limits.ts";
+import { keyHash } from "./key-hash.ts";
 import type { KeyState } from "./types.ts";
 
-const PLACES = 4;
+/** Offsets of a record's fields. The version of a deleted key is 0. */
+const CREATE_REVISION = 0;
+const MOD_REVISION = 8;
+const VERSION = 16;
+const LEASE = 24;
+const KEY_LENGTH = 32;
+const KEY = 33;
+
+/** A record's address counts bytes over all blocks. */
+const BLOCK_BITS = 16;
+const BLOCK_BYTES = 1 << BLOCK_BITS;
+/** The address in a free slot. */
+const NONE = 0;
+const FIRST_ADDRESS = 1;
+/** A key that finds no slot among so many isn't remembered: keys with one hash must not make others slow. */
+const PROBES_MAX = 32;
 
 export class RecentKeys {
-  #table = new Table(LIMITS.recentKeysMin);
-  /** Keys that had to go since there is this much room. */
-  #replaced = 0;
+  /** Pairs of hash and address; at most half of them are in use. */
+  #slots = new Int32Array(4 * LIMITS.recentKeysMin);
+  readonly #blocks: DataView[] = [];
+  #count = 0;
+  /** The address of the next record. */
+  #end = FIRST_ADDRESS;
 
   /** Undefined: it isn't known here, though the key may exist. */
   get(key: Bytes): KeyState | undefined {
-    const place = this.#table.find(key, crc32c(key));
-    return place === undefined ? undefined : this.#table.stateAt(place);
+    const address = this.#find(key, keyHash(key));
+    if (address === NONE) return undefined;
+    const block = this.#blockOf(address);
+    const at = address % BLOCK_BYTES;
+    const version = block.getFloat64(at + VERSION);
+    if (version === 0) return undefined;
+    return {
+      createRevision: block.getFloat64(at + CREATE_REVISION),
+      modRevision: block.getFloat64(at + MOD_REVISION),
+      version,
+      lease: block.getBigInt64(at + LEASE),
+    };
   }
 
   /** Hears of every put. */
   put(key: Bytes, state: KeyState): void {
     if (key.length > LIMITS.recentKeyBytesMax) return;
-    const hash = crc32c(key);
-    let place = this.#table.find(key, hash);
-    if (place === undefined) {
-      place = this.#table.free(hash) ?? this.#replace(hash, state.modRevision);
-      this.#table.setKey(place, key, hash);
-    }
-    this.#table.setState(place, state);
+    const hash = keyHash(key);
+    let address = this.#find(key, hash);
+    if (address === NONE) address = this.#add(key, hash);
+    const block = this.#blockOf(address);
+    const at = address % BLOCK_BYTES;
+    block.setFloat64(at + CREATE_REVISION, state.createRevision);
+    block.setFloat64(at + MOD_REVISION, state.modRevision);
+    block.setFloat64(at + VERSION, state.version);
+    block.setBigInt64(at + LEASE, state.lease);
   }
 
   /** Hears of every delete. */
   delete(key: Bytes): void {
-    const place = this.#table.find(key, crc32c(key));
-    if (place !== undefined) this.#table.clear(place);
+    const address = this.#find(key, keyHash(key));
+    if (address !== NONE) this.#blockOf(address).setFloat64((address % BLOCK_BYTES) + VERSION, 0);
   }
 
-  /** One by chance: if the oldest went, none of five keys that are written in turns would be found. */
-  #replace(hash: number, chance: number): number {
-    this.#replaced += 1;
-    const { room } = this.#table;
-    if (this.#replaced > room / PLACES && room < LIMITS.recentKeysMax) {
-      this.#table = this.#table.doubled();
-      this.#replaced = 0;
+  #blockOf(address: number): DataView {
+    return this.#blocks[address >> BLOCK_BITS] as DataView;
+  }
+
+  #find(key: Bytes, hash: number): number {
+    const slots = this.#slots;
+    for (let probe = 0; probe < PROBES_MAX; probe += 1) {
+      const slot = ((hash + probe) << 1) & (slots.length - 1);
+      const address = slots[slot + 1] as number;
+      if (address === NONE || (slots[slot] === hash && this.#holds(address, key))) return address;
     }
-    return this.#table.free(hash) ?? this.#table.first(hash) + (chance % PLACES);
+    return NONE;
+  }
+
+  #holds(address: number, key: Bytes): boolean {
+    const block = this.#blockOf(address);
+    const at = address % BLOCK_BYTES;
+    if (block.getUint8(at + KEY_LENGTH) !== key.length) return false;
+    for (let offset = key.length - 1; offset >= 0; offset -= 1) {
+      if (block.getUint8(at + KEY + offset) !== key[offset]) return false;
+    }
+    return true;
+  }
+
+  /** Returns the address of the key's new record. */
+  #add(key: Bytes, hash: number): number {
+    this.#makeRoom(KEY + key.length);
+    const address = this.#end;
+    const block = this.#blockOf(address);
+    const at = address % BLOCK_BYTES;
+    block.setUint8(at + KEY_LENGTH, key.length);
+    for (let offset = 0; offset < key.length; offset += 1) {
+      block.setUint8(at + KEY + offset, key[offset] as number);
+    }
+    this.#end += KEY + key.length;
+    this.#count += 1;
+    enter(this.#slots, hash, address);
+    return address;
+  }
+
+  #makeRoom(recordBytes: number): void {
+    const left = BLOCK_BYTES - (this.#end % BLOCK_BYTES);
+    if (left < recordBytes) this.#end += left;
+    if (this.#end >= LIMITS.recentKeysBytesMax) {
+      this.#slots.fill(NONE);
+      this.#count = 0;
+      this.#end = FIRST_ADDRESS;
+    }
+    if (this.#end >> BLOCK_BITS === this.#blocks.length) {
+      this.#blocks.push(new DataView(new ArrayBuffer(BLOCK_BYTES)));
+    }
+    if (4 * this.#count >= this.#slots.length) this.#slots = doubled(this.#slots);
   }
 }
 
-/** A few large arrays: an object for each key would take three times the memory, and each collection's time. */
-class Table {
-  readonly room: number;
-  readonly #hashes: Int32Array;
-  /** 0: the place is free. */
-  readonly #lengths: Uint8Array;
-  readonly #keys: Uint8Array;
-  /** Three of each key: the revisions of its creation and last change, and its version. */
-  readonly #numbers: Float64Array;
-  readonly #leases: BigInt64Array;
-
-  constructor(room: number) {
-    this.room = room;
-    this.#hashes = new Int32Array(room);
-    this.#lengths = new Uint8Array(room);
-    this.#keys = new Uint8Array(room * LIMITS.recentKeyBytesMax);
-    this.#numbers = new Float64Array(room * 3);
-    this.#leases = new BigInt64Array(room);
+function doubled(slots: Int32Array): Int32Array<ArrayBuffer> {
+  const more = new Int32Array(2 * slots.length);
+  for (let slot = 0; slot < slots.length; slot += 2) {
+    if (slots[slot + 1] !== NONE) enter(more, slots[slot] as number, slots[slot + 1] as number);
   }
+  return more;
+}
 
-  /** The same keys with twice the room: those that share four places part into eight. */
-  doubled(): Table {
-    const table = new Table(2 * this.room);
-    for (let place = 0; place < this.room; place += 1) {
-      const length = this.#lengths[place] as number;
-      if (length === 0) continue;
-      const hash = this.#hashes[place] as number;
-      const start = place * LIMITS.recentKeyBytesMax;
-      const to = table.free(hash);
-      assert(to !== undefined, "four keys find room in four places");
-      table.setKey(to, this.#keys.subarray(start, start + length), hash);
-      table.setState(to, this.stateAt(place));
-    }
-    return table;
-  }
-
-  /** The first of the hash's places. */
-  first(hash: number): number {
-    return (hash & (this.room / PLACES - 1)) * PLACES;
-  }
-
-  find(key: Bytes, hash: number): number | undefined {
-    const first = this.first(hash);
-    for (let place = first; place < first + PLACES; place += 1) {
-      if (this.#hashes[place] === (hash | 0) && this.#holds(place, key)) return place;
-    }
-    return undefined;
-  }
-
-  free(hash: number): number | undefined {
-    const first = this.first(hash);
-    for (let place = first; place < first + PLACES; place += 1) {
-      if (this.#lengths[place] === 0) return place;
-    }
-    return undefined;
-  }
-
-  clear(place: number): void {
-    this.#lengths[place] = 0;
-  }
-
-  setKey(place: number, key: Bytes, hash: number): void {
-    this.#hashes[place] = hash;
-    this.#lengths[place] = key.length;
-    this.#keys.set(key, place * LIMITS.recentKeyBytesMax);
-  }
-
-  setState(place: number, state: KeyState): void {
-    this.#numbers[3 * place] = state.createRevision;
-    this.#numbers[3 * place + 1] = state.modRevision;
-    this.#numbers[3 * place + 2] = state.version;
-    this.#leases[place] = state.lease;
-  }
-
-  stateAt(place: number): KeyState {
-    return {
-      createRevision: this.#numbers[3 * place] as number,
-      modRevision: this.#numbers[3 * place + 1] as number,
-      version: this.#numbers[3 * place + 2] as number,
-      lease: this.#leases[place] as bigint,
-    };
-  }
-
-  #holds(place: number, key: Bytes): boolean {
-    if (this.#lengths[place] !== key.length) return false;
-    const start = place * LIMITS.recentKeyBytesMax;
-    for (let at = key.length - 1; at >= 0; at -= 1) {
-      if (this.#keys[start + at] !== key[at]) return false;
-    }
-    return true;
+function enter(slots: Int32Array, hash: number, address: number): void {
+  for (let probe = 0; probe < PROBES_MAX; probe += 1) {
+    const slot = ((hash + probe) << 1) & (slots.length - 1);
+    if (slots[slot + 1] !== NONE) continue;
+    slots[slot] = hash;
+    slots[slot + 1] = address;
+    return;
   }
 }

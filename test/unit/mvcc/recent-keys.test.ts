@@ -5,6 +5,8 @@
 import { expect, test } from "vitest";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { Prng } from "../../../shared/base/prng.ts";
+import { keyHash, spread } from "../../../shared/mvcc/key-hash.ts";
+import { RecentKeys } from "../../../shared/mvcc/recent-keys.ts";
 import type { KeyState } from "../../../shared/mvcc/types.ts";
 import { SearchedBackend, TestStore, utf8 } from "./support.ts";
 
@@ -42,8 +44,40 @@ test("room grows with the keys that are written in turns", () => {
   const store = new TestStore(backend);
   const names = namesOf("", 8 * LIMITS.recentKeysMin);
   searchesForPuts(store, backend, names);
-  expect(searchesForPuts(store, backend, names)).toBeLessThan(names.length / 2);
-  expect(searchesForPuts(store, backend, names)).toBeLessThan(names.length / 4);
+  expect(searchesForPuts(store, backend, names)).toBeLessThan(names.length / 1000);
+});
+
+const stateAt = (version: number) => ({
+  createRevision: 2,
+  modRevision: 2 ** 40,
+  version,
+  lease: -3n,
+});
+
+test("past its memory the oldest keys are forgotten, and none gets another's state", () => {
+  const recent = new RecentKeys();
+  const names = namesOf("k".repeat(240), LIMITS.recentKeysBytesMax / 256);
+  for (const [number, name] of names.entries()) recent.put(utf8(name), stateAt(number + 1));
+  const versions = names.map((name) => recent.get(utf8(name))?.version);
+  expect(versions[0]).toBeUndefined();
+  expect(versions.at(-1)).toBe(names.length);
+  expect(versions.filter((each, number) => each !== undefined && each !== number + 1)).toEqual([]);
+});
+
+test("of many keys with one hash some are known, each with its newest state", () => {
+  const recent = new RecentKeys();
+  // The second word undoes what the first has done to the hash.
+  const keys = Array.from(
+    { length: 100 },
+    (_, word) => new Uint8Array(Int32Array.of(word, spread(spread(8) ^ word)).buffer),
+  );
+  expect(new Set(keys.map(keyHash)).size).toBe(1);
+  for (let round = 0; round <= 50; round += 1) {
+    for (const [number, key] of keys.entries()) recent.put(key, stateAt(1000 * round + number + 1));
+  }
+  const known = [...keys.entries()].filter(([, key]) => recent.get(key) !== undefined);
+  expect(known).toHaveLength(32);
+  for (const [number, key] of known) expect(recent.get(key)).toEqual(stateAt(50_001 + number));
 });
 
 test("keys may be longer than there is room for", () => {
@@ -59,7 +93,7 @@ test("keys may be longer than there is room for", () => {
 test("it is always what the backend has", () => {
   const prng = new Prng(seed);
   const store = new TestStore();
-  // More than there is room for at first, so that keys replace each other.
+  // More than there is room for at first, so that the table grows.
   const names = namesOf("", 2 * LIMITS.recentKeysMin);
   const check = (name: string): void => {
     const [kv, state] = [store.store.get(utf8(name)), store.store.stateOf(utf8(name))];
