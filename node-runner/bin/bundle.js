@@ -2,6 +2,9 @@
  * The executable as one file. It starts in about half the time of its several hundred modules,
  * and takes 20 MB less memory. The published package contains the file; a checkout makes it at the
  * first start after a change. Plain JavaScript, because the build runs it.
+ *
+ * Private fields rewritten to plain ones, and modules without esbuild's wrappers for late loading, save some 5 % of a
+ * member's CPU together. That doesn't pay for a parser in the build, and for a program that differs from its sources.
  */
 import { mkdirSync, readFileSync, readdirSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";

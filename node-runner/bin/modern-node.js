@@ -18,13 +18,18 @@ export const MODERN_MAJOR = 24;
 export const PEER_FLAGS = ["--max-semi-space-size=16"];
 
 /**
- * What a member's V8 is told once it runs, in the versions of Node that are known to have the flag: others would
- * complain in the member's log. The functions of a request become hot together. Their compiler, Maglev, keeps what it
- * needed for each until all are done; by this flag it doesn't. A member that serves few requests takes some 10 MB less
- * of 120, and no more CPU.
+ * What a member's V8 is told once it runs, in the versions of Node that are known to have the flags: others would
+ * complain in the member's log.
+ *
+ * - The functions of a request become hot together. Their compiler, Maglev, keeps what it needed for each until all are
+ *   done; by the first flag it doesn't. A member that serves few requests takes some 10 MB less of 120, and no more CPU.
+ * - The heap may triple between two full collections. Otherwise V8 follows each collection of the young generation
+ *   with a full one while a small heap makes many buffers. That is 40 % of the CPU of a member with 1000 watchers.
+ *
+ * Fewer threads for the compilers, a lower priority for them, and less inlining don't make the first seconds faster.
  */
 export const PEER_SETTING = process.versions.node.startsWith("24.")
-  ? "--no-maglev-destroy-on-background"
+  ? "--no-maglev-destroy-on-background --heap-growing-percent=200"
   : undefined;
 
 /**
