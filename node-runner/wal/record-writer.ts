@@ -102,7 +102,7 @@ export class RecordWriter {
   }
 
   #varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, `no safe integer: ${value}`);
+    assert(Number.isSafeInteger(value) && value >= 0, "no safe integer: {}", value);
     let rest = value;
     while (rest > 0x7fff_ffff) {
       this.#byte((rest % 128) | 128);

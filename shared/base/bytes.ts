@@ -102,7 +102,7 @@ export function prefixEnd(prefix: Bytes): Bytes | undefined {
 
 /** Writes a safe integer >= 0 as 8 bytes, big-endian, so that byte order is number order. */
 export function writeUint64(target: Bytes, offset: number, value: number): void {
-  assert(Number.isSafeInteger(value) && value >= 0, `no safe integer: ${value}`);
+  assert(Number.isSafeInteger(value) && value >= 0, "no safe integer: {}", value);
   let high = Math.floor(value / 0x1_0000_0000);
   let low = value >>> 0;
   for (let position = 3; position >= 0; position -= 1) {
@@ -124,7 +124,7 @@ export function eightBytes(...values: readonly number[]): Bytes {
 
 /** Reads what `writeUint64` wrote; asserts that the number is safe. */
 export function readUint64(source: Bytes, offset: number): number {
-  assert(offset + 8 <= source.length, `no 8 bytes at ${offset} of ${source.length}`);
+  assert(offset + 8 <= source.length, "no 8 bytes at {} of {}", offset, source.length);
   let high = 0;
   let low = 0;
   for (let position = 0; position < 4; position += 1) {
@@ -132,6 +132,6 @@ export function readUint64(source: Bytes, offset: number): number {
     low = low * 256 + (source[offset + 4 + position] as number);
   }
   const value = high * 0x1_0000_0000 + low;
-  assert(Number.isSafeInteger(value), `no safe integer at ${offset}`);
+  assert(Number.isSafeInteger(value), "no safe integer at {}", offset);
   return value;
 }

@@ -38,7 +38,7 @@ export class Prng {
 
   /** A whole number in [0, bound), for 1 <= bound <= 2^32. */
   below(bound: number): number {
-    assert(Number.isInteger(bound) && bound >= 1 && bound <= 0x1_0000_0000, `bound ${bound}`);
+    assert(Number.isInteger(bound) && bound >= 1 && bound <= 0x1_0000_0000, "bound {}", bound);
     return Math.floor((this.uint32() / 0x1_0000_0000) * bound);
   }
 

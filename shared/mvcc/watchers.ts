@@ -126,7 +126,7 @@ export class Watchers implements WatchRegistry {
 
   notify(revisions: readonly RevisionEvents[]): void {
     for (const { revision, events } of revisions) {
-      assert(revision > this.#notifiedRevision, `revision ${revision} was notified before`);
+      assert(revision > this.#notifiedRevision, "revision {} was notified before", revision);
       assert(revision <= this.#source.revision, "events are notified once they are visible");
       if (this.#syncedCount > 0) this.#deliver(revision, events);
       this.#notifiedRevision = revision;

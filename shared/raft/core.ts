@@ -145,7 +145,7 @@ export class Core {
   }
 
   #enter(term: number, role: Role): void {
-    assert(term >= this.term, `term ${term} after ${this.term}`);
+    assert(term >= this.term, "term {} after {}", term, this.term);
     if (term > this.term) {
       this.term = term;
       this.vote = undefined;

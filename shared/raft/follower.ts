@@ -112,8 +112,14 @@ function assertWellFormed(append: Append): void {
   let { previousIndex: index, previousTerm: term } = append;
   for (const entry of append.entries) {
     index += 1;
-    assert(entry.index === index, `append from ${append.from}: entry ${entry.index} at ${index}`);
-    assert(entry.term >= term && entry.term <= append.term, `append from ${append.from}: terms`);
+    assert(
+      entry.index === index,
+      "append from {}: entry {} at {}",
+      append.from,
+      entry.index,
+      index,
+    );
+    assert(entry.term >= term && entry.term <= append.term, "append from {}: terms", append.from);
     ({ term } = entry);
   }
 }

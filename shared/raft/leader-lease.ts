@@ -45,7 +45,7 @@ export class LeaderLease {
     this.#electionTicks = electionTicks;
     if (config === undefined) return;
     assert(config.tickMilliseconds > TIMER_ERROR_MILLISECONDS, "a tick takes time");
-    assert(config.driftMax >= 0 && config.driftMax < 1, `clock drift ${config.driftMax}`);
+    assert(config.driftMax >= 0 && config.driftMax < 1, "clock drift {}", config.driftMax);
     this.#refusingTicks = electionTicks;
   }
 

@@ -76,7 +76,7 @@ export class MemoryLogStore implements LogStore {
   }
 
   append(write: LogWrite): void {
-    assert(write.sequence > this.#sequence, `write ${write.sequence} after ${this.#sequence}`);
+    assert(write.sequence > this.#sequence, "write {} after {}", write.sequence, this.#sequence);
     this.#sequence = write.sequence;
     this.#visible.write(write);
     this.#pending.push(write);
@@ -92,7 +92,7 @@ export class MemoryLogStore implements LogStore {
   }
 
   compact(index: number): void {
-    assert(index <= this.lastIndex, `compact(${index}) of a log up to ${this.lastIndex}`);
+    assert(index <= this.lastIndex, "compact({}) of a log up to {}", index, this.lastIndex);
     this.#visible.log.compact(index);
     const durableEnd = this.#durable.log.lastIndex;
     this.#durable.log.compact(index < durableEnd ? index : durableEnd);

@@ -40,8 +40,8 @@ export class MemoryLog {
    * empty unless low = high.
    */
   slice(low: number, high: number, bytesMax: number): readonly Entry[] {
-    assert(this.firstIndex <= low && low <= high, `slice [${low}, ${high})`);
-    assert(high <= this.lastIndex + 1, `slice up to ${high} of a log up to ${this.lastIndex}`);
+    assert(this.firstIndex <= low && low <= high, "slice [{}, {})", low, high);
+    assert(high <= this.lastIndex + 1, "slice up to {} of a log up to {}", high, this.lastIndex);
     const from = low - this.firstIndex;
     return this.#entries.slice(
       from,
@@ -54,11 +54,11 @@ export class MemoryLog {
     const first = entries[0];
     if (first === undefined) return;
     const from = first.index - this.firstIndex;
-    assert(from >= 0, `append at ${first.index} before the first index ${this.firstIndex}`);
-    assert(from <= this.#entries.length, `append at ${first.index} behind ${this.lastIndex}`);
+    assert(from >= 0, "append at {} before the first index {}", first.index, this.firstIndex);
+    assert(from <= this.#entries.length, "append at {} behind {}", first.index, this.lastIndex);
     if (from < this.#entries.length) this.#entries.length = from;
     for (const entry of entries) {
-      assert(entry.index === this.lastIndex + 1, `entry ${entry.index} after ${this.lastIndex}`);
+      assert(entry.index === this.lastIndex + 1, "entry {} after {}", entry.index, this.lastIndex);
       this.#entries.push(entry);
     }
   }
@@ -67,7 +67,7 @@ export class MemoryLog {
   compact(index: number): void {
     if (index <= this.#base.index) return;
     const term = this.termOf(index);
-    assert(term !== undefined, `compact(${index}) of a log up to ${this.lastIndex}`);
+    assert(term !== undefined, "compact({}) of a log up to {}", index, this.lastIndex);
     this.#entries.splice(0, index - this.#base.index);
     this.#base = { index, term };
   }

@@ -63,7 +63,7 @@ export class Progress {
 
   /** Starts again at the begin of a leader's term. */
   reset(next: number, match: number): void {
-    assert(match < next, `match ${match}, next ${next}`);
+    assert(match < next, "match {}, next {}", match, next);
     this.match = match;
     this.next = next;
     this.recentlyActive = false;
@@ -85,7 +85,7 @@ export class Progress {
   }
 
   becomeSnapshot(index: number): void {
-    assert(index > this.match, `snapshot ${index} for a member that has ${this.match}`);
+    assert(index > this.match, "snapshot {} for a member that has {}", index, this.match);
     this.#enter("snapshot");
     this.pendingSnapshot = index;
     this.next = index + 1;

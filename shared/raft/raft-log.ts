@@ -40,8 +40,8 @@ export class RaftLog {
     const { commit, applied, committedBytesMax } = options;
     const lastTerm = reader.termOf(reader.lastIndex);
     assert(lastTerm !== undefined, "the log knows its last entry's term");
-    assert(applied <= reader.lastIndex, `applied ${applied}, log up to ${reader.lastIndex}`);
-    assert(applied >= reader.firstIndex - 1, `applied ${applied}, log from ${reader.firstIndex}`);
+    assert(applied <= reader.lastIndex, "applied {}, log up to {}", applied, reader.lastIndex);
+    assert(applied >= reader.firstIndex - 1, "applied {}, log from {}", applied, reader.firstIndex);
     this.#reader = reader;
     this.#unstable = new Unstable(reader.lastIndex + 1);
     this.#committedBytesMax = committedBytesMax;
@@ -99,7 +99,7 @@ export class RaftLog {
 
   /** Entries of [low, high): the longest run of at most `bytesMax` bytes, or one entry. */
   slice(low: number, high: number, bytesMax: number): readonly Entry[] {
-    assert(this.firstIndex <= low && high <= this.#lastIndex + 1, `slice [${low}, ${high})`);
+    assert(this.firstIndex <= low && high <= this.#lastIndex + 1, "slice [{}, {})", low, high);
     if (low === high) return NO_ENTRIES;
     const { offset } = this.#unstable;
     if (low >= offset) return this.#unstable.slice(low, high, { bytesMax, mayBeEmpty: false });
@@ -136,14 +136,14 @@ export class RaftLog {
     }
     if (position === entries.length) return;
     const { index } = entries[position] as Entry;
-    assert(index > this.#commit, `entry ${index} conflicts with commit ${this.#commit}`);
+    assert(index > this.#commit, "entry {} conflicts with commit {}", index, this.#commit);
     if (index <= this.#lastIndex) this.#writes.overwritten(index);
     this.#appendFrom(entries, position);
   }
 
   /** The log restarts behind a snapshot. */
   restore(snapshot: SnapshotMark): void {
-    assert(snapshot.index > this.#commit, `snapshot ${snapshot.index} below ${this.#commit}`);
+    assert(snapshot.index > this.#commit, "snapshot {} below {}", snapshot.index, this.#commit);
     this.#writes.overwritten(1);
     this.#unstable.restore(snapshot);
     this.#lastIndex = snapshot.index;
@@ -155,7 +155,7 @@ export class RaftLog {
   /** True when it grew. */
   commitTo(index: number): boolean {
     if (index <= this.#commit) return false;
-    assert(index <= this.#lastIndex, `commit ${index} of a log up to ${this.#lastIndex}`);
+    assert(index <= this.#lastIndex, "commit {} of a log up to {}", index, this.#lastIndex);
     this.#commit = index;
     return true;
   }
@@ -229,7 +229,7 @@ export class RaftLog {
 
   /** The state machine holds all entries up to `index`. */
   appliedTo(index: number): void {
-    assert(index <= this.#applying, `applied ${index}, handed out up to ${this.#applying}`);
+    assert(index <= this.#applying, "applied {}, handed out up to {}", index, this.#applying);
     if (index > this.#applied) this.#setApplied(index);
   }
 

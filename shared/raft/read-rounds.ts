@@ -70,7 +70,7 @@ export class ReadRounds {
 
   /** The rounds up to this one are confirmed: calls `answer` for each of their reads. */
   confirm(round: number, answer: (read: PendingRead, index: number) => void): void {
-    assert(round <= this.#newest, `round ${round} confirmed, ${this.#newest} begun`);
+    assert(round <= this.#newest, "round {} confirmed, {} begun", round, this.#newest);
     let done = 0;
     for (const each of this.#rounds) {
       if (each.round > round) break;

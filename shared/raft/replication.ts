@@ -135,7 +135,7 @@ export function ownEntriesDurable(core: Core): void {
 export function advanceCommit(core: Core): void {
   const index = core.tracker.committed();
   if (index < core.termStart) return;
-  assert(index <= core.log.lastIndex, `committed ${index}, log up to ${core.log.lastIndex}`);
+  assert(index <= core.log.lastIndex, "committed {}, log up to {}", index, core.log.lastIndex);
   if (!core.log.commitTo(index)) return;
   core.replicationDue = true;
   confirmWhenCommitted(core);

@@ -55,8 +55,8 @@ export class Unstable {
     limit: { readonly bytesMax: number; readonly mayBeEmpty: boolean },
   ): readonly Entry[] {
     const from = low - this.#offset;
-    assert(from >= 0 && low <= high, `unstable [${low}, ${high})`);
-    assert(high - this.#offset <= this.#entries.length, `unstable up to ${high}`);
+    assert(from >= 0 && low <= high, "unstable [{}, {})", low, high);
+    assert(high - this.#offset <= this.#entries.length, "unstable up to {}", high);
     const to = cutToBytes(this.#entries, from, high - this.#offset, limit.bytesMax);
     const first = this.#entries[from];
     if (limit.mayBeEmpty && first !== undefined && first.data.length > limit.bytesMax) {
@@ -74,13 +74,13 @@ export class Unstable {
       this.#offset = start;
       this.#entries = [];
     } else {
-      assert(start <= this.#offset + this.#entries.length, `a gap before ${start}`);
+      assert(start <= this.#offset + this.#entries.length, "a gap before {}", start);
       this.#entries.length = start - this.#offset;
     }
     if (this.#unhanded > start) this.#unhanded = start;
     for (let position = from; position < entries.length; position += 1) {
       const entry = entries[position] as Entry;
-      assert(entry.index === start + position - from, `entry ${entry.index} out of order`);
+      assert(entry.index === start + position - from, "entry {} out of order", entry.index);
       this.#entries.push(entry);
     }
   }
@@ -113,7 +113,12 @@ export class Unstable {
   /** Entries up to `index` are durable. */
   durableTo(index: number): void {
     if (index < this.#offset) return;
-    assert(index < this.#unhanded, `durable ${index}, but handed out up to ${this.#unhanded - 1}`);
+    assert(
+      index < this.#unhanded,
+      "durable {}, but handed out up to {}",
+      index,
+      this.#unhanded - 1,
+    );
     const count = index + 1 - this.#offset;
     this.#entries = count === this.#entries.length ? [] : this.#entries.slice(count);
     this.#offset = index + 1;

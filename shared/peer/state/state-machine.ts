@@ -126,7 +126,7 @@ export class StateMachine {
         }
         const entry = entries[position] as Entry;
         expected += 1;
-        assert(entry.index === expected, `entry ${entry.index} where ${expected} is due`);
+        assert(entry.index === expected, "entry {} where {} is due", entry.index, expected);
         const command = commands[position];
         if (command === undefined && entry.kind === "membership") this.members.leaveJoint(writer);
         const result =
