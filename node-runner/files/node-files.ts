@@ -206,7 +206,7 @@ export function syncDirectory(path: string): void {
   }
 }
 
-/** A file's bytes, or the names in a directory, survive a crash once this resolves. Another thread waits for the disk. */
+/** A file's bytes, or the names in a directory, survive a crash once this resolves. Another thread waits. */
 export async function syncInPool(path: string, kind: "file" | "directory"): Promise<void> {
   if (kind === "directory" && process.platform === "win32") return syncDirectory(path);
   const handle = await fs.promises.open(path, kind === "file" ? "r+" : "r");

@@ -33,7 +33,7 @@ export async function writeBatchFile(
   let checksum = 0;
   const write = async (parts: readonly Bytes[]): Promise<void> => {
     for (const part of parts) checksum = crc32(part, checksum);
-    // libuv repeats a short write until the disk refuses, and then tells only the count (src/unix/fs.c, uv__fs_write_all).
+    // libuv repeats a short write until the disk refuses, and then tells only the count (`uv__fs_write_all`).
     const { bytesWritten } = await file.writev(parts);
     if (bytesWritten < lengthOf(parts)) throw new Error(`the disk took only a part of ${path}`);
   };

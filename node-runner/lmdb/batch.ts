@@ -3,7 +3,7 @@
  *
  * Large batches are cheap, because neighbouring rows share the page that is written. Large transactions are not. LMDB
  * holds each changed page in memory and never gives that back. It inserts each into a sorted array (`mdb_mid2l_insert`
- * in midl.c), in time that grows with their number. And the log's writes wait behind its flush. So a large batch is cut:
+ * in midl.c), in time that grows with their number. The log's writes wait behind its flush. So a large batch is cut:
  *
  * 1. All rows are written to a file, and synced (`batch-file.ts`).
  * 2. They are committed in steps, in the order of their keys, so no two steps change the same leaves. The first step

@@ -15,18 +15,18 @@
  */
 import { mkdirSync } from "node:fs";
 import { open } from "lmdb";
-import type { Database, RangeOptions, RootDatabase, RootDatabaseOptions, Transaction } from "lmdb";
+import type { RootDatabase, Transaction } from "lmdb";
 import { EMPTY, concatBytes, eightBytes, prefixEnd, readUint64 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
-import { Slab } from "../../shared/base/slab.ts";
-import { messageOf } from "../../shared/base/message-of.ts";
-import { BackendError, TABLES } from "../../shared/backend/backend.ts";
+import { BackendError, byTable, TABLES } from "../../shared/backend/backend.ts";
 import { NODE_ID_BYTES, POINTER_VALUE, rootOf } from "../../shared/backend/long-keys.ts";
-import type { BackendSizes, ScanOptions, Table } from "../../shared/backend/backend.ts";
+import type { BackendSizes, KeyRange, ScanOptions, Table } from "../../shared/backend/backend.ts";
 import { checkDatabaseFile } from "./file-check.ts";
 import { fullDisk } from "./full-disk.ts";
 import { CHUNK_BYTES, longKeys } from "./long-keys.ts";
+import { nextOf, readFault, TREE_OPTIONS, TreeScans } from "./tree.ts";
+import type { Rows, Tree, TreeRange } from "./tree.ts";
 import { DELETED } from "../../shared/backend/overlay.ts";
 import type { OverlayWalk } from "../../shared/backend/overlay.ts";
 
@@ -44,7 +44,6 @@ const FORMAT_KEY = Buffer.from("format");
 const INDEX_KEY = Buffer.from("index");
 const INSTALLED_KEY = Buffer.from("installed");
 
-type Tree = Database<Bytes, Bytes>;
 type Visit = (key: Bytes, value: Bytes) => boolean;
 
 /** A stable state of the environment; it keeps pages from reuse until it is released. */
@@ -61,58 +60,16 @@ export interface Commit {
   readonly installs?: boolean;
 }
 
-export interface StoredRow {
-  readonly key: Bytes;
-  readonly value: Bytes;
-}
-
-type Rows = Iterator<StoredRow>;
-
 /** Says whether a key with this prefix, longer than it, is there once a commit is done. */
 export type HasLonger = (table: Table, prefix: Bytes) => boolean;
-
-/** Rows that are read together are mostly let go together. */
-const slab = new Slab();
-
-/**
- * lmdb-js reuses its buffers: what is handed out is a copy, and a plain `Uint8Array` (slices of a
- * `Buffer` share).
- */
-function copyOf(source: Bytes, start: number, end: number): Bytes {
-  const length = end - start;
-  const copy = slab.take(length);
-  if (length > 64) copy.set(new Uint8Array(source.buffer, source.byteOffset + start, length));
-  else for (let at = 0; at < length; at += 1) copy[at] = source[start + at] as number;
-  return copy;
-}
-
-/** The row that is read now may be handed out where lmdb-js has put it. */
-let isLent = false;
-
-function bytesOf(source: Bytes, start: number, end: number): Bytes {
-  if (!isLent) return copyOf(source, start, end);
-  return new Uint8Array(source.buffer, source.byteOffset + start, end - start);
-}
-
-const TREE_OPTIONS: RootDatabaseOptions = {
-  encoder: {
-    encode: (value: Bytes): Bytes => value,
-    decode: (source: Bytes): Bytes => bytesOf(source, 0, source.length),
-  },
-  keyEncoder: {
-    writeKey(key: Bytes, target: Bytes, start: number): number {
-      target.set(key, start);
-      return start + key.length;
-    },
-    readKey: bytesOf,
-  },
-};
 
 export class Environment {
   readonly directory: string;
   readonly #root: RootDatabase<Bytes, Bytes>;
   readonly #tables: Record<Table, Tree>;
-  readonly #finders: Record<Table, FirstFinder>;
+  readonly #rowScans: Record<Table, TreeScans>;
+  readonly #keyScans: Record<Table, TreeScans>;
+  readonly #longScans: TreeScans;
   readonly #long: Tree;
   readonly #store: Tree;
   /** Since the last commit: the quota asks ten times a second, and LMDB needs 0.3 ms to answer. */
@@ -149,10 +106,10 @@ export class Environment {
     const tree = (name: string): Tree => this.#root.openDB<Bytes, Bytes>(name, TREE_OPTIONS);
     this.#store = tree("store");
     this.#long = tree("long");
-    const tables = TABLES.map((table) => [table, tree(table)]);
-    this.#tables = Object.fromEntries(tables) as Record<Table, Tree>;
-    const finders = TABLES.map((table) => [table, new FirstFinder(this.#tables[table])]);
-    this.#finders = Object.fromEntries(finders) as Record<Table, FirstFinder>;
+    this.#tables = byTable(tree);
+    this.#rowScans = byTable((table) => new TreeScans(this.#tables[table], { values: true }));
+    this.#keyScans = byTable((table) => new TreeScans(this.#tables[table], { values: false }));
+    this.#longScans = new TreeScans(this.#long, { values: true });
     this.#checkFormat(directory);
     this.#fillFreeList();
   }
@@ -222,27 +179,14 @@ export class Environment {
     }
   }
 
-  /** The first row of a range; a scan of one row costs half as much again. */
-  first(table: Table, start: Bytes, end: Bytes): StoredRow | undefined {
-    if (start.length <= CHUNK_BYTES && end.length <= CHUNK_BYTES) {
-      const row = this.#finders[table].first(start, end);
-      if (row === undefined || row.key.length <= CHUNK_BYTES) return row;
-    }
-    let found: StoredRow | undefined;
-    this.scan(table, { start, end }, (key, value) => {
-      found = { key, value };
-      return false;
-    });
-    return found;
-  }
-
   /** Calls `visit` for each row of the range until it answers false; returns the last answer. */
   scan(table: Table, range: ScanOptions, visit: Visit, transaction?: ReadTransaction): boolean {
     const reverse = range.reverse === true;
-    const { start, end, lent } = range;
+    const { lent } = range;
     // Values are on pages of their own where they are large: then each costs a page that nobody has read yet.
     const keysOnly = range.keysOnly === true;
-    const rows = rowsOf(this.#tables[table], { start, end, reverse, keysOnly, transaction });
+    const scans = (keysOnly ? this.#keyScans : this.#rowScans)[table];
+    const rows = scans.open(treeRange(undefined, range, reverse, transaction));
     let wanted = true;
     try {
       for (let next = nextOf(rows, lent); next.done !== true; next = nextOf(rows, lent)) {
@@ -258,7 +202,7 @@ export class Environment {
         if (!wanted) break;
       }
     } finally {
-      rows.return?.();
+      scans.close(rows);
     }
     return wanted;
   }
@@ -272,13 +216,15 @@ export class Environment {
   ): boolean {
     const stack: { readonly level: Level; readonly rows: Rows }[] = [];
     const enter = (level: Level): void => {
-      stack.push({ level, rows: rowsOf(this.#long, { ...level, ...options }) });
+      const range = treeRange(level.node, level, options.reverse, options.transaction);
+      stack.push({ level, rows: this.#longScans.open(range) });
     };
     enter(first);
     try {
       for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
         const next = nextOf(top.rows);
         if (next.done === true) {
+          this.#longScans.close(top.rows);
           stack.pop();
           continue;
         }
@@ -292,7 +238,7 @@ export class Environment {
       }
       return true;
     } finally {
-      for (const { rows } of stack) rows.return?.();
+      for (const { rows } of stack.toReversed()) this.#longScans.close(rows);
     }
   }
 
@@ -414,73 +360,21 @@ function levelBelow(above: Level, pointer: Bytes): Level {
 }
 
 /** The rows of a table's own tree (no `node`), or of one node, that a range can touch. */
-function rowsOf(
-  tree: Tree,
-  options: {
-    node?: Bytes;
-    start: Bytes | undefined;
-    end: Bytes | undefined;
-    reverse: boolean;
-    /** The rows are their keys alone. */
-    keysOnly?: boolean;
-    transaction: ReadTransaction | undefined;
-  },
-): Rows {
-  const { reverse, keysOnly, transaction } = options;
-  const { start, end, inclusiveEnd } = longKeys.nodeRange(options.node, options.start, options.end);
-  const rows = reverse
-    ? { start: end, end: start ?? SMALLEST_KEY, exclusiveStart: !inclusiveEnd, inclusiveEnd: true }
-    : { start, end, inclusiveEnd };
-  // Absent bounds are given as `undefined`, which lmdb-js tells from not given; its types don't.
-  const range = {
-    ...rows,
+function treeRange(
+  node: Bytes | undefined,
+  range: KeyRange,
+  reverse: boolean,
+  transaction: ReadTransaction | undefined,
+): TreeRange {
+  const { start, end, inclusiveEnd } = longKeys.nodeRange(node, range.start, range.end);
+  return {
+    start: reverse ? end : start,
+    end: reverse ? (start ?? SMALLEST_KEY) : end,
     reverse,
-    values: keysOnly !== true,
+    exclusiveStart: reverse && !inclusiveEnd,
+    inclusiveEnd: reverse || inclusiveEnd,
     transaction,
-  } as unknown as RangeOptions;
-  return tree.getRange(range)[Symbol.iterator]();
-}
-
-/**
- * Looks up single rows in a tree. Its range is made once and used with one pair of bounds after the
- * other: lmdb-js reads them again with each iterator, and making ranges costs it more than walking.
- */
-class FirstFinder {
-  readonly #range: { start: Bytes; end: Bytes } = { start: EMPTY, end: EMPTY };
-  readonly #rows: Iterable<StoredRow>;
-
-  constructor(tree: Tree) {
-    this.#rows = tree.getRange(this.#range);
-  }
-
-  first(start: Bytes, end: Bytes): StoredRow | undefined {
-    this.#range.start = start;
-    this.#range.end = end;
-    const rows = this.#rows[Symbol.iterator]();
-    try {
-      const next = nextOf(rows);
-      return next.done === true ? undefined : next.value;
-    } finally {
-      rows.return?.();
-    }
-  }
-}
-
-/** Tells LMDB's faults from what a visitor throws. */
-function nextOf(rows: Rows, lent = false): IteratorResult<StoredRow> {
-  isLent = lent;
-  try {
-    return rows.next();
-  } catch (cause) {
-    throw readFault(cause);
-  } finally {
-    isLent = false;
-  }
-}
-
-function readFault(cause: unknown): BackendError {
-  const text = messageOf(cause);
-  return new BackendError(`the database can't be read: ${text}`, { cause });
+  };
 }
 
 /** The first key behind `prefix` that starts with it, and the end of those that do. */

@@ -1,5 +1,5 @@
 /** Reads of overlays, the newest first, on top of an environment. */
-import type { Bytes } from "../../shared/base/bytes.ts";
+import { type Bytes, compareBytes } from "../../shared/base/bytes.ts";
 import type { KeyRange, ScanOptions, Table } from "../../shared/backend/backend.ts";
 import type { OrderedMapCursor } from "../../shared/base/ordered-map.ts";
 import type { Environment, HasLonger, ReadTransaction } from "./environment.ts";
@@ -31,17 +31,15 @@ export interface Scan {
 export function layeredScan(layers: readonly Overlay[], base: Environment, scan: Scan): void {
   const { table, options, visit, transaction } = scan;
   const { start, end } = options;
-  if (start !== undefined && end !== undefined && isEmptyRange(start, end)) return;
+  if (start !== undefined && end !== undefined && compareBytes(start, end) >= 0) return;
   if (options.newestFirst === true) {
     const newest = newestRow(layers, table, options);
     if (newest !== undefined && newest.value !== DELETED) {
       visit(newest.key, newest.value);
       return;
     }
-    const isInBase = newest === undefined && transaction === undefined;
-    if (isInBase && start !== undefined && end !== undefined) {
-      const row = base.first(table, start, end);
-      if (row !== undefined) visit(row.key, row.value);
+    if (newest === undefined) {
+      base.scan(table, options, visit, transaction);
       return;
     }
   }
@@ -66,10 +64,6 @@ function newestRow(
     if (cursor.next()) return cursor;
   }
   return undefined;
-}
-
-function isEmptyRange(start: Bytes, end: Bytes): boolean {
-  return Buffer.compare(start, end) >= 0;
 }
 
 export function layersHaveLonger(layers: readonly Overlay[], base: Environment): HasLonger {

@@ -21,6 +21,7 @@ const cell = new DataView(new ArrayBuffer(8));
 
 /** Bytes of a safe integer >= 0 as a varint. */
 export function sizeOfVarint(value: number): number {
+  if (value < 0x4000) return value < 0x80 ? 1 : 2;
   let size = 1;
   for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) size += 1;
   return size;
@@ -56,14 +57,15 @@ export class WireWriter {
   }
 
   varint(value: number): void {
+    const { bytes } = this;
+    let { position } = this;
     let rest = value;
-    while (rest >= 0x80) {
-      this.bytes[this.position] = (rest % 0x80) | 0x80;
-      this.position += 1;
-      rest = Math.floor(rest / 0x80);
+    for (; rest >= 0x80; position += 1) {
+      bytes[position] = rest | 0x80;
+      rest = rest > 0x7fff_ffff ? Math.floor(rest / 0x80) : rest >> 7;
     }
-    this.bytes[this.position] = rest;
-    this.position += 1;
+    bytes[position] = rest;
+    this.position = position + 1;
   }
 
   int64(value: bigint): void {

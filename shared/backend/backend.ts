@@ -25,6 +25,12 @@ import type { Bytes } from "../base/bytes.ts";
 export const TABLES = ["meta", "key", "revision", "lease", "member", "dedup", "auth"] as const;
 export type Table = (typeof TABLES)[number];
 
+/** One thing for each table. */
+export function byTable<Thing>(make: (table: Table, place: number) => Thing): Record<Table, Thing> {
+  const things = TABLES.map((table, place) => [table, make(table, place)]);
+  return Object.fromEntries(things) as Record<Table, Thing>;
+}
+
 /**
  * The longest key: an etcd key may fill a request (1.5 MiB), and layouts add escapes and suffixes.
  */

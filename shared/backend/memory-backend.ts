@@ -21,7 +21,7 @@ import {
   type ScanOptions,
   type ShadowBackend,
   type Table,
-  TABLES,
+  byTable,
 } from "./backend.ts";
 
 export interface MemoryBackendOptions {
@@ -35,11 +35,7 @@ class Tables implements BackendReader {
   bytes: number;
 
   constructor(source?: Tables) {
-    const entries = TABLES.map((table) => [
-      table,
-      source === undefined ? new OrderedMap<Bytes>() : source.maps[table].clone(),
-    ]);
-    this.maps = Object.fromEntries(entries) as Record<Table, OrderedMap<Bytes>>;
+    this.maps = byTable((table) => source?.maps[table].clone() ?? new OrderedMap<Bytes>());
     this.bytes = source?.bytes ?? 0;
   }
 
@@ -52,7 +48,7 @@ class Tables implements BackendReader {
   }
 
   put(table: Table, key: Bytes, value: Bytes): void {
-    assert(key.length > 0 && key.length <= KEY_BYTES_MAX, `a key of ${key.length} bytes`);
+    assert(key.length > 0 && key.length <= KEY_BYTES_MAX, "a key of {} bytes", key.length);
     const replaced = this.maps[table].set(key, value);
     this.bytes +=
       replaced === undefined ? key.length + value.length : value.length - replaced.length;
@@ -199,7 +195,7 @@ export class MemoryBackend implements Backend {
 
   #assertFollows(index: number): void {
     assertCount(index, "index");
-    assert(index >= this.#visibleIndex, `index ${index} falls behind ${this.#visibleIndex}`);
+    assert(index >= this.#visibleIndex, "index {} falls behind {}", index, this.#visibleIndex);
   }
 
   #assertUsable(): void {

@@ -6,7 +6,7 @@
 import { compareBytes } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import type { OrderedMapCursor } from "../base/ordered-map.ts";
-import { TABLES } from "./backend.ts";
+import { byTable, TABLES } from "./backend.ts";
 import type { BatchWriter, ScanOptions, Table } from "./backend.ts";
 import { DELETED, type RowBlock, RowBlocks } from "./row-blocks.ts";
 import { RowIndex } from "./row-index.ts";
@@ -16,10 +16,8 @@ export { DELETED };
 /** What a row costs beside its bytes, roughly: in the store beneath it is more than here. */
 const ENTRY_BYTES = 100;
 
-type Maps = Record<Table, RowIndex>;
-
 export class Overlay implements BatchWriter {
-  readonly maps: Maps;
+  readonly maps: Record<Table, RowIndex>;
   /** Every write, in their order. */
   readonly blocks: readonly RowBlock[];
   /** Rows written, and their bytes; later writes to a key count again. */
@@ -29,11 +27,9 @@ export class Overlay implements BatchWriter {
   /** With a source: a snapshot of it, of which only `maps` are read. */
   constructor(source?: Overlay) {
     const blocks = new RowBlocks();
-    const maps = TABLES.map((table, place) => [
-      table,
-      source === undefined ? new RowIndex(blocks, place) : source.maps[table].snapshot(),
-    ]);
-    this.maps = Object.fromEntries(maps) as Maps;
+    this.maps = byTable(
+      (table, place) => source?.maps[table].snapshot() ?? new RowIndex(blocks, place),
+    );
     this.blocks = blocks.all;
   }
 

@@ -65,7 +65,7 @@ export class RowBlock {
     return new Uint8Array(this.#buffer, offset + ROW_HEAD_BYTES + this.keyLength(offset), length);
   }
 
-  /** Below 0, 0 or above 0, as the row's key sorts before, with or behind `key`. Both begin with `alike` equal bytes. */
+  /** Below 0, 0 or above 0, as the row's key sorts before, with or behind `key`. Their first `alike` bytes match. */
   compare(offset: number, key: Bytes, alike: number): number {
     const { bytes } = this;
     const start = offset + ROW_HEAD_BYTES;

@@ -12,8 +12,8 @@
  * The keys of a leaf begin with what its two fences share. A leaf has the four bytes behind that as a number, as a
  * `KeyRun` does, so a search opens few rows.
  *
- * `snapshot` costs O(1): the index copies what a snapshot may see before it changes it. A cursor is valid until the next
- * change of its index.
+ * `snapshot` costs O(1): the index copies what a snapshot may see before it changes it. A cursor is valid until the
+ * next change of its index.
  */
 import { assert } from "../base/assert.ts";
 import { type Bytes, EMPTY } from "../base/bytes.ts";

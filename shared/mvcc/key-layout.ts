@@ -53,6 +53,8 @@ export const COMPACTION_ROW: Bytes = utf8("mvcc/compaction");
 export const KEYS_ALIVE_ROW: Bytes = utf8("mvcc/keys");
 
 const FLAG_LEASE = 1;
+/** The upper four bytes of 2^53 - 1. */
+const HIGH_HALF_MAX = 0x1f_ffff;
 /** Below it a loop is faster than calls into the runtime. */
 const SHORT_KEY_BYTES = 100;
 
@@ -97,10 +99,16 @@ export function escapeKey(key: Bytes, extra = 0, slab?: Slab): Bytes {
   return escaped;
 }
 
+function hasZero(key: Bytes): boolean {
+  if (key.length > SHORT_KEY_BYTES) return key.includes(0);
+  for (let offset = 0; offset < key.length; offset += 1) if (key[offset] === 0) return true;
+  return false;
+}
+
 /** The key of a row of `key`. */
 export function keyOfRow(row: Bytes): Bytes {
   const escaped = row.subarray(0, row.length - SUFFIX_BYTES);
-  if (!escaped.includes(0)) return escaped;
+  if (!hasZero(escaped)) return escaped;
   const key = new Uint8Array(escaped.length);
   let length = 0;
   for (let offset = 0; offset < escaped.length; offset += 1) {
@@ -142,8 +150,8 @@ function readMain(source: Bytes, offset: number): number {
 }
 
 function assertChange(main: number, sub: number): void {
-  assert(Number.isSafeInteger(main) && main >= 0, `revision ${main}`);
-  assert(Number.isInteger(sub) && sub >= 0 && sub <= SUB_MAX, `change ${sub} of a revision`);
+  assert(Number.isSafeInteger(main) && main >= 0, "revision {}", main);
+  assert(Number.isInteger(sub) && sub >= 0 && sub <= SUB_MAX, "change {} of a revision", sub);
 }
 
 /** The row of a change in `key`. */
@@ -180,7 +188,11 @@ export function isSameKey(a: Bytes, b: Bytes): boolean {
 }
 
 export function mainOfKeyRow(row: Bytes): number {
-  return Number.MAX_SAFE_INTEGER - readMain(row, row.length - SUFFIX_BYTES);
+  // Half by half: with 2^53 in the sum, V8 would keep every revision in a box, as a floating-point number.
+  const offset = row.length - SUFFIX_BYTES;
+  const high = HIGH_HALF_MAX - readUint32(row, offset);
+  const low = ~readUint32(row, offset + 4) >>> 0;
+  return high === 0 ? low : high * 0x1_0000_0000 + low;
 }
 
 export function subOfKeyRow(row: Bytes): number {
@@ -201,7 +213,7 @@ export function revisionRow({ main, sub, tombstone }: ChangeId, slab?: Slab): By
 }
 
 export function changeOfRevisionRow(row: Bytes): ChangeId {
-  assert(row.length === SUFFIX_BYTES, `a revision's row of ${row.length} bytes`);
+  assert(row.length === SUFFIX_BYTES, "a revision's row of {} bytes", row.length);
   const low = readUint32(row, 8);
   return { main: readMain(row, 0), sub: low >>> 1, tombstone: (low & 1) === 1 };
 }
@@ -218,7 +230,7 @@ function writeVarint(target: Bytes, offset: number, value: number): number {
   let rest = value;
   let at = offset;
   while (rest >= 128) {
-    target[at] = (rest % 128) | 128;
+    target[at] = (rest & 127) | 128;
     rest = Math.floor(rest / 128);
     at += 1;
   }
@@ -243,7 +255,7 @@ export function encodeValueRow(kv: KeyValue, slab: Slab): Bytes {
 /** What `encodeValueRow` wrote, of the key and revision that the row in `key` names. `key`: if the caller has it. */
 export function decodeKeyValue(row: Bytes, value: Bytes, key = keyOfRow(row)): KeyValue {
   const flags = value[0];
-  assert(flags === 0 || flags === FLAG_LEASE, `a row's format is unknown: flags ${flags}`);
+  assert(flags === 0 || flags === FLAG_LEASE, "a row's format is unknown: flags {}", flags);
   let offset = 1;
   let byte = value[offset] as number;
   let version = byte & 127;

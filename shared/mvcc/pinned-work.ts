@@ -21,23 +21,45 @@ export function openCursor<Result>(
   backend: Backend,
   work: (reader: BackendReader) => Work<Result>,
 ): Cursor<Result> {
-  const openedAt = backend.visibleIndex;
-  const reader = new SteadyReader(backend);
-  const opened = work(reader);
-  return {
-    advance(budget) {
-      const isKept = reader.isPinned || backend.visibleIndex === openedAt;
-      assert(isKept, "nothing changes between the opening and the first step");
-      const isDone = opened.advance(budget);
-      if (!isDone) reader.pin();
-      return isDone;
-    },
-    get heldBytes() {
-      return opened.heldBytes ?? 0;
-    },
-    result: () => opened.result(),
-    close: () => reader.release(),
-  };
+  return new PinningCursor(backend, work);
+}
+
+/**
+ * Not an object literal: V8 keeps the getter of one in its old generation, and with it all that the work has read,
+ * until the next full collection.
+ */
+class PinningCursor<Result> implements Cursor<Result> {
+  readonly #backend: Backend;
+  readonly #openedAt: number;
+  readonly #reader: SteadyReader;
+  readonly #work: Work<Result>;
+
+  constructor(backend: Backend, work: (reader: BackendReader) => Work<Result>) {
+    this.#backend = backend;
+    this.#openedAt = backend.visibleIndex;
+    this.#reader = new SteadyReader(backend);
+    this.#work = work(this.#reader);
+  }
+
+  get heldBytes(): number {
+    return this.#work.heldBytes ?? 0;
+  }
+
+  advance(budget: StepBudget): boolean {
+    const isKept = this.#reader.isPinned || this.#backend.visibleIndex === this.#openedAt;
+    assert(isKept, "nothing changes between the opening and the first step");
+    const isDone = this.#work.advance(budget);
+    if (!isDone) this.#reader.pin();
+    return isDone;
+  }
+
+  result(): Result {
+    return this.#work.result();
+  }
+
+  close(): void {
+    this.#reader.release();
+  }
 }
 
 /** Reads the backend as it is, and once pinned as it was. A pin costs about as much as reading ten keys. */
