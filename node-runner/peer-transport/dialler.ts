@@ -80,14 +80,15 @@ export function dial(options: DialOptions): () => void {
       socket.terminate();
     });
   });
-  socket.once("open", () => {
+  const opened = (connection: Socket): void => {
     socket.off("error", failed);
     socket.off("close", gone);
     const ends = { from: options.to.toString(), to: identity.memberId.toString() };
     let welcomed = false;
     const link = new FrameSocket(socket, {
       ends,
-      helloPending: false,
+      connection,
+      hasDialled: true,
       traffic: options.traffic,
       events: {
         onFrame: (frame) => {
@@ -102,7 +103,8 @@ export function dial(options: DialOptions): () => void {
       },
     });
     link.send({ kind: "hello", hello: helloOf(options) });
-  });
+  };
+  socket.once("upgrade", (response) => socket.once("open", () => opened(response.socket)));
   return () => socket.terminate();
 }
 

@@ -2,6 +2,7 @@
  * A WebSocket that carries peer frames: decodes, answers pings, pings, and ends the connection when nothing was
  * received for too long (a half-open connection looks healthy to TCP for minutes). Used by both ends of every link.
  */
+import type { Duplex } from "node:stream";
 import type { RawData, WebSocket } from "ws";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { CLOSE } from "../../shared/peer/member-links/frame-link.ts";
@@ -13,6 +14,7 @@ import {
   encodePeerFrame,
 } from "../../shared/wire/peer-codec.ts";
 import type { LinkEnds, PeerFrame } from "../../shared/wire/peer-codec.ts";
+import { SHORT_FRAME_BYTES_MAX, shortFrame } from "./short-frame.ts";
 import type { PeerTraffic } from "./traffic.ts";
 
 export interface FrameSocketEvents {
@@ -23,6 +25,8 @@ export interface FrameSocketEvents {
 
 export class FrameSocket implements FrameLink {
   readonly #socket: WebSocket;
+  readonly #connection: Duplex;
+  readonly #hasDialled: boolean;
   readonly #events: FrameSocketEvents;
   readonly #timer: NodeJS.Timeout;
   readonly #traffic: PeerTraffic | undefined;
@@ -33,12 +37,14 @@ export class FrameSocket implements FrameLink {
   #closeReason: string | undefined;
   #helloPending: boolean;
 
-  /** `socket` is open. A listener's socket starts with `helloPending`: its first frame is bounded tightly. */
+  /** `socket` is open. The first frame that a listener receives, the hello, is bounded tightly. */
   constructor(
     socket: WebSocket,
     options: {
       ends: LinkEnds;
-      helloPending: boolean;
+      /** What the WebSocket runs on. */
+      connection: Duplex;
+      hasDialled: boolean;
       events: FrameSocketEvents;
       traffic?: PeerTraffic | undefined;
     },
@@ -47,7 +53,9 @@ export class FrameSocket implements FrameLink {
     this.#events = options.events;
     this.#traffic = options.traffic;
     this.#ends = options.ends;
-    this.#helloPending = options.helloPending;
+    this.#helloPending = !options.hasDialled;
+    this.#hasDialled = options.hasDialled;
+    this.#connection = options.connection;
     socket.on("message", (data, isBinary) => this.#receive(data, isBinary));
     socket.on("error", (error) => (this.#closeReason ??= error.message));
     socket.once("close", (code, reason) => {
@@ -86,7 +94,9 @@ export class FrameSocket implements FrameLink {
     if (this.#socket.readyState !== this.#socket.OPEN) return;
     const bytes = encodePeerFrame(frame);
     if (!this.#helloPending) this.#traffic?.sent(this.#ends.from, bytes.length);
-    this.#socket.send(bytes);
+    // Without compression `ws` writes each frame at once (its `Sender.dispatch`), so both ways keep their order.
+    if (bytes.length > SHORT_FRAME_BYTES_MAX) this.#socket.send(bytes);
+    else this.#connection.write(shortFrame(bytes, this.#hasDialled));
   }
 
   close(code: number, reason: string): void {

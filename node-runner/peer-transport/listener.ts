@@ -73,7 +73,7 @@ export class PeerListener {
     if (this.#closed || this.#handshakes >= LIMITS.peerHandshakesMax) {
       return refuseUpgrade(socket, 503);
     }
-    this.#server.handleUpgrade(request, socket, head, (accepted) => this.#accept(accepted));
+    this.#server.handleUpgrade(request, socket, head, (accepted) => this.#accept(accepted, socket));
   }
 
   lastReceived(from: bigint): number | undefined {
@@ -102,12 +102,13 @@ export class PeerListener {
     this.#server.close();
   }
 
-  #accept(socket: WebSocket): void {
+  #accept(socket: WebSocket, connection: Duplex): void {
     const receivers: Receivers = { onFrame: undefined, onClose: undefined };
     this.#handshakes += 1;
     const link = new FrameSocket(socket, {
       ends: { from: "1", to: "1" },
-      helloPending: true,
+      connection,
+      hasDialled: false,
       traffic: this.#options.traffic,
       events: {
         onFrame: (frame) => {
