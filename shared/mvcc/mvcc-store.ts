@@ -23,6 +23,7 @@ import {
   findKeyValue,
   FIRST_REVISION,
   KEYS_ALIVE_ROW,
+  revisionRow,
 } from "./key-layout.ts";
 import { KeyCounts } from "./key-counts.ts";
 import { KeyFilter } from "./key-filter.ts";
@@ -203,6 +204,22 @@ class BackendStore implements MvccStore, TransactionOwner {
     const refusal = this.#refusal(at, this.#revision);
     if (refusal !== undefined) return refusal;
     return openCursor(this.#backend, (reader) => new HashWork(reader, at, compactRevision));
+  }
+
+  hasMoreChanges({
+    than,
+    revision,
+  }: {
+    readonly than: number;
+    readonly revision: number;
+  }): boolean {
+    const end = revisionRow({ main: revision + 1, sub: 0, tombstone: false });
+    let changes = 0;
+    this.#backend.scan("revision", { end, keysOnly: true, lent: true }, () => {
+      changes += 1;
+      return changes <= than;
+    });
+    return changes > than;
   }
 
   reload(): void {

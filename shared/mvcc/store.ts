@@ -138,6 +138,8 @@ export interface MvccStore extends NewestReader {
    * compaction; the removal of a later one has yet to begin.
    */
   openHash(revision: number, compactRevision?: number): Cursor<HashResult> | MvccRefusal;
+  /** Whether more than so many changes up to `revision` are stored; a hash reads them all. Reads at most one more. */
+  hasMoreChanges(bound: { readonly than: number; readonly revision: number }): boolean;
 
   /** Keys that exist now, for metrics. */
   readonly keysAlive: number;

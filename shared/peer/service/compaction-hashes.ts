@@ -70,8 +70,8 @@ export class CompactionHashes {
   }
 
   #hash(revision: number, previous: number): Promise<HashResult | undefined> | undefined {
-    const rowsAbout = this.#state.store.keysAlive + revision - Math.max(0, previous);
-    if (rowsAbout > LIMITS.compactionHashRowsMax) return undefined;
+    if (this.#state.store.hasMoreChanges({ than: LIMITS.compactionHashRowsMax, revision }))
+      return undefined;
     if (this.#hashing === LIMITS.compactionHashesAtOnceMax) return undefined;
     this.#hashing += 1;
     const hash = hashAt(this.#state, this.#turns, { revision, compactRevision: previous });

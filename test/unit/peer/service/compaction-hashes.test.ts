@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { CompactionHashes, hashAt } from "../../../../shared/peer/service/compaction-hashes.ts";
 import { Turns } from "../../../../shared/peer/service/turns.ts";
-import { TestStore } from "../../mvcc/support.ts";
+import { TestStore, utf8 } from "../../mvcc/support.ts";
 
 const turns = new Turns({
   defer: (run) => void setImmediate(run),
@@ -55,6 +55,17 @@ test("a large store: only what somebody has asked for", async () => {
   putEach(store, LIMITS.compactionHashRowsMax + 100);
   other.compact(store.store.revision);
   expect(await other.hashes.at(store.store.revision)).toBeUndefined();
+});
+
+test("a store with few keys and revisions is large if these changed many keys", async () => {
+  const { store, hashes, compact } = start();
+  store.write((txn) => {
+    for (let at = 0; at < LIMITS.compactionHashRowsMax; at += 1)
+      txn.put(utf8(`k${at}`), utf8("v"), 0n);
+  });
+  store.write((txn) => txn.deleteRange(utf8("k"), utf8("l"), () => {}));
+  compact(3);
+  expect(await hashes.at(3)).toBeUndefined();
 });
 
 test("the newest compactions only, and none that a snapshot brought", async () => {
