@@ -2,7 +2,7 @@
  * Reads what `ByteWriter` wrote. Input comes from disks and networks: every read is checked against the end, and a
  * fault is thrown as `MalformedError`, never as an assertion. Byte strings are views of the source, not copies.
  */
-import type { Bytes } from "./bytes.ts";
+import { type Bytes, ofHalves } from "./bytes.ts";
 
 /** Input that is no valid encoding. */
 export class MalformedError extends Error {
@@ -77,7 +77,7 @@ export class ByteReader {
 
   /** 8 bytes, big-endian, as a safe integer >= 0. */
   fixedCount(): number {
-    const value = this.#uint32() * 0x1_0000_0000 + this.#uint32();
+    const value = ofHalves(this.#uint32(), this.#uint32());
     if (!Number.isSafeInteger(value)) {
       throw new MalformedError(`a number ends past 53 bits at ${this.#offset}`);
     }

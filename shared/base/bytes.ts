@@ -122,6 +122,14 @@ export function eightBytes(...values: readonly number[]): Bytes {
   return bytes;
 }
 
+/**
+ * A number from its upper and lower 32 bits. To V8 a product with 2^32 is a floating-point number, even where it is 0.
+ * One such revision changes the layout of all objects of its kind, and throws their compiled code away.
+ */
+export function ofHalves(high: number, low: number): number {
+  return high === 0 ? low : high * 0x1_0000_0000 + low;
+}
+
 /** Reads what `writeUint64` wrote; asserts that the number is safe. */
 export function readUint64(source: Bytes, offset: number): number {
   assert(offset + 8 <= source.length, "no 8 bytes at {} of {}", offset, source.length);
@@ -131,7 +139,7 @@ export function readUint64(source: Bytes, offset: number): number {
     high = high * 256 + (source[offset + position] as number);
     low = low * 256 + (source[offset + 4 + position] as number);
   }
-  const value = high * 0x1_0000_0000 + low;
+  const value = ofHalves(high, low);
   assert(Number.isSafeInteger(value), "no safe integer at {}", offset);
   return value;
 }

@@ -46,7 +46,7 @@ export class RisingMap<Value extends object> {
 
   /** Adds an entry; its key is above all that were there since the map was last empty. */
   add(key: number, value: Value): void {
-    const last = this.#keys[this.#keys.length - 1];
+    const last = this.#keys.at(-1);
     assert(last === undefined || key > last, "key {} behind {}", key, last);
     this.#keys.push(key);
     this.#values.push(value);

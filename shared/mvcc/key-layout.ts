@@ -36,7 +36,7 @@
  * row of `revision`, or the compacted one.
  */
 import { assert } from "../base/assert.ts";
-import { type Bytes, EMPTY, utf8 } from "../base/bytes.ts";
+import { type Bytes, EMPTY, ofHalves, utf8 } from "../base/bytes.ts";
 import type { Slab } from "../base/slab.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import type { KeyValue } from "./types.ts";
@@ -146,7 +146,7 @@ function writeMain(target: Bytes, offset: number, main: number): void {
 }
 
 function readMain(source: Bytes, offset: number): number {
-  return readUint32(source, offset) * 0x1_0000_0000 + readUint32(source, offset + 4);
+  return ofHalves(readUint32(source, offset), readUint32(source, offset + 4));
 }
 
 function assertChange(main: number, sub: number): void {
@@ -188,11 +188,10 @@ export function isSameKey(a: Bytes, b: Bytes): boolean {
 }
 
 export function mainOfKeyRow(row: Bytes): number {
-  // Half by half: with 2^53 in the sum, V8 would keep every revision in a box, as a floating-point number.
   const offset = row.length - SUFFIX_BYTES;
   const high = HIGH_HALF_MAX - readUint32(row, offset);
   const low = ~readUint32(row, offset + 4) >>> 0;
-  return high === 0 ? low : high * 0x1_0000_0000 + low;
+  return ofHalves(high, low);
 }
 
 export function subOfKeyRow(row: Bytes): number {

@@ -43,11 +43,11 @@ export class RecentKeys {
     if (address === NONE) return undefined;
     const block = this.#blockOf(address);
     const at = address % BLOCK_BYTES;
-    const version = block.getFloat64(at + VERSION);
+    const version = countAt(block, at + VERSION);
     if (version === 0) return undefined;
     return {
-      createRevision: block.getFloat64(at + CREATE_REVISION),
-      modRevision: block.getFloat64(at + MOD_REVISION),
+      createRevision: countAt(block, at + CREATE_REVISION),
+      modRevision: countAt(block, at + MOD_REVISION),
       version,
       lease: block.getBigInt64(at + LEASE),
     };
@@ -126,6 +126,11 @@ export class RecentKeys {
     }
     if (4 * this.#count >= this.#slots.length) this.#slots = doubled(this.#slots);
   }
+}
+
+/** Rounding changes no value, but makes it an integer to V8 (see `ofHalves`). */
+function countAt(block: DataView, offset: number): number {
+  return Math.trunc(block.getFloat64(offset));
 }
 
 function doubled(slots: Int32Array): Int32Array<ArrayBuffer> {

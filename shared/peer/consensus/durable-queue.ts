@@ -19,7 +19,7 @@ export class DurableQueue {
 
   /** Takes a batch in order; `wrote`: it was handed to the log under its sequence. */
   push(ready: Ready, wrote: boolean): void {
-    const last = this.#waiting[this.#waiting.length - 1];
+    const last = this.#waiting.at(-1);
     assert(last === undefined || ready.sequence > last.sequence, "batches come in order");
     if (wrote) this.#written = ready.sequence;
     this.#waiting.push({
