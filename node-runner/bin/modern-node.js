@@ -22,7 +22,7 @@ export const PEER_FLAGS = ["--max-semi-space-size=16"];
  * complain in the member's log.
  *
  * - The functions of a request become hot together. Their compiler, Maglev, keeps what it needed for each until all are
- *   done; by the first flag it doesn't. A member that serves few requests takes some 10 MB less of 120, and no more CPU.
+ *   done; by the first flag it doesn't. A member with few requests takes some 10 MB less of 120, and no more CPU.
  * - The heap may triple between two full collections. Otherwise V8 follows each collection of the young generation
  *   with a full one while a small heap makes many buffers. That is 40 % of the CPU of a member with 1000 watchers.
  *

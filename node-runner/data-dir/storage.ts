@@ -7,7 +7,7 @@
  *       removed                    there once the member was removed from its cluster
  *       forced                     there once --force-new-cluster has done its work
  *       disk.json                  which disk this is, and which ones the member knows of others
- *       db/<generation>/           LMDB; db/CURRENT names the one in use
+ *       db/<generation>/           LMDB, and the file of a large batch; db/CURRENT names the one in use
  *       wal/                       the log's segments, unless a directory of their own is configured
  */
 import { randomInt } from "node:crypto";
