@@ -213,7 +213,7 @@ class Raft implements RaftNode {
   }
 
   persisted(sequence: number): void {
-    assert(sequence <= this.#sequence, `persisted ${sequence}, handed out ${this.#sequence}`);
+    assert(sequence <= this.#sequence, "persisted {}, handed out {}", sequence, this.#sequence);
     const claim = this.#core.log.persisted(sequence);
     if (claim === undefined) return;
     ownVoteDurable(this.#core, claim);
@@ -356,7 +356,7 @@ class Raft implements RaftNode {
         this.takeForwarded(request);
         return;
       case "readIndex":
-        askReadFor(core, { from: request.from, context: request.context }, now);
+        askReadFor(core, request, now);
         return;
       case "readIndexReply":
         takeReadAnswer(core, request.context, request.index);
@@ -400,7 +400,7 @@ class Raft implements RaftNode {
 
   #takeFromLeader(message: LeaderMessage): void {
     const core = this.#core;
-    assert(core.role !== "leader", `${message.from} and ${core.id} both lead term ${core.term}`);
+    assert(core.role !== "leader", "{} and {} both lead term {}", message.from, core.id, core.term);
     if (core.role !== "follower") core.becomeFollower(core.term);
     assert(core.leader === undefined || core.leader === message.from, "one leader a term");
     core.leader = message.from;

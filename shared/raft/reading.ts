@@ -1,6 +1,10 @@
 /**
  * ReadIndex (thesis section 6.4): how a leader confirms reads, and how a follower asks its leader.
  * Under a lease (`leader-lease.ts`) the leader answers at once.
+ *
+ * So it does where it is a quorum together with the follower that asks, as of three voters. A question in the leader's
+ * term says what an answer to a heartbeat would: after the read had arrived, its sender was still in this term. Then no
+ * later leader was elected before the read, and the read takes one round trip instead of two.
  */
 import { assert } from "../base/assert.ts";
 import { LIMITS } from "../base/limits.ts";
@@ -8,11 +12,13 @@ import type { Core } from "./core.ts";
 import type { PendingRead } from "./read-rounds.ts";
 import { sendHeartbeat } from "./replication.ts";
 import { isRetirement, retireWhenConfirmed } from "./retirement.ts";
-import type { Refusal } from "./types.ts";
+import type { Message, Refusal } from "./types.ts";
+
+type Question = Extract<Message, { type: "readIndex" }>;
 
 /** Takes a read of this node's host. */
 export function askRead(core: Core, context: number, now: number | undefined): Refusal | undefined {
-  assert(Number.isSafeInteger(context) && context > 0, `read context ${context}`);
+  assert(Number.isSafeInteger(context) && context > 0, "read context {}", context);
   if (core.role === "leader") {
     takeRead(core, { from: core.id, context }, now);
     return undefined;
@@ -30,8 +36,19 @@ export function askRead(core: Core, context: number, now: number | undefined): R
 }
 
 /** Takes a follower's read; one that reaches no leader is lost, and its host asks again. */
-export function askReadFor(core: Core, read: PendingRead, now: number | undefined): void {
-  if (core.role === "leader") takeRead(core, read, now);
+export function askReadFor(core: Core, read: Question, now: number | undefined): void {
+  if (core.role !== "leader") return;
+  if (!hasLease(core, now) && confirmsItself(core, read)) answer(core, read, core.log.commit);
+  else takeRead(core, read, now);
+}
+
+function confirmsItself(core: Core, { from, term }: Question): boolean {
+  return term === core.term && isEstablished(core) && core.tracker.isQuorumWith(from);
+}
+
+/** This leader knows all that is committed, and isn't about to leave. */
+function isEstablished(core: Core): boolean {
+  return core.committedInTerm && core.retirement === "none";
 }
 
 /** Answers at once under a lease; else the read waits for a round. */
@@ -43,8 +60,7 @@ function takeRead(core: Core, read: PendingRead, now: number | undefined): void 
 
 /** True while nobody else can have been elected, and this leader knows all that is committed. */
 function hasLease(core: Core, now: number | undefined): boolean {
-  if (!core.committedInTerm || core.retirement !== "none") return false;
-  return core.lease.covers(now, core.tracker.leasedUntil());
+  return isEstablished(core) && core.lease.covers(now, core.tracker.leasedUntil());
 }
 
 /** Takes the leader's answer. */

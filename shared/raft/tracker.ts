@@ -25,7 +25,6 @@ export class Tracker {
   #incoming: readonly Progress[] = [];
   #outgoing: readonly Progress[] = [];
   readonly #votes = new Map<NodeId, boolean>();
-  readonly #scratch: number[] = [];
 
   constructor(config: TrackerConfig, membership: Membership, lastIndex: number) {
     this.#id = config.id;
@@ -67,7 +66,7 @@ export class Tracker {
     }
     const of = (id: NodeId): Progress => {
       const each = progress.get(id);
-      assert(each !== undefined, `${id} votes without progress`);
+      assert(each !== undefined, "{} votes without progress", id);
       return each;
     };
     this.#membership = membership;
@@ -92,6 +91,11 @@ export class Tracker {
   /** The newest read round that a quorum has answered. */
   confirmedRound(): number {
     return this.#reached((progress) => progress.round);
+  }
+
+  /** This node and that one are a quorum by themselves. */
+  isQuorumWith(other: NodeId): boolean {
+    return this.#reached(({ id }) => (id === this.#id || id === other ? 1 : 0)) === 1;
   }
 
   /** Until when a quorum has promised to elect nobody else than this node, the leader. */
@@ -140,9 +144,6 @@ export class Tracker {
   }
 
   #majority(voters: readonly Progress[], valueOf: (progress: Progress) => number): number {
-    const values = this.#scratch;
-    values.length = 0;
-    for (const each of voters) values.push(valueOf(each));
-    return majorityReached(values);
+    return majorityReached(voters.map(valueOf));
   }
 }

@@ -105,8 +105,11 @@ const WATCH_LATE_MILLISECONDS = 3000;
 const UNHEARD_MILLISECONDS = 1000;
 const LOOK_MILLISECONDS = 50;
 
-/** The same caller over a network in trouble. Each watch is late by itself; within one nothing overtakes. */
-export function troubledCaller(caller: Caller, trouble: Trouble): Caller {
+/**
+ * The same caller over a network in trouble. Each watch is late by itself; within one nothing overtakes. `granting` is
+ * called while the answer to a lease's grant is on its way.
+ */
+export function troubledCaller(caller: Caller, trouble: Trouble, granting: () => void): Caller {
   return {
     call: async (request, options) => {
       if (trouble.isSilent) {
@@ -115,6 +118,7 @@ export function troubledCaller(caller: Caller, trouble: Trouble): Caller {
       }
       const { lateness } = trouble;
       const answer = await caller.call(request, options);
+      if (request.method === "leaseGrant") granting();
       if (lateness > 0) await sleep(lateness);
       return answer;
     },

@@ -71,7 +71,7 @@ class Replicas {
           timeoutMilliseconds: 5000,
           answeredBy,
         });
-        return troubledCaller(link, this.#trouble);
+        return troubledCaller(link, this.#trouble, () => this.#strikeBriefly());
       },
       fatal: () => this.#running.delete(replica),
     });
@@ -84,6 +84,15 @@ class Replicas {
     this.#lookAtClock();
     this.#machine.strike();
     this.#lookAtClock();
+  }
+
+  /** A grant takes milliseconds: by chance alone, hardly any run would set a clock meanwhile. */
+  #strikeBriefly(): void {
+    if (this.#trouble.isSilent || Math.random() >= 0.2) return;
+    this.#machine.heal();
+    if (this.#machine.isClockLate?.() === true) return;
+    this.strikeClock();
+    this.#machine.heal();
   }
 
   #lookAtClock(): void {

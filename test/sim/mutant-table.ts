@@ -72,7 +72,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "const target = wanted;",
       },
     ],
-    seedsFrom: 357,
+    seedsFrom: 414,
     seedsMax: 300,
   },
   {
@@ -113,7 +113,7 @@ export const MUTANTS: readonly Mutant[] = [
           "const stored = { term: log.termOf(log.lastIndex) ?? 0, vote: undefined, commit: log.hardState?.commit ?? 0 };",
       },
     ],
-    seedsFrom: 68,
+    seedsFrom: 264,
     seedsMax: 300,
   },
   {
@@ -210,7 +210,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "    return propose(core, forwarded.entries);",
       },
     ],
-    seedsFrom: 410,
+    seedsFrom: 474,
     seedsMax: 250,
   },
   {
@@ -262,6 +262,15 @@ export const MUTANTS: readonly Mutant[] = [
     seedsMax: 60,
   },
   {
+    name: "anyAskerMakesAQuorum",
+    breaks: "a leader answers a follower's read at once, although the two are no quorum",
+    edits: [
+      { file: "shared/raft/reading.ts", find: " && core.tracker.isQuorumWith(from)", replace: "" },
+    ],
+    seedsFrom: 1672,
+    seedsMax: 250,
+  },
+  {
     name: "readWithoutQuorum",
     breaks: "a leader answers reads without asking whether it still leads",
     edits: [
@@ -286,6 +295,7 @@ export const MUTANTS: readonly Mutant[] = [
     else underWay.waiters = [...underWay.waiters, { owner, deadline }];`,
       },
     ],
+    seedsFrom: 1010,
     seedsMax: 200,
   },
   {
@@ -314,7 +324,7 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
     leaseReads: true,
-    seedsFrom: 108,
+    seedsFrom: 191,
     seedsMax: 250,
   },
   {

@@ -96,7 +96,6 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     leasedReads: true,
-    seedsFrom: 313,
     seedsMax: 60,
   },
   {

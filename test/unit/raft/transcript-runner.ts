@@ -304,6 +304,8 @@ function parseMessage(command: Command): Message {
     }
     case "heartbeatReply":
       return { ...envelope, type: "heartbeatReply", round: command.number("round", 0) };
+    case "readIndex":
+      return { ...envelope, type: "readIndex", context: command.number("context", 1) };
     case "vote":
     case "preVote": {
       const type = command.word(0) === "vote" ? "vote" : "preVote";
