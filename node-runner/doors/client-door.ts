@@ -73,7 +73,8 @@ export function openClientDoors(options: ClientDoorOptions): Promise<readonly Do
     ...doorsAt(config.listenClientHttpUrls, { grpc: undefined, http, link: true }),
     ...doorsAt(config.listenMetricsUrls, { grpc: undefined, http: metricsOnly, link: false }),
   ];
-  return allDoors(wanted.map((door) => openDoor(options, door)));
+  const listeners = Math.max(1, Math.floor(LIMITS.listeningSockets / wanted.length));
+  return allDoors(wanted.map((door) => openDoor(options, door, listeners)));
 }
 
 function createGrpc({ config, logger, metrics, methods }: ClientDoorOptions): GrpcServer {
@@ -158,7 +159,11 @@ function doorsAt(addresses: readonly ListenAddress[], kind: DoorKind): WantedDoo
   });
 }
 
-async function openDoor(options: ClientDoorOptions, wanted: WantedDoor): Promise<Door> {
+async function openDoor(
+  options: ClientDoorOptions,
+  wanted: WantedDoor,
+  listeners: number,
+): Promise<Door> {
   const { config, services, identity } = options;
   const { grpc, http } = wanted;
   const http1 = createHttp1Server((request, response) => {
@@ -184,6 +189,7 @@ async function openDoor(options: ClientDoorOptions, wanted: WantedDoor): Promise
   const port = await openPort({
     address: wanted.address,
     endpoint: "client",
+    listeners,
     http1,
     streamsMax: config.concurrentStreamsMax,
     isShared: config.sharesPorts,

@@ -3,7 +3,6 @@
  * TLS. Callers that TLS refuses are told why as far as it can be told, and stand in the log.
  */
 import type { Server as Http1Server } from "node:http";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { urlOf, type ListenAddress } from "../config/url.ts";
 import type { Http2Connection } from "../http2/connection.ts";
@@ -53,6 +52,8 @@ export interface PortOptions {
   readonly greetsFrom?: Promise<unknown> | undefined;
   /** Pings to silent callers; undefined: as etcd does. */
   readonly keepalive?: { readonly milliseconds: number; readonly timeoutMilliseconds: number };
+  /** Sockets that listen on it (`listeners.ts`); one unless told. */
+  readonly listeners?: number;
   /** For addresses with TLS. */
   readonly tls: TlsIdentity;
   readonly logger: Logger;
@@ -89,7 +90,7 @@ export async function openPort(options: PortOptions): Promise<Door> {
             port: address.port,
             reusePort: options.isShared,
           },
-      endpoint === "client" ? LIMITS.listeningSockets : 1,
+      options.listeners,
     );
   } catch (cause) {
     await server.close(0);

@@ -614,8 +614,11 @@ export const LIMITS = {
    * thousands of clients come at once, and the kernel lets those that find no place try again after a second.
    */
   connectionsWaitingMax: 4096,
-  /** For clients, on one port (`listeners.ts`): with 16, 500 that come at once wait as long as with etcd. */
-  listeningSockets: 16,
+  /**
+   * For clients, over all their ports (`listeners.ts`); they are among `ownFilesMax`. The last of 500 clients that come
+   * at once waits as long as with etcd, and with 16 twice as long.
+   */
+  listeningSockets: 64,
   /** Files, and connections to members, that a process may open besides those to clients (etcd: 150). */
   ownFilesMax: 150,
   /** How often the log says that a port turns callers away, or one caller for the same reason. */

@@ -2,19 +2,21 @@
  * Starts, stops and signals of real members: what the log holds, how soon a leader that is told to
  * stop is replaced, and the executable under an older Node.
  */
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterEach, describe, expect, test } from "vitest";
 import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { textOf, utf8 } from "../../shared/base/bytes.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
 import { Child } from "../support/processes/child.ts";
 import { MAIN, startQuorate, type Cluster, type Member } from "../support/processes/cluster.ts";
 import { EtcdClient, withClient } from "../support/clients/etcd-client.ts";
 import { base64, postFetch } from "../support/clients/json-api.ts";
 import { findOldNode } from "../support/processes/old-node.ts";
 import { errorLines, logLines } from "../support/processes/process-log.ts";
+import { freePorts } from "../support/processes/ports.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
@@ -330,4 +332,12 @@ describe.skipIf(oldNode === undefined)("the executable under an older Node", () 
       await expect.poll(() => child.log).toContain(text);
     }
   });
+});
+
+test("a member with many ports for clients stays within the files that it keeps for itself", async () => {
+  const urls = (await freePorts(10)).map((port) => `http://127.0.0.1:${port}`);
+  const { members } = await start({ flags: [`--listen-metrics-urls=${urls.join()}`] });
+  const files = readdirSync(`/proc/${members[0]?.child.pid}/fd`);
+  expect(files.length).toBeLessThan(LIMITS.ownFilesMax);
+  for (const url of urls) expect((await fetch(`${url}/livez`)).status).toBe(200);
 });
