@@ -1,7 +1,7 @@
 /** A batch that LMDB takes in steps is whole for readers, and after a crash between any two of them. */
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { crc32 } from "node:zlib";
+import { crc32, gunzipSync } from "node:zlib";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { NodeFiles } from "../../../../node-runner/files/node-files.ts";
 import { readBatchFile, writeBatchFile } from "../../../../node-runner/lmdb/batch-file.ts";
@@ -181,6 +181,19 @@ test("a file that can't be written stops the backend, and the database stays as 
   expect(backend.durableIndex).toBe(1);
   rmSync(join(folder, "live/1/batch"), { recursive: true });
   expect(contentOf(open("live"))).toEqual(contentAfter(first));
+});
+
+test("stored data of format 2 opens whole: LMDB has the first of a batch's three rows", async () => {
+  mkdirSync(join(folder, "stored/1"), { recursive: true });
+  for (const name of ["data.mdb", "batch"]) {
+    const packed = readFileSync(join(import.meta.dirname, "format-2", `${name}.gz`));
+    writeFileSync(join(folder, "stored/1", name), gunzipSync(packed));
+  }
+  await open("stored").close();
+  const stored = open("stored");
+  const values = ["a", "b", "c", "d"].map((key) => stored.get("key", utf8(key)));
+  expect(values).toEqual([utf8("new"), utf8("new"), undefined, utf8("old")]);
+  expect(stored.visibleIndex).toBe(2);
 });
 
 test("a partial database without its file is refused, with what to do", async () => {
