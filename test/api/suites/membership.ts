@@ -25,6 +25,12 @@ async function whenHealthy<Answer>(change: () => Promise<Answer>): Promise<Answe
   }
 }
 
+/** etcd's raft drops a change silently while its leader has yet to apply the last one (`pendingConfIndex`). */
+async function appliedEverywhere(c: Case): Promise<void> {
+  const key = Uint8Array.of(0);
+  for (const channel of c.target.members) await new EtcdClient(channel).range({ key });
+}
+
 let urls = 0;
 
 /** A URL that no test has used: etcd's ids depend on URLs and seconds alone. */
@@ -83,8 +89,10 @@ export const membershipRefusals: ApiSuite = (test) => {
       "memberNotFound",
     );
     const peerURLs = [freshUrl()];
+    await appliedEverywhere(c);
     await expectRefused(c.client.memberUpdate({ ID: STRANGER, peerURLs }), "memberNotFound");
     const noUrl = { ID: STRANGER, peerURLs: ["none"] };
+    await appliedEverywhere(c);
     await expectRefused(c.client.memberUpdate(noUrl), "memberNotFound");
     await expectRefused(c.client.memberPromote(STRANGER), "memberNotFound");
   });
