@@ -21,8 +21,9 @@ import {
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { Election } from "../../../shared/api/gen/v3electionpb/election_pb.js";
 import { Lock } from "../../../shared/api/gen/v3lockpb/lock_pb.js";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import { errorCodeOf, type ErrorCode } from "../../../shared/api/errors.ts";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
+import { messageOf } from "../../../shared/base/message-of.ts";
 import { WatchStream } from "../../support/clients/etcd-client.ts";
 import type { CallOptions, RpcChannel } from "../../support/clients/rpc-channel.ts";
 import { expectRefused, first } from "../api-suite.ts";
@@ -43,11 +44,20 @@ class Caller {
     this.options = token === undefined ? {} : { metadata: { token } };
   }
 
-  call<I extends DescMessage, O extends DescMessage>(
+  /**
+   * A member that hasn't applied the last change of users yet proposes a write under the old revision, and apply
+   * refuses it. Then the member has caught up, and etcd's client calls again (client/v3/retry_interceptor.go).
+   */
+  async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     input: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
-    return this.#channel.unary(method, input, this.options);
+    try {
+      return await this.#channel.unary(method, input, this.options);
+    } catch (error) {
+      if (errorCodeOf(messageOf(error)) !== "authOldRevision") throw error;
+      return this.#channel.unary(method, input, this.options);
+    }
   }
 
   watch(): WatchStream {
