@@ -96,7 +96,11 @@ describe("a member with an empty disk and the flags of its first start", () => {
     await blank.launch();
     await expectRefused(blank);
     expect(blank.child.log).toContain(`member remove ${id?.toString(16)}`);
-    expect(errorLines(third.child.log).at(-1)?.msg).toContain("lost its data");
+    // The first answer ends it, so only one of the others need have heard its question.
+    const complaints = () => [first, third].flatMap((each) => errorLines(each.child.log));
+    await expect
+      .poll(complaints)
+      .toContainEqual(expect.objectContaining({ msg: expect.stringContaining(LOST) }));
 
     await withClient(first, async (client) => {
       await client.memberRemove(id ?? 0n);

@@ -262,10 +262,10 @@ describe("peer ports", () => {
       flags,
       readyText: (index) => (index === 2 ? "remote error: tls: bad certificate" : READY_TEXT),
     });
-    const refusals = logLines(strict.members[0]?.child.log ?? "").map(({ error }) => error);
-    expect(refusals).toContainEqual(
-      expect.stringContaining('"127.0.0.1" matches no name of the certificate'),
-    );
+    const refusals = () => logLines(strict.members[0]?.child.log ?? "").map(({ error }) => error);
+    await expect
+      .poll(refusals)
+      .toContainEqual(expect.stringContaining('"127.0.0.1" matches no name of the certificate'));
     await strict.stop();
     await start({
       members: 3,
