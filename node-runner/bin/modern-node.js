@@ -23,13 +23,15 @@ export const PEER_FLAGS = ["--max-semi-space-size=16"];
  *
  * - The functions of a request become hot together. Their compiler, Maglev, keeps what it needed for each until all are
  *   done; by the first flag it doesn't. A member with few requests takes some 10 MB less of 120, and no more CPU.
- * - The heap may triple between two full collections. Otherwise V8 follows each collection of the young generation
- *   with a full one while a small heap makes many buffers. That is 40 % of the CPU of a member with 1000 watchers.
+ * - Buffers count towards a limit of their own, as in later versions of V8. Otherwise each one counts as old
+ *   (`Heap::OldGenerationSpaceAvailable`), and a full collection follows every 50 MB of short-lived ones. That is 40 % of
+ *   the CPU of a member that serves large values or 1000 watchers.
  *
  * Fewer threads for the compilers, a lower priority for them, and less inlining don't make the first seconds faster.
+ * Large pages for Node's code (`--use-largepages`) take 10 MB and save nothing.
  */
 export const PEER_SETTING = process.versions.node.startsWith("24.")
-  ? "--no-maglev-destroy-on-background --heap-growing-percent=200"
+  ? "--no-maglev-destroy-on-background --external-memory-accounted-in-global-limit"
   : undefined;
 
 /**
