@@ -98,6 +98,20 @@ export interface ReadLevel {
   readonly fresh?: Freshness | undefined;
 }
 
+/** These matter only to a transaction that has nothing but ranges. */
+export interface TxnOptions {
+  /** All of its ranges are. */
+  readonly serializable: boolean;
+  /** Makes the taker, as `KvService.range` has it, of the result at this position. */
+  readonly takerAt?: (position: number) => KeyValueTaker;
+}
+
+export interface TxnAnswer {
+  readonly header: Header;
+  readonly succeeded: boolean;
+  readonly results: readonly OpResult[];
+}
+
 export interface KvService {
   /** `taker` gets the key-values that can leave while they are read; the answer has the others. */
   range(
@@ -117,12 +131,7 @@ export interface KvService {
     op: DeleteRangeOp,
     call: CallContext,
   ): Promise<{ header: Header; deleted: number; previous: readonly KeyValue[] }>;
-  /** `serializable`: all of its ranges are (it matters only when nothing is written). */
-  txn(
-    op: TxnOp,
-    options: { serializable: boolean },
-    call: CallContext,
-  ): Promise<{ header: Header; succeeded: boolean; results: readonly OpResult[] }>;
+  txn(op: TxnOp, options: TxnOptions, call: CallContext): Promise<TxnAnswer>;
   compact(
     options: { revision: number; physical: boolean },
     call: CallContext,

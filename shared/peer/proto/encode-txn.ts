@@ -4,15 +4,19 @@
  * its length; the second writes.
  */
 import { sizeOfField, WireWriter } from "../../api/wire-format.ts";
-import type { Bytes } from "../../base/bytes.ts";
+import { assert } from "../../base/assert.ts";
+import { type Bytes, type BytesInParts, lengthOf } from "../../base/bytes.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
-import type { Header, OpResult } from "../services.ts";
+import type { Header, OpResult, TxnAnswer } from "../services.ts";
 import {
+  encodeRangeEnd,
   sizeOfHeader,
   sizeOfKeyValue,
   sizeOfNumber,
+  sizeOfRangeEnd,
   writeHeader,
   writeKeyValue,
+  writeRangeEnd,
 } from "./encode.ts";
 
 const HEADER = 1;
@@ -46,11 +50,33 @@ export function encodeDeleteRangeResponse(answer: {
   return writer.bytes;
 }
 
-export function encodeTxnResponse(answer: {
-  readonly header: Header;
-  readonly succeeded: boolean;
-  readonly results: readonly OpResult[];
-}): Bytes {
+/** A transaction's answer. */
+export interface TxnReply extends TxnAnswer {
+  /** Of one that has only ranges: the key-values of each result, encoded already (`EncodedKeyValues`). */
+  readonly encoded?: readonly (readonly Bytes[])[];
+}
+
+export function encodeTxnResponse(answer: TxnReply): BytesInParts {
+  const { header, succeeded, results, encoded } = answer;
+  if (encoded === undefined) return encodeWhole(answer);
+  const ranges = results.flatMap((result, position) =>
+    encodeRangeResult(result, encoded[position] as readonly Bytes[]),
+  );
+  return [encodeWhole({ header, succeeded, results: NONE }), ...ranges];
+}
+
+/** The field of one result, around its key-values. */
+function encodeRangeResult(result: OpResult, keyValues: readonly Bytes[]): readonly Bytes[] {
+  assert(result.kind === "range", "only ranges are encoded while they are read");
+  const end = encodeRangeEnd(result.result);
+  const behind = lengthOf(keyValues) + end.length;
+  const size = sizeOfInnerHeader(result.revision) + behind;
+  const start = new WireWriter(sizeOfField(sizeOfField(size)) - behind);
+  writeResultStart(start, result, size);
+  return [start.bytes, ...keyValues, end];
+}
+
+function encodeWhole(answer: TxnAnswer): Bytes {
   const headerSize = sizeOfHeader(answer.header);
   const sizes = answer.results.map(sizeOfResult);
   const writer = new WireWriter(
@@ -90,9 +116,7 @@ function sizeOfResult(result: OpResult): ResultSize {
   const keyValues = keyValuesOf(result).map(sizeOfKeyValue);
   let size = sizeOfInnerHeader(result.revision) + sizeOfFields(keyValues);
   if (result.kind === "deleteRange") size += sizeOfNumber(result.deleted);
-  if (result.kind === "range") {
-    size += (result.result.more ? 2 : 0) + sizeOfNumber(result.result.count);
-  }
+  if (result.kind === "range") size += sizeOfRangeEnd(result.result);
   return { size, keyValues, results: NONE };
 }
 
@@ -109,26 +133,29 @@ function writeResults(
 ): void {
   for (const [position, result] of results.entries()) {
     const sized = sizes[position] as ResultSize;
-    writer.message(3, sizeOfField(sized.size));
-    writer.message(RESPONSE_OP[result.kind], sized.size);
-    writeResult(writer, result, sized);
+    writeResultStart(writer, result, sized.size);
+    writeResultRest(writer, result, sized);
   }
 }
 
-function writeResult(writer: WireWriter, result: OpResult, sized: ResultSize): void {
+/** The ResponseOp, the message in it, and that one's header. */
+function writeResultStart(writer: WireWriter, result: OpResult, size: number): void {
+  writer.message(3, sizeOfField(size));
+  writer.message(RESPONSE_OP[result.kind], size);
+  const revision = result.kind === "txn" ? 0 : result.revision;
+  writer.message(HEADER, sizeOfNumber(revision));
+  writer.number(3, revision);
+}
+
+function writeResultRest(writer: WireWriter, result: OpResult, sized: ResultSize): void {
   if (result.kind === "txn") {
-    writer.message(HEADER, 0);
     writer.number(2, result.succeeded ? 1 : 0);
     writeResults(writer, result.results, sized.results);
     return;
   }
-  writer.message(HEADER, sizeOfNumber(result.revision));
-  writer.number(3, result.revision);
   if (result.kind === "deleteRange") writer.number(2, result.deleted);
   writeKeyValues(writer, KEY_VALUES[result.kind], keyValuesOf(result), sized.keyValues);
-  if (result.kind !== "range") return;
-  writer.number(3, result.result.more ? 1 : 0);
-  writer.number(4, result.result.count);
+  if (result.kind === "range") writeRangeEnd(writer, result.result);
 }
 
 function writeKeyValues(

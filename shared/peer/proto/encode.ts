@@ -12,7 +12,7 @@ import {
   WireWriter,
 } from "../../api/wire-format.ts";
 import { EMPTY, utf8, type Bytes, type BytesInParts } from "../../base/bytes.ts";
-import type { KeyValue } from "../../mvcc/types.ts";
+import type { KeyValue, RangeResult } from "../../mvcc/types.ts";
 import type { Header, RangeAnswer, WatchedEvent, WatchResponse } from "../services.ts";
 
 export function sizeOfNumber(value: number): number {
@@ -95,16 +95,43 @@ export interface RangeReply extends RangeAnswer {
 }
 
 export function encodeRangeResponse(answer: RangeReply): BytesInParts {
-  if (answer.encoded === undefined) return encodeWhole(answer);
+  const encoded = answer.encoded ?? encodeLongValue(answer.kvs);
+  if (encoded === undefined) return encodeWhole(answer);
   const headerSize = sizeOfHeader(answer.header);
   const header = new WireWriter(sizeOfField(headerSize));
   writeHeader(header, answer.header, headerSize);
-  const end = new WireWriter((answer.more ? 2 : 0) + sizeOfNumber(answer.count));
-  writeEnd(end, answer);
-  return [header.bytes, ...answer.encoded, end.bytes];
+  return [header.bytes, ...encoded, encodeRangeEnd(answer)];
 }
 
-function writeEnd(writer: WireWriter, { more, count }: RangeAnswer): void {
+/** A shorter value costs less to copy than to send as a part of its own. */
+const LONG_VALUE_BYTES_MIN = 16 * 1024;
+
+/** The field `kvs` of a single key with a long value, which isn't copied. Undefined for any other list. */
+function encodeLongValue(kvs: readonly KeyValue[]): readonly Bytes[] | undefined {
+  const kv = kvs[0];
+  if (kv === undefined || kvs.length > 1 || kv.value.length < LONG_VALUE_BYTES_MIN)
+    return undefined;
+  const size = sizeOfKeyValue(kv);
+  const lease = new WireWriter(sizeOfBigint(kv.lease));
+  lease.bigint(6, kv.lease);
+  const start = new WireWriter(sizeOfField(size) - kv.value.length - lease.bytes.length);
+  writeKeyValue(start, 2, { ...kv, value: EMPTY, lease: 0n }, size);
+  start.message(5, kv.value.length);
+  return [start.bytes, kv.value, lease.bytes];
+}
+
+/** What follows the key-values of a range. */
+export function encodeRangeEnd(result: RangeResult): Bytes {
+  const writer = new WireWriter(sizeOfRangeEnd(result));
+  writeRangeEnd(writer, result);
+  return writer.bytes;
+}
+
+export function sizeOfRangeEnd({ more, count }: RangeResult): number {
+  return (more ? 2 : 0) + sizeOfNumber(count);
+}
+
+export function writeRangeEnd(writer: WireWriter, { more, count }: RangeResult): void {
   writer.number(3, more ? 1 : 0);
   writer.number(4, count);
 }
@@ -112,7 +139,7 @@ function writeEnd(writer: WireWriter, { more, count }: RangeAnswer): void {
 function encodeWhole(answer: RangeAnswer): Bytes {
   const headerSize = sizeOfHeader(answer.header);
   const sizes: number[] = [];
-  let size = sizeOfField(headerSize) + (answer.more ? 2 : 0) + sizeOfNumber(answer.count);
+  let size = sizeOfField(headerSize) + sizeOfRangeEnd(answer);
   for (const kv of answer.kvs) {
     const kvSize = sizeOfKeyValue(kv);
     sizes.push(kvSize);
@@ -123,7 +150,7 @@ function encodeWhole(answer: RangeAnswer): Bytes {
   for (const [position, kv] of answer.kvs.entries()) {
     writeKeyValue(writer, 2, kv, sizes[position] as number);
   }
-  writeEnd(writer, answer);
+  writeRangeEnd(writer, answer);
   return writer.bytes;
 }
 

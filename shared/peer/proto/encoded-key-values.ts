@@ -30,8 +30,9 @@ export class EncodedKeyValues implements KeyValueTaker {
     writeKeyValue(this.#part, 2, kv, size);
   }
 
-  /** Fields `kvs` of a RangeResponse. */
-  parts(): readonly Bytes[] {
+  /** Fields `kvs` of a RangeResponse. `rest`: those that the range's result has, which weren't taken before. */
+  parts(rest: readonly KeyValue[] = []): readonly Bytes[] {
+    for (const kv of rest) this.take(kv);
     return [...this.#full, this.#filled()];
   }
 

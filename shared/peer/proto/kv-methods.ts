@@ -1,13 +1,21 @@
 /** The methods of etcdserverpb.KV. */
-import { create } from "@bufbuild/protobuf";
-import { KV, RangeResponseSchema, type RangeRequest } from "../../api/gen/etcdserverpb/rpc_pb.js";
-import { lengthOf } from "../../base/bytes.ts";
+import { create, fromBinary } from "@bufbuild/protobuf";
+import {
+  KV,
+  RangeResponseSchema,
+  TxnResponseSchema,
+  type RangeRequest,
+  type TxnRequest,
+} from "../../api/gen/etcdserverpb/rpc_pb.js";
+import { assert } from "../../base/assert.ts";
+import { lengthOf, wholeOf } from "../../base/bytes.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
+import type { Op } from "../../wire/command.ts";
 import type { CallContext, KvService, RangeAnswer } from "../services.ts";
 import { decodePutRequest, decodeRangeRequest } from "./decode.ts";
 import { decodeTxnRequest } from "./decode-txn.ts";
 import { encodePutResponse, encodeRangeResponse, type RangeReply } from "./encode.ts";
-import { encodeDeleteRangeResponse, encodeTxnResponse } from "./encode-txn.ts";
+import { encodeDeleteRangeResponse, encodeTxnResponse, type TxnReply } from "./encode-txn.ts";
 import { EncodedKeyValues, keyValueMessages, keyValuesByParts } from "./encoded-key-values.ts";
 import { streaming, unary, type AnswerSink, type ProtoMethod } from "./method.ts";
 import { pullStream } from "./pull-stream.ts";
@@ -81,20 +89,18 @@ export function kvMethods(kv: KvService): Readonly<Record<string, ProtoMethod>> 
         }),
       },
     ),
-    Txn: unary(
-      KV.method.txn,
-      (request, call) =>
-        kv.txn(txnOpOf(request), { serializable: isSerializableTxn(request) }, call),
-      {
-        decode: decodeTxnRequest,
-        encode: encodeTxnResponse,
-        message: ({ header, succeeded, results }) => ({
-          header: headerMessage(header),
-          succeeded,
-          responses: results.map(opResultMessage),
-        }),
-      },
-    ),
+    Txn: unary(KV.method.txn, (request, call) => txn(kv, request, call), {
+      decode: decodeTxnRequest,
+      encode: encodeTxnResponse,
+      message: (answer) =>
+        answer.encoded === undefined
+          ? {
+              header: headerMessage(answer.header),
+              succeeded: answer.succeeded,
+              responses: answer.results.map(opResultMessage),
+            }
+          : fromBinary(TxnResponseSchema, wholeOf(encodeTxnResponse(answer))),
+    }),
     Compact: unary(
       KV.method.compact,
       ({ revision, physical }, call) =>
@@ -109,10 +115,33 @@ function range(kv: KvService, request: RangeRequest, call: CallContext): Promise
   const level = { serializable: request.serializable };
   if (query.rangeEnd.length === 0) return kv.range(query, level, call);
   const encoded = new EncodedKeyValues();
-  return kv.range(query, level, call, encoded).then((answer) => {
-    for (const each of answer.kvs) encoded.take(each);
-    return { ...answer, encoded: encoded.parts() };
+  return kv
+    .range(query, level, call, encoded)
+    .then((answer) => ({ ...answer, encoded: encoded.parts(answer.kvs) }));
+}
+
+function txn(kv: KvService, request: TxnRequest, call: CallContext): Promise<TxnReply> {
+  const op = txnOpOf(request);
+  const serializable = isSerializableTxn(request);
+  if (!op.success.some(readsSeveral) && !op.failure.some(readsSeveral)) {
+    return kv.txn(op, { serializable }, call);
+  }
+  const takers: EncodedKeyValues[] = [];
+  const takerAt = (position: number): EncodedKeyValues =>
+    (takers[position] ??= new EncodedKeyValues());
+  return kv.txn(op, { serializable, takerAt }, call).then((answer) => {
+    if (takers.length === 0) return answer;
+    const encoded = answer.results.map((each, position) => {
+      assert(each.kind === "range", "a transaction with takers has only ranges");
+      return takerAt(position).parts(each.result.kvs);
+    });
+    return { ...answer, encoded };
   });
+}
+
+/** Its answer may be long. */
+function readsSeveral(op: Op): boolean {
+  return op.kind === "range" && op.rangeEnd.length > 0;
 }
 
 interface Chunk {

@@ -14,6 +14,8 @@ import type {
   OpResult,
   RangeAnswer,
   ReadLevel,
+  TxnAnswer,
+  TxnOptions,
 } from "../services.ts";
 import { observed } from "../observer.ts";
 import { planReadTxn } from "../state/apply-operations.ts";
@@ -29,8 +31,6 @@ import { checkDeleteRange, checkKey, checkPut, checkTxn } from "./request-checks
 import { putCost, requestBytes, txnCost } from "./request-size.ts";
 import { freeLeaseId } from "./lease-ids.ts";
 import { SharedLeases } from "./shared-leases.ts";
-
-type TxnAnswer = { header: Header; succeeded: boolean; results: readonly OpResult[] };
 
 type Read<Answer> = (ageMilliseconds: number | undefined) => Answer | Promise<Answer>;
 
@@ -56,8 +56,8 @@ export class ReplicatedKv implements KvService {
     call: CallContext,
     taker?: KeyValueTaker,
   ): Promise<RangeAnswer> {
-    const caller = query.rangeEnd.length === 0 ? undefined : new RangeCaller(call, taker);
-    const read = this.#timed("range", (age) => this.#readNow(query, age, caller));
+    const caller = query.rangeEnd.length === 0 ? undefined : new RangeCaller(call);
+    const read = this.#timed("range", (age) => this.#readNow(query, age, caller, taker));
     return this.#context.atReadPoint(level, call, readOf(query), read, () => checkKey(query.key));
   }
 
@@ -89,13 +89,14 @@ export class ReplicatedKv implements KvService {
     query: RangeQuery,
     ageMilliseconds: number | undefined,
     caller: RangeCaller | undefined,
+    taker: KeyValueTaker | undefined,
   ): RangeAnswer | Promise<RangeAnswer> {
     const { state, turns } = this.#context;
     state.counts.ranges += 1;
     // Of this moment, as the cursor is: a client that lists and then watches from the header's revision on must
     // miss nothing that was written while the list was read.
     const header = this.#context.header();
-    const found = readRange(query, state, turns, caller);
+    const found = readRange(query, state, turns, caller, taker);
     if (found instanceof Promise) {
       return found.then((result) => ({ header, ...result, ageMilliseconds }));
     }
@@ -138,12 +139,12 @@ export class ReplicatedKv implements KvService {
     });
   }
 
-  async txn(op: TxnOp, options: { serializable: boolean }, call: CallContext): Promise<TxnAnswer> {
+  async txn(op: TxnOp, options: TxnOptions, call: CallContext): Promise<TxnAnswer> {
     checkTxn(op, this.#context.config.txnOpsMax);
     if (onlyReads(op)) {
       const needs: Need = (judged) => operationRefusal(op, judged);
       const caller = new RangeCaller(call);
-      const read = this.#timed("txn", () => this.#readTxnNow(op, caller));
+      const read = this.#timed("txn", () => this.#readTxnNow(op, caller, options));
       return this.#context.atReadPoint(options, call, needs, read);
     }
     this.#checkSize(op);
@@ -158,7 +159,11 @@ export class ReplicatedKv implements KvService {
   }
 
   /** All of its ranges at this moment's revision; large ones in steps. */
-  #readTxnNow(op: TxnOp, caller: RangeCaller): TxnAnswer | Promise<TxnAnswer> {
+  #readTxnNow(
+    op: TxnOp,
+    caller: RangeCaller,
+    { takerAt }: TxnOptions,
+  ): TxnAnswer | Promise<TxnAnswer> {
     const { state, turns } = this.#context;
     const plan = planReadTxn(op, state.store, state.lessor);
     if (plan.kind === "refused") throw rpcError(plan.code);
@@ -166,7 +171,15 @@ export class ReplicatedKv implements KvService {
     state.counts.ranges += ranges.length;
     state.counts.transaction(ranges.length);
     const header = this.#context.header();
-    const found = ranges.map((range) => readRange(range, state, turns, caller));
+    const found = ranges.map((range, position) =>
+      readRange(
+        range,
+        state,
+        turns,
+        caller,
+        range.rangeEnd.length === 0 ? undefined : takerAt?.(position),
+      ),
+    );
     const answer = (read: readonly RangeResult[]): TxnAnswer => ({
       header,
       succeeded,

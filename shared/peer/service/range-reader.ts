@@ -19,13 +19,10 @@ export interface ReadableState {
 /** For whom a range is read. Made when the call begins: later it may have ended without notice. */
 export class RangeCaller {
   hasLeft = false;
-  /** As `MvccStore.openRange` has it. */
-  readonly taker: KeyValueTaker | undefined;
   /** Wakes those of its reads that pause. */
   readonly paused = new Set<() => void>();
 
-  constructor(call: CallContext, taker?: KeyValueTaker) {
-    this.taker = taker;
+  constructor(call: CallContext) {
     call.onCancel(() => {
       this.hasLeft = true;
       for (const wake of this.paused) wake();
@@ -43,13 +40,14 @@ const NOTHING: RangeResult = { kvs: [], count: 0, more: false };
 
 /**
  * The result at once where that is cheap or fits one portion; else a promise. Throws `RpcError` for
- * refused revisions.
+ * refused revisions. `taker`: as `MvccStore.openRange` has it.
  */
 export function readRange(
   query: RangeQuery,
   state: ReadableState,
   turns: Turns,
   caller?: RangeCaller,
+  taker?: KeyValueTaker,
 ): RangeResult | Promise<RangeResult> {
   const { store } = state;
   if (isPlainPoint(query)) {
@@ -61,7 +59,7 @@ export function readRange(
     if ("code" in result) throw rpcError(result.code);
     return result;
   }
-  const cursor = store.openRange(query, caller?.taker);
+  const cursor = store.openRange(query, taker);
   if ("code" in cursor) throw rpcError(cursor.code);
   return runCursor(cursor, state, turns, caller);
 }

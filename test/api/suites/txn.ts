@@ -5,6 +5,8 @@ import {
   Compare_CompareResult as Is,
   Compare_CompareTarget as Of,
   CompareSchema,
+  RangeRequest_SortOrder as SortOrder,
+  RangeRequest_SortTarget as SortTarget,
   type RequestOpSchema,
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import type { ErrorCode } from "../../../shared/api/errors.ts";
@@ -272,6 +274,29 @@ export const txnEffects: ApiSuite = (test) => {
     expect(new Set(response.events.map((event) => event.kv?.modRevision))).toEqual(
       new Set([revision]),
     );
+  });
+
+  test("txn: each range of a read-only one answers as it does alone", async (c) => {
+    const lease = await c.grant();
+    await c.put("a", "long ".repeat(20_000), { lease });
+    await c.put("b", "2");
+    await c.put("c", "1");
+    const ranges: RangeInit[] = [
+      { key: c.key("a") },
+      c.everything,
+      { key: c.key("none") },
+      { ...c.everything, limit: 2n, keysOnly: true },
+      { ...c.everything, countOnly: true },
+      { ...c.everything, sortTarget: SortTarget.VALUE, sortOrder: SortOrder.ASCEND },
+      { key: c.key("b") },
+    ];
+    const success = ranges.map((value): Op => ({ request: { case: "requestRange", value } }));
+    const { responses } = await c.client.txn({ success });
+    for (const [position, range] of ranges.entries()) {
+      const { kvs, more, count } = await c.client.range(range);
+      expect(responses[position]?.response.value).toMatchObject({ kvs, more, count });
+    }
+    expect(first((await c.range("a")).kvs).lease).toBe(lease);
   });
 
   test("txn: read-only and serializable ones are answered", async (c) => {

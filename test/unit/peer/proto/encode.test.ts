@@ -108,6 +108,25 @@ test("a range whose key-values fill several parts, one of them larger than any",
   agree(parts, wholeOf(encodeRangeResponse(answer)));
 });
 
+test("a single key with a long value, which is sent as it is", () => {
+  const value = fc
+    .integer({ min: 16_384, max: 17_000 })
+    .map((length) => new Uint8Array(length).fill(length));
+  const long = fc.tuple(keyValue, value).map(([kv, value]) => ({ ...kv, value }));
+  const answers = fc.record({ header, kvs: fc.tuple(long), count, more: fc.boolean() });
+  fc.assert(
+    fc.property(answers, (answer) => {
+      const message = create(
+        RangeResponseSchema,
+        rangeMessage(headerMessage(answer.header), answer),
+      );
+      const parts = encodeRangeResponse(answer);
+      agree(parts, toBinary(RangeResponseSchema, message));
+      expect(Array.isArray(parts) && parts.includes(answer.kvs[0].value)).toBe(true);
+    }),
+  );
+});
+
 test("delete range", () => {
   const answers = fc.record({ header, deleted: count, previous: fc.array(keyValue) });
   fc.assert(
@@ -159,6 +178,25 @@ test("transactions, nested ones too", () => {
         responses: answer.results.map(opResultMessage),
       });
       agree(encodeTxnResponse(answer), toBinary(TxnResponseSchema, message));
+    }),
+  );
+});
+
+test("transactions whose ranges were encoded while they were read", () => {
+  const range = fc.record({
+    kind: fc.constant("range" as const),
+    revision: count,
+    result: fc.record({ kvs: fc.array(keyValue, { maxLength: 30 }), count, more: fc.boolean() }),
+  });
+  const answers = fc.record({ header, succeeded: fc.boolean(), results: fc.array(range) });
+  fc.assert(
+    fc.property(answers, (answer) => {
+      const encoded = answer.results.map(({ result }) => new EncodedKeyValues().parts(result.kvs));
+      const results = answer.results.map((each) => ({
+        ...each,
+        result: { ...each.result, kvs: [] },
+      }));
+      agree(encodeTxnResponse({ ...answer, results, encoded }), wholeOf(encodeTxnResponse(answer)));
     }),
   );
 });

@@ -1,0 +1,61 @@
+/** Requests of more keys than a member's heap could hold as objects. */
+import { afterEach, expect, test } from "vitest";
+import { errorText } from "../../shared/api/errors.ts";
+import { utf8 } from "../../shared/base/bytes.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
+import { startQuorate, type Cluster } from "../support/processes/cluster.ts";
+import { EtcdClient } from "../support/clients/etcd-client.ts";
+import { GrpcChannel } from "../support/clients/rpc-channel.ts";
+
+const HEAP_MEBIBYTES = 100;
+const PUTS_PER_TXN = 1000;
+
+const keyOf = (at: number): Uint8Array => utf8(`k${String(at).padStart(9, "0")}`);
+const ALL = { key: keyOf(0), rangeEnd: utf8("l") };
+
+let cluster: Cluster | undefined;
+
+afterEach(() => cluster?.stop());
+
+/** A client of a member with at least so many keys. */
+async function memberWith(count: number): Promise<EtcdClient> {
+  cluster = await startQuorate({
+    flags: [`--max-txn-ops=${PUTS_PER_TXN}`],
+    env: { NODE_OPTIONS: `--max-old-space-size=${HEAP_MEBIBYTES} --max-semi-space-size=1` },
+  });
+  const client = new EtcdClient(new GrpcChannel(cluster.addresses[0] ?? ""));
+  for (let from = 0; from < count; from += PUTS_PER_TXN) {
+    const success = Array.from({ length: PUTS_PER_TXN }, (_, at) => ({
+      request: { case: "requestPut" as const, value: { key: keyOf(from + at) } },
+    }));
+    await client.txn({ success });
+  }
+  return client;
+}
+
+// Such a delete would end the member, and again at each start, because it would be in the log.
+test("a delete is refused at once, and works in parts", async () => {
+  // The heap's limit is a little above what the flag says.
+  const count = (1.1 * HEAP_MEBIBYTES * 2 ** 20) / LIMITS.deletedKeyHeapBytes;
+  const client = await memberWith(count);
+  await expect(client.deleteRange(ALL)).rejects.toThrow(errorText("requestTooLarge"));
+  const half = keyOf(Math.floor(count / 2));
+  await client.deleteRange({ ...ALL, rangeEnd: half });
+  await client.deleteRange({ ...ALL, key: half });
+  expect((await client.range({ ...ALL, countOnly: true })).count).toBe(0n);
+  client.close();
+}, 120_000);
+
+test("a transaction that only reads is answered whole", async () => {
+  const [keys, ranges] = [50_000, 10];
+  const client = await memberWith(keys);
+  const success = Array.from({ length: ranges }, () => ({
+    request: { case: "requestRange" as const, value: ALL },
+  }));
+  const { responses } = await client.txn({ success }, { timeoutMilliseconds: 60_000 });
+  const read = responses.map(
+    ({ response }) => response.case === "responseRange" && response.value.kvs.length,
+  );
+  expect(read).toEqual(Array.from({ length: ranges }, () => keys));
+  client.close();
+}, 120_000);
