@@ -19,6 +19,8 @@ export interface MessageSink {
 }
 
 const FIRST_CAPACITY = 64 * 1024;
+/** Each buffer that a message outgrows is garbage: a third of the last one's size together. */
+const GROWTH = 4;
 
 export class MessageReader {
   readonly #sink: MessageSink;
@@ -111,7 +113,7 @@ export class MessageReader {
     if (partial === undefined) return chunk.length;
     const target = this.#length < PREFIX_BYTES ? PREFIX_BYTES : this.#wholeBytes(partial);
     const taken = Math.min(target - this.#length, chunk.length - at);
-    const room = this.#length + taken <= partial.length ? partial : this.#double(partial, target);
+    const room = this.#length + taken <= partial.length ? partial : this.#grow(partial, target);
     if (room === undefined) return chunk.length;
     chunk.copy(room, this.#length, at, at + taken);
     this.#length += taken;
@@ -128,8 +130,8 @@ export class MessageReader {
     return PREFIX_BYTES + readUint32(partial, 1);
   }
 
-  #double(partial: Buffer, whole: number): Buffer | undefined {
-    this.#partial = this.#grown(partial, Math.max(2 * partial.length, FIRST_CAPACITY), whole);
+  #grow(partial: Buffer, whole: number): Buffer | undefined {
+    this.#partial = this.#grown(partial, Math.max(GROWTH * partial.length, FIRST_CAPACITY), whole);
     return this.#partial;
   }
 }

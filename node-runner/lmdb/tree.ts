@@ -35,9 +35,10 @@ const slab = new Slab();
  */
 function copyOf(source: Bytes, start: number, end: number): Bytes {
   const length = end - start;
+  if (length > 64)
+    return slab.copyOf(new Uint8Array(source.buffer, source.byteOffset + start, length));
   const copy = slab.take(length);
-  if (length > 64) copy.set(new Uint8Array(source.buffer, source.byteOffset + start, length));
-  else for (let at = 0; at < length; at += 1) copy[at] = source[start + at] as number;
+  for (let at = 0; at < length; at += 1) copy[at] = source[start + at] as number;
   return copy;
 }
 

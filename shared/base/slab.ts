@@ -31,6 +31,8 @@ export class Slab {
   }
 
   copyOf(source: Bytes): Bytes {
+    // Made from another array, its memory isn't cleared first.
+    if (source.length > CUT_BYTES_MAX) return new Uint8Array(source);
     const copy = this.take(source.length);
     copy.set(source);
     return copy;
