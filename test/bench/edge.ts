@@ -3,13 +3,10 @@
  * beside a Worker that only passes its requests on to a member, one that says hello, and the least that an edge could
  * do for a get: the same call of a member, and an answer with the same headers.
  *
- *     npx node test/bench/edge.ts [--rounds 5] [--seconds 2] [--write]
- *
  * The Workers share one workerd and take turns under 20 callers. Every answer is checked. The callers and the members
  * run beside it on the same processors, so requests a second mean little here.
  */
 import { join } from "node:path";
-import { parseArgs } from "node:util";
 import { Log, LogLevel, Miniflare, convertV4MiniflareOptions } from "miniflare";
 import { unstable_getMiniflareWorkerOptions as miniflareWorkerOptions } from "wrangler";
 import { bundle } from "../../node-runner/start/edge.ts";
@@ -22,12 +19,12 @@ import { LINK_VERSION } from "../../shared/wire/link.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { median } from "./compare.ts";
 import { usageOfAll } from "./process-usage.ts";
-import { loadLine, machineLine } from "./report.ts";
-import { writeSection } from "./results-file.ts";
+import { machineLine } from "./report.ts";
 import { startMembers } from "./sides.ts";
 import { workerdPids } from "./watched-edge.ts";
 
 const CONFIG = join(import.meta.dirname, "..", "..", "wrangler.toml");
+const MEMBERS = 3;
 const CALLERS = 20;
 const KEY = "bench";
 const VALUE = "v".repeat(256);
@@ -200,48 +197,54 @@ async function costOf({ name, call }: Load, pid: number, seconds: number): Promi
   return (1e6 * (usageOfAll([pid]).cpuSeconds - before)) / calls;
 }
 
-const { values } = parseArgs({
-  options: {
-    rounds: { type: "string", default: "5" },
-    seconds: { type: "string", default: "2" },
-    write: { type: "boolean", default: false },
-  },
-});
-const seconds = Number(values.seconds);
-console.log(`${machineLine()}; ${loadLine()}`);
-const cluster = await startMembers("quorate", 3);
-try {
-  const workers = await startWorkers(cluster.addresses.map((address) => `http://${address}`));
-  const { loads, close } = loadsOf(workers);
-  try {
-    const costs = new Map(loads.map(({ name }) => [name, [] as number[]]));
-    // The first round compiles the code, and the first put makes the key that gets ask for.
-    const [puts, gets] = [loads.filter(({ like }) => like.endsWith("put")), loads];
-    for (const load of [...puts, ...gets]) await costOf(load, workers.pid, seconds / 2);
-    for (let round = 0; round < Number(values.rounds); round += 1) {
-      for (const load of round % 2 === 0 ? loads : loads.toReversed()) {
-        costs.get(load.name)?.push(await costOf(load, workers.pid, seconds));
-      }
+interface Rounds {
+  readonly rounds: number;
+  readonly seconds: number;
+}
+
+/** By the name of each load: its cost in each round. */
+async function costsOf(
+  loads: readonly Load[],
+  pid: number,
+  { rounds, seconds }: Rounds,
+): Promise<ReadonlyMap<string, readonly number[]>> {
+  const costs = new Map(loads.map(({ name }) => [name, [] as number[]]));
+  // The first round compiles the code, and the first put makes the key that gets ask for.
+  const puts = loads.filter(({ like }) => like.endsWith("put"));
+  for (const load of [...puts, ...loads]) await costOf(load, pid, seconds / 2);
+  for (let round = 0; round < rounds; round += 1) {
+    console.log(`  round ${round + 1}`);
+    for (const load of round % 2 === 0 ? loads : loads.toReversed()) {
+      costs.get(load.name)?.push(await costOf(load, pid, seconds));
     }
-    const rows = loads.map(({ name, like }) => {
-      const own = costs.get(name) ?? [];
-      const ratios = own.map((cost, round) => cost / (costs.get(like)?.[round] ?? Number.NaN));
-      const spread = `${Math.min(...ratios).toFixed(2)}-${Math.max(...ratios).toFixed(2)}`;
-      return `| ${name} | ${median(own).toFixed(0)} | **${median(ratios).toFixed(2)}** (${spread}) |`;
-    });
-    const text = [
-      `${values.rounds} rounds of ${seconds} s, ${CALLERS} callers, 3 members, ${loadLine()}.`,
-      "",
-      "| request | CPU of workerd, us | times one that is passed on (min-max) |",
-      "| --- | --- | --- |",
-      ...rows,
-    ].join("\n");
-    console.log(`\n${text}`);
-    if (values.write) writeSection("npx node test/bench/edge.ts --write", text);
-  } finally {
-    close();
-    await workers.stop();
   }
-} finally {
-  await cluster.stop();
+  return costs;
+}
+
+function tableOf(loads: readonly Load[], costs: ReadonlyMap<string, readonly number[]>): string {
+  const rows = loads.map(({ name, like }) => {
+    const own = costs.get(name) ?? [];
+    const ratios = own.map((cost, round) => cost / (costs.get(like)?.[round] ?? Number.NaN));
+    const spread = `${Math.min(...ratios).toFixed(2)}-${Math.max(...ratios).toFixed(2)}`;
+    return `| ${name} | ${median(own).toFixed(0)} | **${median(ratios).toFixed(2)}** (${spread}) |`;
+  });
+  return [
+    "| request | CPU of workerd, us | times one that is passed on (min-max) |",
+    "| --- | --- | --- |",
+    ...rows,
+  ].join("\n");
+}
+
+/** The table, behind a line that says how it came about. */
+export async function measureEdge({ rounds, seconds }: Rounds): Promise<string> {
+  await using ends = new AsyncDisposableStack();
+  const cluster = await startMembers("quorate", MEMBERS);
+  ends.defer(() => cluster.stop());
+  const workers = await startWorkers(cluster.addresses.map((address) => `http://${address}`));
+  ends.defer(() => workers.stop());
+  const { loads, close } = loadsOf(workers);
+  ends.defer(close);
+  const table = tableOf(loads, await costsOf(loads, workers.pid, { rounds, seconds }));
+  const method = `${rounds} rounds of ${seconds} s, ${CALLERS} callers, ${MEMBERS} members.`;
+  return `${machineLine()}. ${method}\n\n${table}`;
 }

@@ -4,10 +4,11 @@
  */
 import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import type { Prng } from "../../shared/base/prng.ts";
-import type { Member } from "../support/processes/cluster.ts";
+import type { Cluster, Member } from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { putAll, restart } from "./big-store.ts";
+import type { CompareOptions } from "./compare.ts";
 import { drive, runLoad, type LoadOptions } from "./load.ts";
 import {
   grantRequest,
@@ -25,7 +26,7 @@ import {
 import { usageOfAll, type Usage } from "./process-usage.ts";
 import { Run, sleep } from "./run.ts";
 import type { Script } from "./scripts.ts";
-import { startMembers } from "./sides.ts";
+import { startMembers, type Side } from "./sides.ts";
 
 /** What `--growth all` runs. */
 export const USUAL_DIMENSIONS = [
@@ -78,8 +79,16 @@ interface Place {
   readonly members: readonly Member[];
 }
 
+export interface GrowthOptions extends Pick<CompareOptions, "sides" | "etcd"> {
+  /** Larger sizes are left out. */
+  readonly largest: number;
+}
+
 async function onMembers<T>(count: number, use: (place: Place) => Promise<T>): Promise<T> {
-  const cluster = await startMembers("quorate", count, { flags: ROOM });
+  return onCluster(await startMembers("quorate", count, { flags: ROOM }), use);
+}
+
+async function onCluster<T>(cluster: Cluster, use: (place: Place) => Promise<T>): Promise<T> {
   const { addresses, members } = cluster;
   try {
     return await use({ addresses, members, pids: members.map(({ child }) => child.pid) });
@@ -303,15 +312,24 @@ function renewal(prng: Prng, leases: number): Script {
   };
 }
 
-async function growValues(sizes: readonly number[], onRow: (row: Row) => void): Promise<void> {
+/** Quorate's figures, then etcd's: the comparison of all loads has values of one size only. */
+async function growValues(
+  sizes: readonly number[],
+  onRow: (row: Row) => void,
+  { sides, etcd }: GrowthOptions,
+): Promise<void> {
   const keys = 100;
-  for (const bytes of sizes) {
-    await onMembers(1, async (place) => {
+  const figuresOf = async (side: Side, bytes: number): Promise<readonly number[]> => {
+    if (!sides.includes(side)) return [Number.NaN, Number.NaN, Number.NaN];
+    return onCluster(await startMembers(side, 1, { flags: ROOM, etcd }), async (place) => {
       await putMany(place.addresses[0] as string, { to: keys, bytes });
       const put = await costOf(place, { clients: 10, script: puts(keys, bytes) });
       const get = await costOf(place, { clients: 10, script: ranges(keys, {}) });
-      onRow([bytes, put, get, anonymousMebibytes(place.pids)]);
+      return [put, get, anonymousMebibytes(place.pids)];
     });
+  };
+  for (const bytes of sizes) {
+    onRow([bytes, ...(await figuresOf("quorate", bytes)), ...(await figuresOf("etcd", bytes))]);
   }
 }
 
@@ -329,7 +347,11 @@ async function growMembers(sizes: readonly number[], onRow: (row: Row) => void):
 
 interface Growth {
   readonly heads: readonly string[];
-  readonly run: (sizes: readonly number[], onRow: (row: Row) => void) => Promise<void>;
+  readonly run: (
+    sizes: readonly number[],
+    onRow: (row: Row) => void,
+    options: GrowthOptions,
+  ) => Promise<void>;
 }
 
 const PUT = "put, us";
@@ -352,7 +374,10 @@ const GROWTHS: Readonly<Record<Dimension, Growth>> = {
   clients: { heads: [PUT, GET, MEMORY], run: growClients },
   watchers: { heads: ["event, us", MEMORY], run: growWatchers },
   leases: { heads: ["grant, us", "renewal, us", MEMORY], run: growLeases },
-  bytes: { heads: [PUT, GET, MEMORY], run: growValues },
+  bytes: {
+    heads: [PUT, GET, MEMORY, `etcd: ${PUT}`, `etcd: ${GET}`, `etcd: ${MEMORY}`],
+    run: growValues,
+  },
   members: { heads: [PUT, GET, MEMORY], run: growMembers },
   mebibytes: {
     heads: [GET, "defragmentation, s", "restart, ms", MEMORY, "database MiB"],
@@ -360,21 +385,22 @@ const GROWTHS: Readonly<Record<Dimension, Growth>> = {
   },
 };
 
-/** Up to `largest` of each kind; `onRow` hears of each row as it is measured. */
+/** `onRow` hears of each row as it is measured. */
 export async function measureGrowth(
   dimensions: readonly Dimension[],
-  largest: number,
+  options: GrowthOptions,
   onRow: (dimension: Dimension, text: string) => void,
 ): Promise<GrowthTable[]> {
   const tables: GrowthTable[] = [];
   for (const dimension of dimensions) {
     const { heads, run } = GROWTHS[dimension];
     const rows: Row[] = [];
-    const sizes = SIZES[dimension].filter((size) => size <= largest);
-    await run(sizes, (row) => {
+    const sizes = SIZES[dimension].filter((size) => size <= options.largest);
+    const take = (row: Row): void => {
       rows.push(row);
       onRow(dimension, row.map((value) => Number(value.toPrecision(3))).join(", "));
-    });
+    };
+    await run(sizes, take, options);
     tables.push({ dimension, heads, rows });
   }
   return tables;
@@ -382,14 +408,14 @@ export async function measureGrowth(
 
 export function growthText(tables: readonly GrowthTable[]): string {
   const line = (cells: readonly string[]) => `| ${cells.join(" | ")} |`;
+  const figure = (value: number): string =>
+    Number.isNaN(value) ? "-" : value.toFixed(value < 99.5 ? 1 : 0);
   return tables
     .map(({ dimension, heads, rows }) =>
       [
         line([dimension, ...heads]),
         line([dimension, ...heads].map(() => "---")),
-        ...rows.map(([size, ...figures]) =>
-          line([String(size), ...figures.map((value) => value.toFixed(value < 99.5 ? 1 : 0))]),
-        ),
+        ...rows.map(([size, ...figures]) => line([String(size), ...figures.map(figure)])),
       ].join("\n"),
     )
     .join("\n\n");

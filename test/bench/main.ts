@@ -46,14 +46,15 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
                         delivered): all these unless given
                         serializable (a get from a member's own data), txn (compare-and-set of an own key)
                         idle (memory and CPU of connections), floor (h2load's view, one member),
-                        bigstore (a million keys: memory, size, restart; one member)
+                        bigstore (a million keys: memory, size, restart; one member),
+                        edge (CPU of a request through the edge, beside a Worker that only passes it on)
   --clients 1,100,1000  clients, each with one call under way; unless given, put runs with all three, range with 1 and
                         100, watch with 1000 and the others with 100
   --connections 10      connections for all clients
   --to members|leader   connections go to all members in turns (default) or to the leader only
-  --growth LIST         instead of the comparison: how Quorate's cost grows with keys, clients, watchers, leases, bytes
-                        (of a value) and members; all: these six, half an hour. Not among them: mebibytes (of a
-                        database), which writes up to 20 GB
+  --growth [LIST]       instead of the comparison: how Quorate's cost grows with keys, clients, watchers, leases, bytes
+                        (of a value, beside etcd) and members; all, or no list: these six, ten minutes. Not among them:
+                        mebibytes (of a database), which writes up to 20 GB
   --largest N           the largest size of --growth (1000000); 10000000 keys take 5 GB of disk and half an hour
   --sides etcd,quorate  which sides run
   --etcd PATH           the etcd to compare with, instead of the one in PATH
@@ -82,7 +83,7 @@ const USUAL_CLIENTS: Partial<Record<Workload, number[]>> = {
   keepalive: [100],
   watch: [1000],
 };
-const OTHERS = ["idle", "floor", "bigstore"] as const;
+const OTHERS = ["idle", "floor", "bigstore", "edge"] as const;
 const BIG_STORE_KEYS = 1_000_000;
 
 function list<Item extends string>(text: string, allowed: readonly Item[], flag: string): Item[] {
@@ -106,6 +107,14 @@ function growthOf(text: string | undefined): readonly Dimension[] {
   return text === "all" ? USUAL_DIMENSIONS : list(text, DIMENSIONS, "growth");
 }
 
+/** `--growth` alone stands for `--growth all`: `parseArgs` knows no optional values. */
+function withGrowthList(args: readonly string[]): string[] {
+  const isAlone = (position: number): boolean => args[position + 1]?.startsWith("--") ?? true;
+  return args.map((arg, position) =>
+    arg === "--growth" && isAlone(position) ? "--growth=all" : arg,
+  );
+}
+
 /** A program by its path, or by its name in PATH. */
 function program(name: string, flag: string): string {
   const path = name.includes("/") ? name : findTool(name);
@@ -117,6 +126,7 @@ function readOptions() {
   const string = { type: "string" } as const;
   const boolean = { type: "boolean" } as const;
   const { values } = parseArgs({
+    args: withGrowthList(process.argv.slice(2)),
     options: {
       members: string,
       clients: string,
@@ -271,11 +281,21 @@ function tell(options: Options, workload: string, rows: readonly unknown[], tabl
   if (options.write) writeSection(`npm run bench -- --workload ${workload} --write`, text);
 }
 
-async function tellGrowth({ growth, largest, write }: Options): Promise<void> {
-  const tables = await measureGrowth(growth, largest, (dimension, text) =>
+async function tellEdge({ others, compare, seconds, write }: Options): Promise<void> {
+  if (!others.includes("edge")) return;
+  console.log("\nedge");
+  // Only this part needs wrangler, which takes a second to load.
+  const { measureEdge } = await import("./edge.ts");
+  const text = await measureEdge({ rounds: compare.rounds, seconds });
+  console.log(`\n${text}`);
+  if (write) writeSection("npm run bench -- --workload edge --write", text);
+}
+
+async function tellGrowth({ growth, largest, write, compare }: Options): Promise<void> {
+  const tables = await measureGrowth(growth, { ...compare, largest }, (dimension, text) =>
     console.log(`  ${dimension}: ${text}`),
   );
-  const text = `${machineLine()}.\n\n${growthText(tables)}`;
+  const text = `${conditionsOf({ ...compare, tool: undefined })}\n\n${growthText(tables)}`;
   console.log(`\n${text}`);
   if (write) writeSection("npm run bench -- --growth all --write", text, replaceTables);
 }
@@ -299,6 +319,7 @@ async function main(): Promise<number> {
   tell(options, "idle", idleRows, idleTable(idleRows));
   const stores = await measureBigStores(options);
   tell(options, "bigstore", stores, bigStoreTable(stores));
+  await tellEdge(options);
   const runs = results.flatMap((result) => [...result.rounds.values()].flat());
   const failed = floors.some(({ result }) => result.failed > 0);
   return failed || runs.some((run) => run.errors > 0) ? 1 : 0;

@@ -15,6 +15,8 @@ export interface Figures {
   readonly p99Milliseconds: number | null;
   readonly serverMicroseconds: number;
   readonly rssMebibytes: number;
+  /** The part of it that no file backs. */
+  readonly anonymousMebibytes: number;
 }
 
 export interface Comparison {
@@ -50,6 +52,7 @@ function figuresOf(runs: readonly Measured[]): Figures {
     p99Milliseconds: Number.isNaN(p99) ? null : p99,
     serverMicroseconds: middle((one) => one.serverMicroseconds),
     rssMebibytes: middle((one) => one.rssBytes / MIB),
+    anonymousMebibytes: middle((one) => one.anonymousBytes / MIB),
   };
 }
 
@@ -129,6 +132,7 @@ export function multiple({ etcd, quorate }: Comparison, pick: Pick): number {
 export const P99: Pick = (one) => one.p99Milliseconds;
 export const CPU: Pick = (one) => one.serverMicroseconds;
 export const MEMORY: Pick = (one) => one.rssMebibytes;
+const ANONYMOUS: Pick = (one) => one.anonymousMebibytes;
 
 export function geometricMean(values: readonly number[]): number {
   const known = values.filter((value) => !Number.isNaN(value));
@@ -144,7 +148,7 @@ function tableRow(cells: readonly string[]): string {
 
 export function speedTable({ rows }: Speed): string {
   const heads = "members,load,requests/s,spread,p99 ms,CPU us a request,memory MiB".split(",");
-  heads.push("cold: requests/s", "cold: p99", "cold: CPU");
+  heads.push("anonymous MiB", "cold: requests/s", "cold: p99", "cold: CPU");
   const lines = [tableRow(heads), tableRow(heads.map(() => "---"))];
   const both = (comparison: Comparison, pick: Pick, digits: number) => {
     const sides = [comparison.etcd, comparison.quorate].map((side) => pick(side));
@@ -164,6 +168,7 @@ export function speedTable({ rows }: Speed): string {
         both(warm, P99, 1),
         both(warm, CPU, 0),
         both(warm, MEMORY, 0),
+        both(warm, ANONYMOUS, 0),
         short(cold.ratio[0]),
         short(multiple(cold, P99)),
         short(multiple(cold, CPU)),
@@ -180,6 +185,7 @@ export function speedTable({ rows }: Speed): string {
       `**${mean(({ warm }) => multiple(warm, P99))}**`,
       `**${mean(({ warm }) => multiple(warm, CPU))}**`,
       `**${mean(({ warm }) => multiple(warm, MEMORY))}**`,
+      `**${mean(({ warm }) => multiple(warm, ANONYMOUS))}**`,
       mean(({ cold }) => cold.ratio[0]),
       mean(({ cold }) => multiple(cold, P99)),
       mean(({ cold }) => multiple(cold, CPU)),

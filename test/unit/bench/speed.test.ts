@@ -60,6 +60,7 @@ test("the table says multiples of etcd, and what can't be told as -", () => {
   expect(first).toContain(
     "| 1 | put, 100 clients | **3.00** 100 / 200 | 2.00-4.00 | **0.50** 10.0 / 5.0 | **0.25** 40 / 10 |",
   );
+  expect(first).toContain("| **1.00** 50 / 50 | **1.00** 1 / 1 |");
   expect(second).toContain("event to a watcher of 10 keys, 100 watchers");
   const unknown = { ...speed.rows[0]?.warm.etcd, p99Milliseconds: null };
   const [untold] = speed.rows.map((one) => ({ ...one, warm: { ...one.warm, etcd: unknown } }));
