@@ -26,12 +26,21 @@ export const PEER_FLAGS = ["--max-semi-space-size=16"];
  * - Buffers count towards a limit of their own, as in later versions of V8. Otherwise each one counts as old
  *   (`Heap::OldGenerationSpaceAvailable`), and a full collection follows every 50 MB of short-lived ones. That is 40 % of
  *   the CPU of a member that serves large values or 1000 watchers.
+ * - Young buffers are collected once they have 8 MB instead of 64 (`Heap::AllocateExternalBackingStore`). The young
+ *   generation keeps the size that `PEER_FLAGS` gives it.
+ * - Heap and buffers grow by half between two full collections. By V8's own rule a member that takes puts has a third
+ *   more memory.
  *
  * Fewer threads for the compilers, a lower priority for them, and less inlining don't make the first seconds faster.
  * Large pages for Node's code (`--use-largepages`) take 10 MB and save nothing.
  */
 export const PEER_SETTING = process.versions.node.startsWith("24.")
-  ? "--no-maglev-destroy-on-background --external-memory-accounted-in-global-limit"
+  ? [
+      "--no-maglev-destroy-on-background",
+      "--external-memory-accounted-in-global-limit",
+      "--scavenger-max-new-space-capacity-mb=4",
+      "--heap-growing-percent=50",
+    ].join(" ")
   : undefined;
 
 /**
