@@ -3,13 +3,8 @@
  * (https://github.com/libuv/libuv/pull/3696), and under load a turn takes milliseconds. With one socket the last of 500
  * clients that came at once, as after a restart, waited for seconds. The kernel spreads them over several.
  */
-import {
-  createServer,
-  type AddressInfo,
-  type ListenOptions,
-  type Server,
-  type Socket,
-} from "node:net";
+import * as net from "node:net";
+import type { AddressInfo, ListenOptions, Server, Socket } from "node:net";
 import { LIMITS } from "../../shared/base/limits.ts";
 
 export interface ListenersOptions {
@@ -27,8 +22,26 @@ const SOCKET_OPTIONS = {
   keepAliveInitialDelay: LIMITS.tcpKeepaliveSeconds * 1000,
 } as const;
 
-/** Elsewhere the system gives all connections to one of several sockets, or refuses them. */
-const SPREADS = process.platform === "linux";
+/**
+ * Other systems give all connections to one of several sockets, or refuse them. Before 24.19, Node can't bind a socket
+ * without listening (`checkFree`).
+ */
+const SPREADS = process.platform === "linux" && "BoundSocket" in net;
+
+/**
+ * Throws if somebody listens at the address: sockets that share a port would also share it with another process. The
+ * probe doesn't listen itself. The kernel would take callers for it, and reset them when it closes.
+ */
+function checkFree({ host, port, reusePort }: ListenOptions): void {
+  for (const each of host === undefined ? ["::", "0.0.0.0"] : [host]) {
+    try {
+      new net.BoundSocket({ host: each, port, reusePort }).close();
+    } catch (error) {
+      // Listening tells of other faults, unless they are only that the machine has no IPv6.
+      if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") throw error;
+    }
+  }
+}
 
 export class Listeners {
   readonly #options: ListenersOptions;
@@ -42,20 +55,16 @@ export class Listeners {
     this.#options = options;
   }
 
-  /** Rejects when the address can't be bound. `count` is for a port that is known. */
+  /** Rejects when the address can't be bound. `count` is for a port that is known, and a host that is no name. */
   async listen(options: ListenOptions, count = 1): Promise<AddressInfo> {
-    const first = await this.#open(options);
-    const address = first.address() as AddressInfo;
-    if (count === 1 || !SPREADS || (options.port ?? 0) === 0) return address;
-    // Sockets that share a port would also share it with another process: the first one made sure that there is none.
-    // It closes in the turn in which it began to listen, so nobody was taken by it.
-    first.close();
+    if (count === 1 || !SPREADS || (options.port ?? 0) === 0) return this.#open(options);
+    checkFree(options);
     const opening = Array.from({ length: count }, () =>
       this.#open({ ...options, reusePort: true }),
     );
-    const failed = (await Promise.allSettled(opening)).find((each) => each.status === "rejected");
-    if (failed !== undefined) throw failed.reason;
-    return address;
+    // None is left to open after a failure, when the caller closes all.
+    await Promise.allSettled(opening);
+    return (await Promise.all(opening))[0] as AddressInfo;
   }
 
   /** Takes nobody new. Resolves once all connections are gone. */
@@ -66,14 +75,14 @@ export class Listeners {
     await Promise.all(closed);
   }
 
-  #open(options: ListenOptions): Promise<Server> {
+  #open(options: ListenOptions): Promise<AddressInfo> {
     return new Promise((resolve, reject) => {
-      const server = createServer(SOCKET_OPTIONS, (socket) => this.#take(socket));
+      const server = net.createServer(SOCKET_OPTIONS, (socket) => this.#take(socket));
       server.once("error", reject);
       server.listen({ backlog: LIMITS.connectionsWaitingMax, ...options }, () => {
         server.off("error", reject).on("error", (error) => this.#options.onError(error));
         this.#servers.add(server);
-        resolve(server);
+        resolve(server.address() as AddressInfo);
       });
     });
   }

@@ -1,7 +1,7 @@
 /** Several sockets that listen on one port. */
 import { once } from "node:events";
-import { connect, type Socket } from "node:net";
-import { afterEach, expect, test } from "vitest";
+import { connect, Server, type Socket } from "node:net";
+import { afterEach, expect, test, vi } from "vitest";
 import { Listeners } from "../../../../node-runner/http2/listeners.ts";
 import { freePorts } from "../../../support/processes/ports.ts";
 
@@ -63,6 +63,21 @@ test("a port that another one listens on is refused, however many sockets share 
   await expect(refused).rejects.toMatchObject({ code: "EADDRINUSE" });
   await first.listeners.close();
   await second.listeners.listen({ host: "127.0.0.1", port }, SOCKETS);
+});
+
+test("all addresses are refused while another one listens on one of them", async () => {
+  const [first, second] = [listenersWith(() => {}), listenersWith(() => {})];
+  const port = await freePort();
+  await first.listeners.listen({ host: "127.0.0.1", port }, SOCKETS);
+  const refused = second.listeners.listen({ port }, SOCKETS);
+  await expect(refused).rejects.toMatchObject({ code: "EADDRINUSE" });
+});
+
+test("a port opens without closing a socket that has listened, whose callers would be reset", async () => {
+  const port = await freePort();
+  using close = vi.spyOn(Server.prototype, "close");
+  await listenersWith(() => {}).listeners.listen({ host: "127.0.0.1", port }, SOCKETS);
+  expect(close).not.toHaveBeenCalled();
 });
 
 test("the limit holds for all sockets together, and who leaves makes room", async () => {
