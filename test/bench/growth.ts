@@ -64,6 +64,7 @@ const PAGE = 10;
 const PUTS_PER_TXN = 100;
 const BYTES_PER_TXN = 100_000;
 const TXNS_AT_ONCE = 20;
+const PROGRESS_MILLISECONDS = 30_000;
 const LEASE_TTL_SECONDS = 3600;
 const MIB = 1024 * 1024;
 /** Of the values that fill a database of a given size. */
@@ -173,6 +174,10 @@ async function putMany(
       await client.txn({ success });
     }
   };
+  using _progress = setInterval(
+    () => console.log(`  ${next} of ${to} keys`),
+    PROGRESS_MILLISECONDS,
+  );
   await Promise.all(Array.from({ length: TXNS_AT_ONCE }, write));
   client.close();
 }

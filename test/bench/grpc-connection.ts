@@ -161,8 +161,9 @@ export class GrpcConnection {
     const connection = new GrpcConnection(address);
     const socket = connection.#socket;
     await once(socket, "connect");
-    const settled = new Promise<void>((resolve) => {
+    const settled = new Promise<void>((resolve, reject) => {
       connection.#settled = resolve;
+      socket.once("close", () => reject(new Error(`${address} hung up before its settings`)));
     });
     const hello = Buffer.alloc(PREFACE.length + FRAME_HEADER_BYTES + 12 + FRAME_HEADER_BYTES + 4);
     PREFACE.copy(hello);
