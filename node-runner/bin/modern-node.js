@@ -24,12 +24,14 @@ export const PEER_FLAGS = ["--max-semi-space-size=16"];
  * - The functions of a request become hot together. Their compiler, Maglev, keeps what it needed for each until all are
  *   done; by the first flag it doesn't. A member with few requests takes some 10 MB less of 120, and no more CPU.
  * - Buffers count towards a limit of their own, as in later versions of V8. Otherwise each one counts as old
- *   (`Heap::OldGenerationSpaceAvailable`), and a full collection follows every 50 MB of short-lived ones. That is 40 % of
- *   the CPU of a member that serves large values or 1000 watchers.
+ *   (`Heap::OldGenerationSpaceAvailable`), and a full collection follows every 50 MB of short-lived ones. That is
+ *   40 % of the CPU of a member that serves large values or 1000 watchers.
  * - Young buffers are collected once they have 8 MB instead of 64 (`Heap::AllocateExternalBackingStore`). The young
  *   generation keeps the size that `PEER_FLAGS` gives it.
  * - Heap and buffers grow by half between two full collections. By V8's own rule a member that takes puts has a third
  *   more memory.
+ * - Maglev compiles a function after 200 calls, not 400, and 100 calls after it has met a new shape, not 500. The
+ *   first seconds take 1 to 10 % less CPU, most with few callers.
  *
  * Fewer threads for the compilers, a lower priority for them, and less inlining don't make the first seconds faster.
  * Large pages for Node's code (`--use-largepages`) take 10 MB and save nothing.
@@ -40,6 +42,8 @@ export const PEER_SETTING = process.versions.node.startsWith("24.")
       "--external-memory-accounted-in-global-limit",
       "--scavenger-max-new-space-capacity-mb=4",
       "--heap-growing-percent=50",
+      "--invocation-count-for-maglev=200",
+      "--minimum-invocations-after-ic-update=100",
     ].join(" ")
   : undefined;
 
