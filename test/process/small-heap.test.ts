@@ -1,6 +1,9 @@
 /** Requests of more keys than a member's heap could hold as objects. */
+import { hash } from "node:crypto";
+import { create, toJsonString } from "@bufbuild/protobuf";
 import { afterEach, expect, test } from "vitest";
 import { errorText } from "../../shared/api/errors.ts";
+import { TxnRequestSchema, TxnResponseSchema } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { startQuorate, type Cluster } from "../support/processes/cluster.ts";
@@ -58,4 +61,22 @@ test("a transaction that only reads is answered whole", async () => {
   );
   expect(read).toEqual(Array.from({ length: ranges }, () => keys));
   client.close();
+}, 120_000);
+
+test("the JSON gateway answers such a transaction too, with the fields that gRPC has", async () => {
+  const client = await memberWith(50_000);
+  const none = { key: utf8("m"), rangeEnd: utf8("n") };
+  const kinds = [none, ALL, { key: keyOf(7) }, { ...ALL, limit: 2n }, { ...ALL, countOnly: true }];
+  const ranges = [...kinds, ...Array.from({ length: 8 }, () => ALL), none];
+  const success = ranges.map((value) => ({ request: { case: "requestRange" as const, value } }));
+  const response = await fetch(`http://${cluster?.addresses[0]}/v3/kv/txn`, {
+    method: "POST",
+    body: toJsonString(TxnRequestSchema, create(TxnRequestSchema, { success })),
+  });
+  const text = await response.text();
+  const byGrpc = await client.txn({ success }, { timeoutMilliseconds: 60_000 });
+  client.close();
+  const expected = toJsonString(TxnResponseSchema, byGrpc, { useProtoFieldName: true });
+  // A difference between texts of 40 MB is too long to print.
+  expect(hash("sha256", text)).toBe(hash("sha256", expected));
 }, 120_000);

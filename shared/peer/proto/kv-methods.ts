@@ -1,14 +1,13 @@
 /** The methods of etcdserverpb.KV. */
-import { create, fromBinary } from "@bufbuild/protobuf";
+import { fromBinary } from "@bufbuild/protobuf";
 import {
   KV,
-  RangeResponseSchema,
   TxnResponseSchema,
   type RangeRequest,
   type TxnRequest,
 } from "../../api/gen/etcdserverpb/rpc_pb.js";
 import { assert } from "../../base/assert.ts";
-import { lengthOf, wholeOf } from "../../base/bytes.ts";
+import { wholeOf } from "../../base/bytes.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
 import type { Op } from "../../wire/command.ts";
 import type { CallContext, KvService, RangeAnswer } from "../services.ts";
@@ -16,7 +15,8 @@ import { decodePutRequest, decodeRangeRequest } from "./decode.ts";
 import { decodeTxnRequest } from "./decode-txn.ts";
 import { encodePutResponse, encodeRangeResponse, type RangeReply } from "./encode.ts";
 import { encodeDeleteRangeResponse, encodeTxnResponse, type TxnReply } from "./encode-txn.ts";
-import { EncodedKeyValues, keyValueMessages, keyValuesByParts } from "./encoded-key-values.ts";
+import { EncodedKeyValues, keyValueMessages } from "./encoded-key-values.ts";
+import { longRange, longTxn } from "./long-messages.ts";
 import { streaming, unary, type AnswerSink, type ProtoMethod } from "./method.ts";
 import { pullStream } from "./pull-stream.ts";
 import {
@@ -35,9 +35,6 @@ import {
   txnOpOf,
 } from "./requests.ts";
 
-/** Key-values that become JSON in some milliseconds. */
-const SHORT_BYTES_MAX = 64 * 1024;
-
 export function kvMethods(kv: KvService): Readonly<Record<string, ProtoMethod>> {
   return {
     Range: unary(KV.method.range, (request, call) => range(kv, request, call), {
@@ -49,11 +46,7 @@ export function kvMethods(kv: KvService): Readonly<Record<string, ProtoMethod>> 
           ? message
           : { ...message, kvs: keyValueMessages(answer.encoded) };
       },
-      longMessage: ({ header, more, count, encoded = [] }) => {
-        if (lengthOf(encoded) <= SHORT_BYTES_MAX) return undefined;
-        const rest = rangeMessage(headerMessage(header), { kvs: [], more, count });
-        return { rest: create(RangeResponseSchema, rest), kvs: keyValuesByParts(encoded) };
-      },
+      longMessage: longRange,
     }),
     RangeStream: streaming(
       "serverStream",
@@ -100,6 +93,7 @@ export function kvMethods(kv: KvService): Readonly<Record<string, ProtoMethod>> 
               responses: answer.results.map(opResultMessage),
             }
           : fromBinary(TxnResponseSchema, wholeOf(encodeTxnResponse(answer))),
+      longMessage: longTxn,
     }),
     Compact: unary(
       KV.method.compact,

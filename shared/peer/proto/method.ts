@@ -28,11 +28,12 @@ interface Common<Input extends DescMessage, Output extends DescMessage, Answer> 
   longMessage?(answer: Answer): LongMessage<Output> | undefined;
 }
 
-/** A long answer whose list of key-values is read bit by bit. */
+/** A long answer whose lists of key-values are read bit by bit. */
 export interface LongMessage<Output extends DescMessage> {
-  /** The answer without its list `kvs`. */
-  readonly rest: MessageShape<Output>;
-  readonly kvs: Iterable<readonly KeyValueMessage[]>;
+  /** The answer with one empty key-value in place of each list. No real key is empty. */
+  readonly frame: MessageShape<Output>;
+  /** In the order of their places; none is empty. */
+  readonly lists: readonly Iterable<readonly KeyValueMessage[]>[];
 }
 
 export interface UnaryMethod<
