@@ -386,7 +386,7 @@ function peerConfig(
     leaseReads: config.leaseReads,
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,
-    deletedKeysMax: Math.floor(getHeapStatistics().heap_size_limit / LIMITS.deletedKeyHeapBytes),
+    heldKeysMax: Math.floor(getHeapStatistics().heap_size_limit / LIMITS.heldKeyHeapBytes),
     quotaBytes: config.quotaBytes,
     compactLogEvery: config.snapshotCount,
     catchUpEntries: config.snapshotCatchUpEntries,

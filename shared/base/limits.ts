@@ -173,15 +173,15 @@ export const LIMITS = {
   defragmentBytesMax: 256 * MIB,
 
   /**
-   * Keys that one request may delete in Durable Objects, where the platform ends what needs too much CPU time: 25 of
-   * the usual 30 s. The change is in the log by then, and would end each voter again at each start.
+   * Keys that one write may delete and read in Durable Objects, where the platform ends what needs too much CPU time:
+   * 25 of the usual 30 s. The change is in the log by then, and would end each voter again at each start.
    */
-  durableDeletedKeysMax: 500_000,
+  durableHeldKeysMax: 500_000,
   /**
-   * Of the JS heap, for each key that one request deletes: its change is held until LMDB and the watchers have it. A
-   * member that runs out of memory does so again at each start, for the change is in the log.
+   * Of the JS heap, for each key that one write deletes or reads. A deleted one takes the most: its change is held
+   * until LMDB and the watchers have it.
    */
-  deletedKeyHeapBytes: 1.5 * KIB,
+  heldKeyHeapBytes: 1.5 * KIB,
 
   /** Rows and bytes that one synchronous stretch may read or write before it yields to the event loop. */
   stretchRowsMax: 10_000,

@@ -39,7 +39,7 @@ async function memberWith(count: number): Promise<EtcdClient> {
 // Such a delete would end the member, and again at each start, because it would be in the log.
 test("a delete is refused at once, and works in parts", async () => {
   // The heap's limit is a little above what the flag says.
-  const count = (1.1 * HEAP_MEBIBYTES * 2 ** 20) / LIMITS.deletedKeyHeapBytes;
+  const count = (1.1 * HEAP_MEBIBYTES * 2 ** 20) / LIMITS.heldKeyHeapBytes;
   const client = await memberWith(count);
   await expect(client.deleteRange(ALL)).rejects.toThrow(errorText("requestTooLarge"));
   const half = keyOf(Math.floor(count / 2));
@@ -49,7 +49,7 @@ test("a delete is refused at once, and works in parts", async () => {
   client.close();
 }, 120_000);
 
-test("a transaction that only reads is answered whole", async () => {
+test("a transaction that only reads is answered whole, and refused if it writes too", async () => {
   const [keys, ranges] = [50_000, 10];
   const client = await memberWith(keys);
   const success = Array.from({ length: ranges }, () => ({
@@ -60,6 +60,11 @@ test("a transaction that only reads is answered whole", async () => {
     ({ response }) => response.case === "responseRange" && response.value.kvs.length,
   );
   expect(read).toEqual(Array.from({ length: ranges }, () => keys));
+  const put = { request: { case: "requestPut" as const, value: { key: utf8("m") } } };
+  await expect(client.txn({ success: [...success, put] })).rejects.toThrow(
+    errorText("requestTooLarge"),
+  );
+  await client.txn({ success: [...success.slice(0, 1), put] }, { timeoutMilliseconds: 60_000 });
   client.close();
 }, 120_000);
 

@@ -4,7 +4,6 @@ import { LimitError } from "../../api/limit-error.ts";
 import { operationRefusal } from "../../auth/command-rules.ts";
 import { assert } from "../../base/assert.ts";
 import type { KeyValueTaker } from "../../mvcc/store.ts";
-import { wholeRange } from "../../mvcc/types.ts";
 import type { RangeQuery, RangeResult } from "../../mvcc/types.ts";
 import type { DeleteRangeOp, Op, PutOp, TxnOp } from "../../wire/command.ts";
 import type {
@@ -24,6 +23,7 @@ import type { Need } from "./access.ts";
 import type { Compactor } from "./compactor.ts";
 import { headerOnly } from "./context.ts";
 import type { ServiceContext, Written } from "./context.ts";
+import { checkHeldKeys, mayHoldTooMany } from "./held-keys.ts";
 import type { Quota } from "./quota.ts";
 import { RangeCaller, readRange } from "./range-reader.ts";
 import { streamRange } from "./range-stream.ts";
@@ -132,7 +132,7 @@ export class ReplicatedKv implements KvService {
   ): Promise<{ header: Header; deleted: number; previous: OpResultOf<"deleteRange">["previous"] }> {
     checkDeleteRange(op);
     this.#checkSize(op);
-    if (this.#mayDeleteTooMany) await this.#checkDeletes(op);
+    if (mayHoldTooMany(op, this.#context)) await checkHeldKeys(op, this.#context);
     return this.#context.write(op, call, ({ header, result }) => {
       assert(result?.kind === "deleteRange", "a delete answers as one");
       return { header, deleted: result.deleted, previous: result.previous };
@@ -148,7 +148,7 @@ export class ReplicatedKv implements KvService {
       return this.#context.atReadPoint(options, call, needs, read);
     }
     this.#checkSize(op);
-    if (this.#mayDeleteTooMany) await this.#checkDeletes(op);
+    if (mayHoldTooMany(op, this.#context)) await checkHeldKeys(op, this.#context);
     const cost = txnCost(op);
     if (cost > 0) this.#quota.check(cost);
     const placed = this.#sharedLeases.place(op);
@@ -209,27 +209,6 @@ export class ReplicatedKv implements KvService {
     return answer;
   }
 
-  get #mayDeleteTooMany(): boolean {
-    return this.#context.state.store.keysAlive > this.#deletedKeysMax;
-  }
-
-  get #deletedKeysMax(): number {
-    return this.#context.config.deletedKeysMax ?? Infinity;
-  }
-
-  /** Of a transaction both branches count. */
-  async #checkDeletes(op: Op): Promise<void> {
-    const most = this.#deletedKeysMax;
-    let keys = 0;
-    for (const { key, rangeEnd } of deletedRanges(op)) {
-      const query = { ...wholeRange(key, rangeEnd), countOnly: true };
-      keys += (await readRange(query, this.#context.state, this.#context.turns)).count;
-    }
-    if (keys <= most) return;
-    const detail = `at most ${most} keys are deleted at once here: delete a part after the other`;
-    throw new LimitError("requestTooLarge", detail);
-  }
-
   #checkSize(op: Op): void {
     const bytes = requestBytes(op);
     const most = this.#context.config.requestBytesMax;
@@ -247,12 +226,6 @@ function putAnswer({ header, result }: Written): {
 } {
   assert(result?.kind === "put", "a put answers as one");
   return { header, previous: result.previous };
-}
-
-function* deletedRanges(op: Op): Generator<DeleteRangeOp> {
-  if (op.kind === "deleteRange" && op.rangeEnd.length > 0) yield op;
-  if (op.kind !== "txn") return;
-  for (const each of [...op.success, ...op.failure]) yield* deletedRanges(each);
 }
 
 /** Nested transactions go through the log even if they only read, as in etcd. */
