@@ -4,7 +4,9 @@
  * end every member serves, nothing that was answered is lost, all answers together are
  * linearizable, and all members have the same hash.
  */
+import { readdirSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { sequenceOfName } from "../../node-runner/wal/layout.ts";
 import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { Prng } from "../../shared/base/prng.ts";
 import { checkLinearizable } from "../sim/linearizability.ts";
@@ -172,15 +174,37 @@ test("crashes at named places", async () => {
   }
 }, 600_000);
 
-/** So far behind that only a snapshot helps: answers, most of them writes, and cuts of the log. */
+/** Answers, most of them writes, for several cuts of the log. */
 const FAR_BEHIND = 4 * (CUT_EVERY + CATCH_UP);
+
+/** The index with which a member's log begins on its disk: a segment's name ends with its first. */
+function firstOnDisk(member: Member): number {
+  const names = readdirSync(`${member.dataDir}/member/wal`);
+  const [oldest] = names.filter((name) => sequenceOfName(name) !== undefined).toSorted();
+  return Number.parseInt(oldest?.split("-")[1] ?? "0", 16);
+}
+
+/**
+ * Kills a member, and waits until only a snapshot helps it. No number of writes makes sure of that: a leader keeps its
+ * log for a member that it has just sent a snapshot (`log-keeper.ts`).
+ */
+async function leaveBehind(member: Member): Promise<void> {
+  await kill(member);
+  await progress(FAR_BEHIND);
+  const others = cluster.members.filter((other) => other !== member);
+  const statuses = await Promise.all(others.map((other) => clientOf(other).status()));
+  const lacking = Math.max(...statuses.map(({ raftIndex }) => Number(raftIndex)));
+  await expect
+    .poll(() => Math.min(...others.map(firstOnDisk)), { timeout: PROGRESS_MILLISECONDS })
+    .toBeGreaterThan(lacking);
+}
 
 test("crashes while a snapshot is received and installed", async () => {
   const member = prng.pick(cluster.members);
-  await kill(member);
+  await leaveBehind(member);
   for (const name of RECEIVER_POINTS) {
-    await progress(FAR_BEHIND);
     await crashAt(member, { name, passing: 1, answers: 10 * FAR_BEHIND });
+    await progress(FAR_BEHIND);
   }
   await start(member);
   await progress(20);
@@ -189,8 +213,7 @@ test("crashes while a snapshot is received and installed", async () => {
 
 test("the leader crashes while it sends a snapshot", async () => {
   const [lagging, ...others] = cluster.members as [Member, Member, Member];
-  await kill(lagging);
-  await progress(FAR_BEHIND);
+  await leaveBehind(lagging);
   await Promise.all(others.map((member) => kill(member)));
   await Promise.all(others.map((member) => start(member, armed("snapshot-sent-chunk", 1))));
   await lagging.launch();
