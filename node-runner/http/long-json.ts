@@ -1,5 +1,5 @@
 /**
- * Ranges of any size as JSON, in one piece for their reader. Some keys are encoded in each turn of the event loop, and
+ * Answers of any size as JSON, in one piece for their reader. Some keys are encoded in each turn of the event loop, and
  * none while the reader has yet to take those before.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";

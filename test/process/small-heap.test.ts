@@ -1,9 +1,14 @@
 /** Requests of more keys than a member's heap could hold as objects. */
 import { hash } from "node:crypto";
 import { create, toJsonString } from "@bufbuild/protobuf";
+import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 import { afterEach, expect, test } from "vitest";
 import { errorText } from "../../shared/api/errors.ts";
-import { TxnRequestSchema, TxnResponseSchema } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import {
+  DeleteRangeRequestSchema,
+  TxnRequestSchema,
+  TxnResponseSchema,
+} from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { startQuorate, type Cluster } from "../support/processes/cluster.ts";
@@ -21,19 +26,30 @@ let cluster: Cluster | undefined;
 afterEach(() => cluster?.stop());
 
 /** A client of a member with at least so many keys. */
-async function memberWith(count: number): Promise<EtcdClient> {
+async function memberWith(count: number, value = new Uint8Array()): Promise<EtcdClient> {
   cluster = await startQuorate({
-    flags: [`--max-txn-ops=${PUTS_PER_TXN}`],
+    flags: [`--max-txn-ops=${PUTS_PER_TXN}`, `--max-request-bytes=${2 ** 24}`],
     env: { NODE_OPTIONS: `--max-old-space-size=${HEAP_MEBIBYTES} --max-semi-space-size=1` },
   });
   const client = new EtcdClient(new GrpcChannel(cluster.addresses[0] ?? ""));
   for (let from = 0; from < count; from += PUTS_PER_TXN) {
     const success = Array.from({ length: PUTS_PER_TXN }, (_, at) => ({
-      request: { case: "requestPut" as const, value: { key: keyOf(from + at) } },
+      request: { case: "requestPut" as const, value: { key: keyOf(from + at), value } },
     }));
     await client.txn({ success });
   }
   return client;
+}
+
+/** The text that the JSON gateway answers. */
+async function post<Schema extends DescMessage>(
+  route: string,
+  schema: Schema,
+  request: MessageInitShape<Schema>,
+): Promise<string> {
+  const body = toJsonString(schema, create(schema, request));
+  const url = `http://${cluster?.addresses[0]}/v3/kv/${route}`;
+  return (await fetch(url, { method: "POST", body })).text();
 }
 
 // Such a delete would end the member, and again at each start, because it would be in the log.
@@ -74,14 +90,28 @@ test("the JSON gateway answers such a transaction too, with the fields that gRPC
   const kinds = [none, ALL, { key: keyOf(7) }, { ...ALL, limit: 2n }, { ...ALL, countOnly: true }];
   const ranges = [...kinds, ...Array.from({ length: 8 }, () => ALL), none];
   const success = ranges.map((value) => ({ request: { case: "requestRange" as const, value } }));
-  const response = await fetch(`http://${cluster?.addresses[0]}/v3/kv/txn`, {
-    method: "POST",
-    body: toJsonString(TxnRequestSchema, create(TxnRequestSchema, { success })),
-  });
-  const text = await response.text();
+  const text = await post("txn", TxnRequestSchema, { success });
   const byGrpc = await client.txn({ success }, { timeoutMilliseconds: 60_000 });
   client.close();
   const expected = toJsonString(TxnResponseSchema, byGrpc, { useProtoFieldName: true });
   // A difference between texts of 40 MB is too long to print.
   expect(hash("sha256", text)).toBe(hash("sha256", expected));
+}, 120_000);
+
+// Values lie outside the heap, but their JSON text would be in it, and is longer than the heap.
+test("the JSON gateway answers writes that return many values", async () => {
+  const keys = 10_000;
+  const value = new Uint8Array(10_000).fill(7);
+  const client = await memberWith(keys, value);
+  const base64 = Buffer.from(value).toString("base64");
+  const whole = (kvs: { value: string }[]) => kvs.filter((kv) => kv.value === base64).length;
+
+  const put = { request: { case: "requestPut" as const, value: { key: utf8("m") } } };
+  const read = { request: { case: "requestRange" as const, value: ALL } };
+  const { responses } = JSON.parse(await post("txn", TxnRequestSchema, { success: [put, read] }));
+  expect(whole(responses[1].response_range.kvs)).toBe(keys);
+
+  const text = await post("deleterange", DeleteRangeRequestSchema, { ...ALL, prevKv: true });
+  expect(whole(JSON.parse(text).prev_kvs)).toBe(keys);
+  client.close();
 }, 120_000);

@@ -33,11 +33,13 @@ interface ResultSize {
   readonly results: readonly ResultSize[];
 }
 
-export function encodeDeleteRangeResponse(answer: {
+export interface DeleteRangeReply {
   readonly header: Header;
   readonly deleted: number;
   readonly previous: readonly KeyValue[];
-}): Bytes {
+}
+
+export function encodeDeleteRangeResponse(answer: DeleteRangeReply): Bytes {
   const { header, deleted, previous } = answer;
   const headerSize = sizeOfHeader(header);
   const sizes = previous.map(sizeOfKeyValue);

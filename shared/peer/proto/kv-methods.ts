@@ -16,10 +16,11 @@ import { decodeTxnRequest } from "./decode-txn.ts";
 import { encodePutResponse, encodeRangeResponse, type RangeReply } from "./encode.ts";
 import { encodeDeleteRangeResponse, encodeTxnResponse, type TxnReply } from "./encode-txn.ts";
 import { EncodedKeyValues, keyValueMessages } from "./encoded-key-values.ts";
-import { longRange, longTxn } from "./long-messages.ts";
+import { longDeleteRange, longRange, longTxn } from "./long-messages.ts";
 import { streaming, unary, type AnswerSink, type ProtoMethod } from "./method.ts";
 import { pullStream } from "./pull-stream.ts";
 import {
+  deleteRangeMessage,
   headerMessage,
   headerOnly,
   keyValueMessage,
@@ -75,11 +76,8 @@ export function kvMethods(kv: KvService): Readonly<Record<string, ProtoMethod>> 
       (request, call) => kv.deleteRange(deleteRangeOpOf(request), call),
       {
         encode: encodeDeleteRangeResponse,
-        message: ({ header, deleted, previous }) => ({
-          header: headerMessage(header),
-          deleted: BigInt(deleted),
-          prevKvs: previous.map(keyValueMessage),
-        }),
+        message: (answer) => deleteRangeMessage(headerMessage(answer.header), answer),
+        longMessage: longDeleteRange,
       },
     ),
     Txn: unary(KV.method.txn, (request, call) => txn(kv, request, call), {

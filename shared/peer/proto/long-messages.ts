@@ -1,45 +1,118 @@
 /** Answers with too many key-values to become messages at once, for doors that don't speak protobuf. */
 import { create } from "@bufbuild/protobuf";
-import { RangeResponseSchema, TxnResponseSchema } from "../../api/gen/etcdserverpb/rpc_pb.js";
-import { KeyValueSchema } from "../../api/gen/mvccpb/kv_pb.js";
-import { assert } from "../../base/assert.ts";
-import { lengthOf, type Bytes } from "../../base/bytes.ts";
-import type { RangeReply } from "./encode.ts";
-import type { TxnReply } from "./encode-txn.ts";
+import {
+  DeleteRangeResponseSchema,
+  RangeResponseSchema,
+  TxnResponseSchema,
+} from "../../api/gen/etcdserverpb/rpc_pb.js";
+import { type KeyValue as KeyValueMessage, KeyValueSchema } from "../../api/gen/mvccpb/kv_pb.js";
+import { type Bytes, EMPTY, lengthOf } from "../../base/bytes.ts";
+import type { KeyValue } from "../../mvcc/types.ts";
+import type { OpResult } from "../services.ts";
+import { type RangeReply, sizeOfKeyValue } from "./encode.ts";
+import type { DeleteRangeReply, TxnReply } from "./encode-txn.ts";
 import { keyValuesByParts } from "./encoded-key-values.ts";
 import type { LongMessage } from "./method.ts";
-import { headerMessage, rangeMessage } from "./replies.ts";
+import {
+  deleteRangeMessage,
+  headerMessage,
+  keyValueMessage,
+  opResultMessage,
+  rangeMessage,
+} from "./replies.ts";
 
 /** Key-values that become JSON in some milliseconds. */
 const SHORT_BYTES_MAX = 64 * 1024;
 
 /** Stands for a list in the frame. */
-const PLACE = create(KeyValueSchema);
+const PLACE: KeyValue = {
+  key: EMPTY,
+  value: EMPTY,
+  createRevision: 0,
+  modRevision: 0,
+  version: 0,
+  lease: 0n,
+};
 
 /** Undefined: the answer is short. */
 export function longRange(answer: RangeReply): LongMessage<typeof RangeResponseSchema> | undefined {
-  const { header, more, count, encoded = [] } = answer;
-  if (lengthOf(encoded) <= SHORT_BYTES_MAX) return undefined;
-  const rest = rangeMessage(headerMessage(header), { kvs: [], more, count });
-  return {
-    frame: create(RangeResponseSchema, { ...rest, kvs: [PLACE] }),
-    lists: [keyValuesByParts(encoded)],
-  };
+  const taken = new TakenLists();
+  const kvs = taken.take(answer.kvs, answer.encoded);
+  if (taken.areShort) return undefined;
+  const frame = rangeMessage(headerMessage(answer.header), { ...answer, kvs });
+  return { frame: create(RangeResponseSchema, frame), lists: taken.lists };
 }
 
-/** Undefined: the answer is short, or its transaction writes. */
+/** Undefined: the answer is short. */
+export function longDeleteRange(
+  answer: DeleteRangeReply,
+): LongMessage<typeof DeleteRangeResponseSchema> | undefined {
+  const taken = new TakenLists();
+  const previous = taken.take(answer.previous);
+  if (taken.areShort) return undefined;
+  const frame = deleteRangeMessage(headerMessage(answer.header), { ...answer, previous });
+  return { frame: create(DeleteRangeResponseSchema, frame), lists: taken.lists };
+}
+
+/** Undefined: the answer is short. */
 export function longTxn(answer: TxnReply): LongMessage<typeof TxnResponseSchema> | undefined {
-  const { header, succeeded, results, encoded = [] } = answer;
-  if (lengthOf(encoded.flat()) <= SHORT_BYTES_MAX) return undefined;
-  const hasKeys = (parts: readonly Bytes[] = []): boolean => lengthOf(parts) > 0;
-  const responses = results.map((each, position) => {
-    assert(each.kind === "range", "only ranges are encoded while they are read");
-    const rest = rangeMessage({ revision: BigInt(each.revision) }, { ...each.result, kvs: [] });
-    const value = { ...rest, kvs: hasKeys(encoded[position]) ? [PLACE] : [] };
-    return { response: { case: "responseRange" as const, value } };
-  });
-  return {
-    frame: create(TxnResponseSchema, { header: headerMessage(header), succeeded, responses }),
-    lists: encoded.filter((parts) => hasKeys(parts)).map(keyValuesByParts),
-  };
+  const { header, succeeded, results, encoded } = answer;
+  const taken = new TakenLists();
+  const rests = results.map((result, position) => taken.takeFrom(result, encoded?.[position]));
+  if (taken.areShort) return undefined;
+  const frame = { header: headerMessage(header), succeeded, responses: rests.map(opResultMessage) };
+  return { frame: create(TxnResponseSchema, frame), lists: taken.lists };
+}
+
+/** The lists of key-values that were taken out of an answer, in its order. */
+class TakenLists {
+  readonly lists: Iterable<readonly KeyValueMessage[]>[] = [];
+  #bytes = 0;
+
+  get areShort(): boolean {
+    return this.#bytes <= SHORT_BYTES_MAX;
+  }
+
+  /** Returns what stands in the list's place; a single key stays. `encoded`, if given, holds the whole list. */
+  take(kvs: readonly KeyValue[], encoded?: readonly Bytes[]): readonly KeyValue[] {
+    if (encoded === undefined && kvs.length <= 1) return kvs;
+    const bytes =
+      encoded === undefined
+        ? kvs.reduce((sum, kv) => sum + sizeOfKeyValue(kv), 0)
+        : lengthOf(encoded);
+    if (bytes === 0) return [];
+    this.#bytes += bytes;
+    this.lists.push(encoded === undefined ? shortParts(kvs) : keyValuesByParts(encoded));
+    return [PLACE];
+  }
+
+  /** Returns the result without its lists. */
+  takeFrom(result: OpResult, encoded?: readonly Bytes[]): OpResult {
+    switch (result.kind) {
+      case "range": {
+        const kvs = this.take(result.result.kvs, encoded);
+        return { ...result, result: { ...result.result, kvs } };
+      }
+      case "deleteRange":
+        return { ...result, previous: this.take(result.previous) };
+      case "txn":
+        return { ...result, results: result.results.map((each) => this.takeFrom(each)) };
+      case "put":
+        return result;
+    }
+  }
+}
+
+function* shortParts(kvs: readonly KeyValue[]): Iterable<readonly KeyValueMessage[]> {
+  let part: KeyValueMessage[] = [];
+  let bytes = 0;
+  for (const kv of kvs) {
+    part.push(create(KeyValueSchema, keyValueMessage(kv)));
+    bytes += sizeOfKeyValue(kv);
+    if (bytes < SHORT_BYTES_MAX) continue;
+    yield part;
+    part = [];
+    bytes = 0;
+  }
+  yield part;
 }

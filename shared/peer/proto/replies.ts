@@ -6,6 +6,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import {
   type AlarmResponseSchema,
   AlarmType,
+  type DeleteRangeResponseSchema,
   type MemberSchema,
   type RangeResponseSchema,
   type ResponseHeaderSchema,
@@ -68,6 +69,13 @@ export function rangeMessage(
   };
 }
 
+export function deleteRangeMessage(
+  header: MessageInitShape<typeof ResponseHeaderSchema>,
+  { deleted, previous }: { readonly deleted: number; readonly previous: readonly KeyValue[] },
+): MessageInitShape<typeof DeleteRangeResponseSchema> {
+  return { header, deleted: BigInt(deleted), prevKvs: previous.map(keyValueMessage) };
+}
+
 /**
  * Inside a transaction headers have the revision alone, and those of nested transactions nothing.
  */
@@ -90,11 +98,7 @@ export function opResultMessage(result: OpResult): MessageInitShape<typeof Respo
       return { response: { case: "responsePut", value } };
     }
     case "deleteRange": {
-      const value = {
-        header,
-        deleted: BigInt(result.deleted),
-        prevKvs: result.previous.map(keyValueMessage),
-      };
+      const value = deleteRangeMessage(header, result);
       return { response: { case: "responseDeleteRange", value } };
     }
     default:
