@@ -238,6 +238,11 @@ test("a member that gets a snapshot has the number of keys, and counts go on (3 
   // It applied only what the snapshot didn't bring.
   expect(await metric(lagging, "etcd_mvcc_put_total")).toBeLessThan(300);
   expect(errorLines(lagging.child.log)).toEqual([]);
+  await lagging.child.logged("installed a snapshot", 20_000);
+  const senders = cluster.members.slice(1);
+  await expect
+    .poll(() => senders.map(({ child }) => child.log).join())
+    .toContain("sent a snapshot");
   await write(3, "after");
   await expect.poll(() => metric(lagging, keys)).toBe(82);
 });

@@ -122,12 +122,14 @@ export class IncomingSnapshots {
 
   /** Replaces the state, unless it has come further by itself in the meantime. */
   async #install(shadow: ShadowBackend, header: SnapshotHeader, from: NodeId): Promise<void> {
-    const { consensus, state, memberId } = this.#parts;
+    const { host, consensus, state, memberId } = this.#parts;
     const { mark, leaderTerm } = header;
     consensus.pauseApplying();
     try {
-      if (mark.index > state.appliedIndex) await this.#replaceState(shadow, mark.index);
-      else await shadow.discard();
+      if (mark.index > state.appliedIndex) {
+        await this.#replaceState(shadow, mark.index);
+        host.report("info", "installed a snapshot", { from, index: mark.index });
+      } else await shadow.discard();
     } finally {
       consensus.resumeApplying();
     }

@@ -100,6 +100,7 @@ export class OutgoingSnapshots {
       if (staged > 0) host.report("info", RESUMED, { to, chunks: staged });
       await host.transport.sendSnapshot(to, header.mark, resumed(header, chunks, staged));
       delivered = true;
+      host.report("info", "sent a snapshot", { to, index: header.mark.index });
     } finally {
       if (outgoing !== undefined) await this.#ended(to, outgoing, delivered);
     }
