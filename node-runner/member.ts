@@ -372,6 +372,7 @@ function peerConfig(
   config: Config,
   identity: DirectoryIdentity,
 ): Omit<PeerConfig, "forceNewCluster"> {
+  const heapBytes = getHeapStatistics().heap_size_limit;
   return {
     clusterId: identity.clusterId,
     memberId: identity.memberId,
@@ -386,7 +387,10 @@ function peerConfig(
     leaseReads: config.leaseReads,
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,
-    heldKeysMax: Math.floor(getHeapStatistics().heap_size_limit / LIMITS.heldKeyHeapBytes),
+    heldKeysMax: {
+      deleted: Math.floor(heapBytes / LIMITS.deletedKeyHeapBytes),
+      read: Math.floor(heapBytes / LIMITS.readKeyHeapBytes),
+    },
     quotaBytes: config.quotaBytes,
     compactLogEvery: config.snapshotCount,
     catchUpEntries: config.snapshotCatchUpEntries,

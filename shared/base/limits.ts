@@ -177,11 +177,10 @@ export const LIMITS = {
    * 25 of the usual 30 s. The change is in the log by then, and would end each voter again at each start.
    */
   durableHeldKeysMax: 500_000,
-  /**
-   * Of the JS heap, for each key that one write deletes or reads. A deleted one takes the most: its change is held
-   * until LMDB and the watchers have it.
-   */
-  heldKeyHeapBytes: 1.5 * KIB,
+  /** Of the JS heap, for each key that one write deletes: its change is held until LMDB and the watchers have it. */
+  deletedKeyHeapBytes: 1.5 * KIB,
+  /** The same for a key that a write reads: about twice what it takes. Its value lies outside the heap. */
+  readKeyHeapBytes: 768,
 
   /** Rows and bytes that one synchronous stretch may read or write before it yields to the event loop. */
   stretchRowsMax: 10_000,

@@ -51,8 +51,8 @@ export interface PeerConfig {
   readonly leaseReads?: boolean | undefined;
   readonly requestBytesMax: number;
   readonly txnOpsMax: number;
-  /** Keys that one write may delete and read; absent: any number. */
-  readonly heldKeysMax?: number | undefined;
+  /** Keys that one write may delete, or read, or a share of each; absent: any number. */
+  readonly heldKeysMax?: { readonly deleted: number; readonly read: number } | undefined;
   /** Of the space quota. 0: `LIMITS.quotaBytes`; below 0: there is none. */
   readonly quotaBytes: number;
   readonly compactLogEvery: number;

@@ -55,7 +55,7 @@ async function post<Schema extends DescMessage>(
 // Such a delete would end the member, and again at each start, because it would be in the log.
 test("a delete is refused at once, and works in parts", async () => {
   // The heap's limit is a little above what the flag says.
-  const count = (1.1 * HEAP_MEBIBYTES * 2 ** 20) / LIMITS.heldKeyHeapBytes;
+  const count = (1.1 * HEAP_MEBIBYTES * 2 ** 20) / LIMITS.deletedKeyHeapBytes;
   const client = await memberWith(count);
   await expect(client.deleteRange(ALL)).rejects.toThrow(errorText("requestTooLarge"));
   const half = keyOf(Math.floor(count / 2));
@@ -80,7 +80,8 @@ test("a transaction that only reads is answered whole, and refused if it writes 
   await expect(client.txn({ success: [...success, put] })).rejects.toThrow(
     errorText("requestTooLarge"),
   );
-  await client.txn({ success: [...success.slice(0, 1), put] }, { timeoutMilliseconds: 60_000 });
+  // More keys than a write may delete.
+  await client.txn({ success: [...success.slice(0, 2), put] }, { timeoutMilliseconds: 60_000 });
   client.close();
 }, 120_000);
 

@@ -49,7 +49,7 @@ const CATCH_UP_ENTRIES = 1000;
 /** What all peers in Durable Objects have in common. */
 export const DURABLE_CONFIG = {
   ...DEFAULT_PEER_CONFIG,
-  heldKeysMax: LIMITS.durableHeldKeysMax,
+  heldKeysMax: { deleted: LIMITS.durableHeldKeysMax, read: LIMITS.durableHeldKeysMax },
   compactLogEvery: COMPACT_LOG_EVERY,
   catchUpEntries: CATCH_UP_ENTRIES,
 } as const satisfies Partial<PeerConfig>;

@@ -6,6 +6,7 @@ import { LimitError } from "../../api/limit-error.ts";
 import type { MvccStore } from "../../mvcc/store.ts";
 import { wholeRange } from "../../mvcc/types.ts";
 import type { DeleteRangeOp, Op, RangeOp } from "../../wire/command.ts";
+import type { PeerConfig } from "../peer.ts";
 import type { ServiceContext } from "./context.ts";
 import { readRange } from "./range-reader.ts";
 
@@ -13,7 +14,7 @@ import { readRange } from "./range-reader.ts";
 export function mayHoldTooMany(op: Op, { config, state }: ServiceContext): boolean {
   const { keysAlive } = state.store;
   const atMost = (range: Ranged): number => (revisionOf(range) > 0 ? Infinity : keysAlive);
-  return heldKeys(op, atMost) > (config.heldKeysMax ?? Infinity);
+  return isTooMany(op, atMost, config.heldKeysMax);
 }
 
 export async function checkHeldKeys(
@@ -26,25 +27,37 @@ export async function checkHeldKeys(
     const query = { ...wholeRange(range.key, range.rangeEnd), revision, countOnly: true };
     counts.set(range, (await readRange(query, state, turns)).count);
   }
-  const most = config.heldKeysMax ?? Infinity;
-  if (heldKeys(op, (range) => counts.get(range) ?? 0) <= most) return;
-  const detail = `one write deletes and reads at most ${most} keys here: do a part after the other`;
+  const most = config.heldKeysMax;
+  if (most === undefined || !isTooMany(op, (range) => counts.get(range) ?? 0, most)) return;
+  const detail =
+    `one write deletes at most ${most.deleted} keys here, or reads ${most.read}: ` +
+    "do a part after the other";
   throw new LimitError("requestTooLarge", detail);
 }
 
 type Ranged = RangeOp | DeleteRangeOp;
+type PerRange = (range: Ranged) => number;
 
-/** Of a transaction, the branch with more keys counts. */
-function heldKeys(op: Op, keysIn: (range: Ranged) => number): number {
-  if (op.kind === "txn") return Math.max(sumOf(op.success, keysIn), sumOf(op.failure, keysIn));
-  if (!holdsSeveral(op)) return 0;
-  return op.kind === "range" && op.limit > 0 ? Math.min(op.limit, keysIn(op)) : keysIn(op);
+/** Deleted and read keys take shares of one whole. Multiplied by both bounds, the shares are whole numbers. */
+function isTooMany(op: Op, keysIn: PerRange, most: PeerConfig["heldKeysMax"]): boolean {
+  if (most === undefined) return false;
+  const share = (range: Ranged): number =>
+    range.kind === "deleteRange"
+      ? keysIn(range) * most.read
+      : Math.min(keysIn(range), range.limit > 0 ? range.limit : Infinity) * most.deleted;
+  return totalOf(op, share) > most.deleted * most.read;
 }
 
-function sumOf(ops: readonly Op[], keysIn: (range: Ranged) => number): number {
-  let keys = 0;
-  for (const op of ops) keys += heldKeys(op, keysIn);
-  return keys;
+/** Of a transaction, the branch with the greater total counts. */
+function totalOf(op: Op, share: PerRange): number {
+  if (op.kind === "txn") return Math.max(sumOf(op.success, share), sumOf(op.failure, share));
+  return holdsSeveral(op) ? share(op) : 0;
+}
+
+function sumOf(ops: readonly Op[], share: PerRange): number {
+  let total = 0;
+  for (const op of ops) total += totalOf(op, share);
+  return total;
 }
 
 function rangesOf(op: Op): readonly Ranged[] {

@@ -8,7 +8,9 @@ import type { Op, RangeOp } from "../../../shared/wire/command.ts";
 import { deleteOp, put, startDriven, txnOp } from "./driven-cluster.ts";
 
 test("a request that would delete more keys than one may is refused, also inside a transaction", async () => {
-  const { cluster, settled } = await startDriven({ config: { heldKeysMax: 3 } });
+  const { cluster, settled } = await startDriven({
+    config: { heldKeysMax: { deleted: 3, read: 3 } },
+  });
   const member = cluster.member(0);
   const { kv } = member.peer.services;
   for (const key of ["a1", "a2", "a3", "b1"]) await settled(put(member, key, ""));
@@ -24,7 +26,9 @@ test("a request that would delete more keys than one may is refused, also inside
 });
 
 test("what a write reads counts too, as far as it is returned", async () => {
-  const { cluster, settled } = await startDriven({ config: { heldKeysMax: 3 } });
+  const { cluster, settled } = await startDriven({
+    config: { heldKeysMax: { deleted: 3, read: 3 } },
+  });
   const member = cluster.member(0);
   const { kv } = member.peer.services;
   for (const key of ["a1", "a2", "a3"]) await settled(put(member, key, ""));
@@ -50,4 +54,23 @@ test("what a write reads counts too, as far as it is returned", async () => {
   const before = read({ revision: revision - 1 });
   await expect(run([write, before, before])).rejects.toThrow(refused);
   await run([write, read(), read()]);
+});
+
+test("deleted and read keys share the room, each by its own weight", async () => {
+  const { cluster, settled } = await startDriven({
+    config: { heldKeysMax: { deleted: 2, read: 6 } },
+  });
+  const member = cluster.member(0);
+  for (const key of ["a1", "a2", "a3", "b1"]) await settled(put(member, key, ""));
+  const three: RangeOp = { kind: "range", ...wholeRange(utf8("a"), utf8("b")) };
+  const one = { ...three, limit: 1 };
+  const run = (...success: Op[]) =>
+    settled(member.peer.services.kv.txn(txnOp([], success), { serializable: false }, OWN_CALL));
+  const refused = errorText("requestTooLarge");
+
+  await run(deleteOp("x", "y"), three, three);
+  await expect(run(deleteOp("x", "y"), three, three, one)).rejects.toThrow(refused);
+  await expect(run(deleteOp("b", "c"), three, one)).rejects.toThrow(refused);
+  await run(deleteOp("b", "c"), three);
+  await expect(run(deleteOp("a", "b"))).rejects.toThrow(refused);
 });
