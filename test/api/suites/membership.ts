@@ -11,12 +11,22 @@ import { expectRefused, headerOf, type ApiSuite, type Case } from "../api-suite.
 const HEALTH_MILLISECONDS = 60_000;
 const STRANGER = 0x1234_5678_9abc_def0n;
 
-/** Again while the members are held to be connected for too short a time. */
-async function whenHealthy<Answer>(change: () => Promise<Answer>): Promise<Answer> {
+/**
+ * Asks for a change of the members, and again while they are held to be connected for too short a time.
+ *
+ * A read at each member comes first. etcd 3.4 answers a change before its raft knows it as applied, and until then raft
+ * drops the next one silently (`pendingConfIndex`). A read is answered behind that.
+ */
+async function change<Answer>(
+  c: Case,
+  ask: (client: EtcdClient) => Promise<Answer>,
+): Promise<Answer> {
+  const key = Uint8Array.of(0);
+  for (const channel of c.target.members) await new EtcdClient(channel).range({ key });
   const until = performance.now() + HEALTH_MILLISECONDS;
   for (;;) {
     try {
-      return await change();
+      return await ask(c.client);
     } catch (error) {
       const waits = error instanceof RpcError && error.message === errorText("unhealthy");
       if (!waits || performance.now() > until) throw error;
@@ -25,11 +35,12 @@ async function whenHealthy<Answer>(change: () => Promise<Answer>): Promise<Answe
   }
 }
 
-/** etcd's raft drops a change silently while its leader has yet to apply the last one (`pendingConfIndex`). */
-async function appliedEverywhere(c: Case): Promise<void> {
-  const key = Uint8Array.of(0);
-  for (const channel of c.target.members) await new EtcdClient(channel).range({ key });
-}
+const add = (c: Case, peerURLs: string[]) =>
+  change(c, (client) => client.memberAdd({ peerURLs, isLearner: true }));
+const update = (c: Case, ID: bigint, peerURLs: string[]) =>
+  change(c, (client) => client.memberUpdate({ ID, peerURLs }));
+const promote = (c: Case, ID: bigint) => change(c, (client) => client.memberPromote(ID));
+const remove = (c: Case, ID: bigint) => change(c, (client) => client.memberRemove(ID));
 
 let urls = 0;
 
@@ -41,10 +52,10 @@ function freshUrl(): string {
 
 /** A learner that never starts, and goes with the test. */
 async function addLearner(c: Case, url: string): Promise<bigint> {
-  const added = await whenHealthy(() => c.client.memberAdd({ peerURLs: [url], isLearner: true }));
+  const added = await add(c, [url]);
   const { ID } = added.member ?? {};
   if (ID === undefined) throw new Error("the answer names no member");
-  c.later(() => c.client.memberRemove(ID).catch(() => undefined));
+  c.later(() => remove(c, ID).catch(() => undefined));
   return ID;
 }
 
@@ -84,17 +95,11 @@ export const membershipRefusals: ApiSuite = (test) => {
   });
 
   test("member remove, update and promote: of a stranger are refused", async (c) => {
-    await expectRefused(
-      whenHealthy(() => c.client.memberRemove(STRANGER)),
-      "memberNotFound",
-    );
+    await expectRefused(remove(c, STRANGER), "memberNotFound");
     const peerURLs = [freshUrl()];
-    await appliedEverywhere(c);
-    await expectRefused(c.client.memberUpdate({ ID: STRANGER, peerURLs }), "memberNotFound");
-    const noUrl = { ID: STRANGER, peerURLs: ["none"] };
-    await appliedEverywhere(c);
-    await expectRefused(c.client.memberUpdate(noUrl), "memberNotFound");
-    await expectRefused(c.client.memberPromote(STRANGER), "memberNotFound");
+    await expectRefused(update(c, STRANGER, peerURLs), "memberNotFound");
+    await expectRefused(update(c, STRANGER, ["none"]), "memberNotFound");
+    await expectRefused(promote(c, STRANGER), "memberNotFound");
   });
 
   test("member remove: the last voters stay", async (c) => {
@@ -140,42 +145,37 @@ export const membershipChanges: ApiSuite = (test) => {
       clientURLs: [],
       isLearner: true,
     });
-    const again = (peerURLs: string[]) =>
-      whenHealthy(() => c.client.memberAdd({ peerURLs, isLearner: true }));
-    await expectRefused(again([freshUrl(), url]), "peerUrlExist");
-    await expectRefused(again([freshUrl()]), "tooManyLearners");
+    await expectRefused(add(c, [freshUrl(), url]), "peerUrlExist");
+    await expectRefused(add(c, [freshUrl()]), "tooManyLearners");
   });
 
   test("learner: isn't promoted before it has the log; voters can't be", async (c) => {
     for (let count = 0; count < 20; count += 1) await c.put("a", String(count));
     const ID = await addLearner(c, freshUrl());
-    await expectRefused(c.client.memberPromote(ID), "learnerNotReady");
+    await expectRefused(promote(c, ID), "learnerNotReady");
     const voter = headerOf(await c.client.status()).memberId;
-    await expectRefused(c.client.memberPromote(voter), "memberNotLearner");
+    await expectRefused(promote(c, voter), "memberNotLearner");
   });
 
   test("learner: moves to another URL, but not to that of another member", async (c) => {
     const ID = await addLearner(c, freshUrl());
     const peerURLs = [freshUrl()];
-    const moved = await c.client.memberUpdate({ ID, peerURLs });
+    const moved = await update(c, ID, peerURLs);
     const learner = moved.members.find((member) => member.ID === ID);
     expect(learner?.peerURLs).toEqual(peerURLs);
     const others = moved.members.filter((member) => member.ID !== ID);
     const voter = others[0]?.ID ?? 0n;
-    const taken = c.client.memberUpdate({ ID: voter, peerURLs });
+    const taken = update(c, voter, peerURLs);
     await expectRefused(taken, "peerUrlExist");
   });
 
   test("learner: is removed, and its id is never known again", async (c) => {
     const ID = await addLearner(c, freshUrl());
-    const { members } = await c.client.memberRemove(ID);
+    const { members } = await remove(c, ID);
     expect(members.map((member) => member.ID)).not.toContain(ID);
-    await expectRefused(
-      whenHealthy(() => c.client.memberRemove(ID)),
-      "memberNotFound",
-    );
+    await expectRefused(remove(c, ID), "memberNotFound");
     const peerURLs = [freshUrl()];
-    await expectRefused(c.client.memberUpdate({ ID, peerURLs }), "memberNotFound");
-    await expectRefused(c.client.memberPromote(ID), "memberNotFound");
+    await expectRefused(update(c, ID, peerURLs), "memberNotFound");
+    await expectRefused(promote(c, ID), "memberNotFound");
   });
 };
