@@ -169,6 +169,18 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
     await page.close();
   });
 
+  test("an address that changes before the first frame is followed", async () => {
+    const prelude = `new MutationObserver((_, observer) => {
+      if (!(${IS_DRAWN})) return;
+      observer.disconnect();
+      history.replaceState(null, "", "#/cluster");
+      dispatchEvent(new HashChangeEvent("hashchange"));
+    }).observe(document, { childList: true, subtree: true });`;
+    const page = await browser.open(`${peers[0]}/console`, IS_DRAWN, prelude);
+    await use(page, `await see("caption", "Members");`);
+    await page.close();
+  });
+
   test("a key is created, deleted after one question, and brought back from its history", async () => {
     const page = await open();
     await use(
@@ -267,10 +279,13 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
         page,
         `await type("textarea", "known"); await click("button", "Create"); await see(".changes", "created");`,
       );
-      const rows = await use<string[][]>(page, MEMBERS);
+      let rows: string[][] = [];
+      // Two members were enough for the write.
+      await expect
+        .poll(async () => (rows = await use<string[][]>(page, MEMBERS)).map(([, , lag]) => lag))
+        .toEqual(["0", "0", "0"]);
       expect(rows.map(([name]) => name)).toEqual(["m1", "m2", "m3"]);
       expect(rows.filter(([, role]) => role === "leader")).toHaveLength(1);
-      expect(rows.map(([, , lag]) => lag)).toEqual(["0", "0", "0"]);
 
       await Promise.all(
         three.members.filter((_, place) => place !== follower).map((member) => member.kill()),

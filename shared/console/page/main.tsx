@@ -24,6 +24,8 @@ function useRoute(): { readonly view: string; readonly rest: string } {
   useEffect(() => {
     const follow = (): void => setHash(location.hash);
     window.addEventListener("hashchange", follow);
+    // An effect runs after the first frame: the address may have changed by then.
+    follow();
     return () => window.removeEventListener("hashchange", follow);
   }, []);
   const [, view = "keys", rest = ""] = /^#\/(\w+)\/?(.*)$/s.exec(hash) ?? [];

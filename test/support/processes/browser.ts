@@ -69,12 +69,17 @@ export class Browser {
 
   /**
    * Opens a page; resolves once the expression is true in it. What a page runs before its
-   * navigation is through is lost with its first, blank document: so that comes first.
+   * navigation is through is lost with its first, blank document: so that comes first. `prelude` runs in the
+   * page before its own scripts.
    */
-  async open(url: string, isLoaded = "globalThis.loaded"): Promise<Page> {
+  async open(url: string, isLoaded = "globalThis.loaded", prelude?: string): Promise<Page> {
     const { targetId } = await this.send("Target.createTarget", { url: "about:blank" });
     const { sessionId } = await this.send("Target.attachToTarget", { targetId, flatten: true });
     const ids = { targetId: String(targetId), sessionId: String(sessionId) };
+    if (prelude !== undefined) {
+      await this.send("Page.enable", {}, ids.sessionId);
+      await this.send("Page.addScriptToEvaluateOnNewDocument", { source: prelude }, ids.sessionId);
+    }
     await this.send("Page.navigate", { url }, ids.sessionId);
     const page = new Page(this, ids);
     await page.run(`new Promise((resolve) => {
