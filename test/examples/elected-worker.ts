@@ -17,17 +17,24 @@ interface Progress {
 }
 const progress = store.as(json<Progress>());
 
-for (;;) {
-  const leadership = await election.campaign(name);
+async function leadOnce(): Promise<void> {
+  await using leadership = await election.campaign(name);
   console.log(`${name} leads with token ${leadership.token}`);
   while (!leadership.signal.aborted) {
     const last = await progress.get("progress");
     const next = { done: (last?.value.done ?? 0) + 1, by: name, token: leadership.token };
     // Only the leader writes: the key of its candidacy must be there still.
-    await progress.txn({
+    const { succeeded } = await progress.txn({
       if: [key(leadership.key).createRevision.equals(leadership.token)],
       do: [put("progress", next)],
     });
+    if (!succeeded) return;
     await pause(50);
   }
+}
+
+for (;;) {
+  // An outage ends a candidacy too, also one that still waits.
+  await leadOnce().catch((error: unknown) => console.error(`${name} stands again:`, error));
+  await pause(500);
 }

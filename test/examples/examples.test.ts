@@ -163,6 +163,17 @@ test("leader election: when the working process is killed another goes on", asyn
   try {
     const done = async (): Promise<number> => (await progress.get("progress"))?.value.done ?? 0;
     await expect.poll(done, { timeout: 60_000 }).toBeGreaterThan(3);
+    // All lose their places, and stand again.
+    const candidacies = () => store.list({ prefix: "elected/leader/" });
+    await expect.poll(async () => (await candidacies()).entries.length).toBe(3);
+    const lost = await candidacies();
+    await store.delete({ prefix: "elected/leader/" });
+    const isNew = ({ createRevision }: { createRevision: number }) =>
+      createRevision > lost.revision;
+    const standing = async () => (await candidacies()).entries.filter(isNew).length;
+    await expect.poll(standing, { timeout: 60_000 }).toBe(3);
+    const token = async () => (await progress.get("progress"))?.value.token;
+    await expect.poll(token, { timeout: 60_000 }).toBeGreaterThan(lost.revision);
     const before = (await progress.get("progress"))?.value;
     workers.get(before?.by ?? "")?.kill("SIGKILL");
     const by = async (): Promise<string | undefined> => (await progress.get("progress"))?.value.by;
