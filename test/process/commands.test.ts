@@ -50,8 +50,10 @@ class Names {
     }
     shown = shown
       .replaceAll(/(?<=127\.0\.0\.1:)\d{5}\b/g, "PORT1")
-      .replaceAll(/(?<=\/)[0-9a-f]{15,16}\b/g, "LEASE")
-      .replaceAll(/ *\b[0-9a-f]{14,16}(?= added|, unstarted)/g, " MEMBER")
+      // These ids are random, and have no leading zeros. Members are listed by id.
+      .replaceAll(/(?<=^l\/)[0-9a-f]{1,16}$/gm, "LEASE")
+      .replaceAll(/ *\b[0-9a-f]{1,16}(?= added|, unstarted)/g, " MEMBER")
+      .replace(/^( MEMBER, unstarted.*\n)(.*\n)/, "$2$1")
       .replaceAll(/(?<!\d)59\d\d(?!\d)/g, "6000")
       // A busy machine may need a second election: the term, also in a header in hexadecimal.
       .replaceAll(/(?<=raft_?term": ?|"RaftTerm" : )\d+/gi, "1")
