@@ -266,11 +266,12 @@ test(
   async () => {
     await start(3, { flags: ["--max-learners=2"] });
     await expectReads();
-    const leader = await agreedLeader();
+    const { leader } = await clientOf(first()).status();
     const ids = new Map<Member, bigint>();
     for (const member of active) ids.set(member, await idOf(member));
     const leads = (member: Member): boolean => ids.get(member) === leader;
     const others = active.filter((member) => !leads(member));
+    expect(others).toHaveLength(2);
     const [staying] = others as [Member];
     const leaving = active.filter((member) => member !== staying);
     // Asked of a follower, which stays.
@@ -428,8 +429,9 @@ test("--force-new-cluster: the last of three keeps all data, and grows again", a
   const everything = { key: utf8("w"), rangeEnd: utf8("x"), serializable: true };
   const last = clientOf(active[2] as Member);
   await expect.poll(async () => (await last.range(everything)).kvs.length).toBe(100);
-  await Promise.all(active.map((member) => member.kill()));
-  active = active.slice(2);
+  await Promise.all(active.splice(0, 2).map((member) => member.kill()));
+  // It applies what the others have written, maybe before it has written that itself.
+  await first().stop();
   await first().start({ ETCD_FORCE_NEW_CLUSTER: "true" });
   const { members } = await clientOf(first()).memberList({ linearizable: true });
   expect(members).toHaveLength(1);
