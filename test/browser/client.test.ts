@@ -136,14 +136,14 @@ describeWithTools(["chromium"], "the client in Chromium", () => {
 
   test("a page of an origin that isn't listed gets nowhere", async () => {
     const foreign = await browser.open(pageUrl.replace("127.0.0.1", "page.example"));
-    for (const [transport, status] of [
-      ["socket", "permissionDenied"],
-      // Browsers hide the answer.
-      ["post", "unavailable"],
+    for (const [transport, status, milliseconds] of [
+      ["socket", "permissionDenied", 30_000],
+      // Browsers hide the answer, so the call tries until its time is over.
+      ["post", "unavailable", 3000],
     ]) {
       const outcome = inPage<string>(
         `try { await store.get("page/socket"); return "read"; } catch (error) { return error.status; }`,
-        `{ transport: "${transport}", timeoutMilliseconds: 2000 }`,
+        `{ transport: "${transport}", timeoutMilliseconds: ${milliseconds} }`,
         foreign,
       );
       expect(await outcome).toBe(status);

@@ -44,6 +44,10 @@ describeWithTools(["chromium"], "the outbox in Chromium", () => {
       uploadThroughput: -1,
     });
 
+  /** A flush rejects at its first trouble, such as a call that began while the page was offline. */
+  const flush = (page: Page): Promise<void> =>
+    expect.poll(() => page.run("outbox.flush().then(() => true)")).toBe(true);
+
   test("what was written offline survives the page, and is sent by the next one", async () => {
     const page = await openPage("crash", { offline: true });
     await page.run(`outbox.put("crash/a", "written offline", { ifRevision: 0 })`);
@@ -51,7 +55,7 @@ describeWithTools(["chromium"], "the outbox in Chromium", () => {
     await page.close();
     expect(await valueOf("crash/a")).toBeUndefined();
     const next = await openPage("crash");
-    await next.run("outbox.flush()");
+    await flush(next);
     expect(await valueOf("crash/a")).toBe("written offline");
     await next.close();
   });
@@ -118,7 +122,7 @@ describeWithTools(["chromium"], "the outbox in Chromium", () => {
     })`);
     await page.run(`outbox.put("gone/b", "1")`);
     await setOffline(page, false);
-    await page.run("outbox.flush()");
+    await flush(page);
     expect([await valueOf("gone/a"), await valueOf("gone/b")]).toEqual([undefined, "1"]);
     await page.close();
   });

@@ -60,9 +60,14 @@ describe("the lease hub in workerd", () => {
     services.keepAliveBatches.length = 0;
   });
 
+  /** On a slow machine fewer renewals come within the gathering time, which each message waits for. */
+  const gatheringsSince = (began: number): number =>
+    (performance.now() - began) / LIMITS.hubGatherMilliseconds;
+
   test("renewals of many clients reach the peers as few messages", async () => {
     const ids = await Promise.all(Array.from({ length: 100 }, () => cluster.grant()));
     const renewals = 500;
+    const began = performance.now();
     const answers = await Promise.all(
       Array.from({ length: renewals }, (_, n) => keep(url, ids[n % ids.length] as string)),
     );
@@ -70,7 +75,7 @@ describe("the lease hub in workerd", () => {
     expect(new Set(answers.map(({ ttl }) => ttl))).toEqual(new Set([30]));
     const messages = services.keepAliveBatches.length;
     console.log(`lease hub: ${renewals} renewals of 100 leases in ${messages} messages`);
-    expect(messages).toBeLessThan(renewals / 5);
+    expect(messages).toBeLessThan(Math.max(renewals / 5, gatheringsSince(began)));
   });
 
   test("a lease that the peers don't know is told as lost, beside one that lives", async () => {
@@ -111,9 +116,7 @@ describe("the lease hub in workerd", () => {
     const renewed = services.keepAliveBatches.reduce((sum, size) => sum + size, 0);
     console.log(`lease hub: ${rounds} rounds of ${clients} clients in ${messages} messages`);
     expect(renewed).toBeGreaterThanOrEqual(clients * rounds);
-    // On a slow machine fewer come within the gathering time, which each message waits for.
-    const gathered = (performance.now() - began) / LIMITS.hubGatherMilliseconds;
-    expect(messages).toBeLessThan(Math.max((clients * rounds) / 20, gathered));
+    expect(messages).toBeLessThan(Math.max((clients * rounds) / 20, gatheringsSince(began)));
   });
 
   test("renewals on links go through the hub as well, other calls pass by it", async () => {

@@ -69,7 +69,7 @@ const KEPT = { held: true, aborted: false, told: false };
 
 test("a lock outlives the request whose lease was there first", async () => {
   await ask("/brief");
-  expect(await ask("/hold?ms=5000")).toEqual(KEPT);
+  expect(await ask("/hold?ms=7000")).toEqual(KEPT);
 });
 
 test("requests that hold locks one after the other, while others come and go", async () => {
@@ -80,13 +80,13 @@ test("requests that hold locks one after the other, while others come and go", a
 
 test("a session of an earlier request is renewed by the one that uses it", async () => {
   await ask("/open");
-  expect(await ask("/hold-shared?ms=5000")).toEqual(KEPT);
+  expect(await ask("/hold-shared?ms=7000")).toEqual(KEPT);
 });
 
 test("a session that nobody renewed counts as lost when it is looked at", async () => {
   await ask("/open");
   expect(await ask("/shared")).toEqual({ lost: false });
-  await new Promise((resolve) => setTimeout(resolve, 3000));
+  await new Promise((resolve) => setTimeout(resolve, 6000));
   expect(await ask("/shared")).toEqual({ lost: true });
 });
 

@@ -176,12 +176,8 @@ export function etcd3Suite(start: () => Promise<Cluster>): void {
     await member.stop();
     await member.start();
     const event = nextEvent<{ value: Buffer }>(eventsOf(watcher), "put");
-    const put = async (): Promise<void> => {
-      await connect([`http://${member.address}`])
-        .put("again")
-        .value("1");
-    };
-    await put();
+    // Calls fail at once while gRPC pauses between two dials.
+    await expect.poll(() => client.put("again").value("1").exec()).toBeDefined();
     expect((await event).value.toString()).toBe("1");
     expect(await client.get("again").string()).toBe("1");
     await watcher.cancel();

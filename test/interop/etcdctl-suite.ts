@@ -313,6 +313,12 @@ export function etcdctlSuite(
     const inCluster = (...args: string[]) => {
       return lines(others.map(({ address }) => address).join(","), args);
     };
+    // The list is each member's own, and etcd 3.4 drops a change that comes before it has applied the last one.
+    const appliedEverywhere = async (): Promise<void> => {
+      for (const { address } of others)
+        await expect.poll(() => lines(address, ["get", "none"])).toEqual([]);
+    };
+    await appliedEverywhere();
     expect(await inCluster("member", "list")).toHaveLength(members + 1);
     await learner.start();
     await inCluster("put", "member/a", "1");
@@ -323,10 +329,12 @@ export function etcdctlSuite(
     await expect.poll(read).toEqual(["1"]);
     const updated = await inCluster("member", "update", id, `--peer-urls=${learner.peerUrl}`);
     expect(updated[0]).toMatch(new RegExp(`^Member\\s+${id} updated in cluster`));
+    await appliedEverywhere();
     const removed = await ctlWhenHealthy("member", "remove", id);
     expect(removed[0]).toMatch(new RegExp(`^Member\\s+${id} removed from cluster`));
     await learner.child.ended();
     expect(learner.child.exitCode).toBe(0);
+    await appliedEverywhere();
     expect(await inCluster("member", "list")).toHaveLength(members);
     cluster().members.pop();
   });

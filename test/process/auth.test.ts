@@ -78,12 +78,15 @@ test("a signed token counts on every member and outlives restarts, a simple one 
   await expect(put(first.address, forged)).rejects.toThrow("invalid auth token");
 });
 
-test("simple tokens end with their time and with their member", async () => {
+test("simple tokens end with their time", async () => {
   const { members } = await start({ flags: ["--auth-token-ttl=2", "--bcrypt-cost=4"] });
   const [member] = members as [(typeof members)[0]];
   await addUsers(member.address);
-  const root = await signIn(member.address);
-  await put(member.address, root);
+  let root = await signIn(member.address);
+  // A slow machine may outlast a token before its first use.
+  await expect
+    .poll(async () => put(member.address, (root = await signIn(member.address))))
+    .toBeDefined();
   await expect
     .poll(
       async () => {
@@ -96,7 +99,14 @@ test("simple tokens end with their time and with their member", async () => {
       { timeout: 30_000 },
     )
     .toContain("invalid auth token");
+});
+
+test("simple tokens end with their member", async () => {
+  const { members } = await start({ flags: ["--bcrypt-cost=4"] });
+  const [member] = members as [(typeof members)[0]];
+  await addUsers(member.address);
   const another = await signIn(member.address);
+  await put(member.address, another);
   await member.stop();
   await member.start();
   await expect(put(member.address, another)).rejects.toThrow("invalid auth token");

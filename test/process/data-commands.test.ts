@@ -150,7 +150,7 @@ test("who asks where no member runs hears how to start one", async () => {
 });
 
 test("lock warns when its place is lost while its program runs", async () => {
-  const args = [MAIN, "lock", "warned", "--ttl=3", endpoints(), "sleep", "60"];
+  const args = [MAIN, "lock", "warned", "--ttl=15", endpoints(), "sleep", "60"];
   const holder = await Child.start({ command: process.execPath, args });
   try {
     const lease = async () => /holds, (\w+)/.exec(await said("locks warned"))?.[1];
@@ -212,7 +212,7 @@ test("doctor asks all members, of which --endpoints names one, also when most ar
   try {
     const [first, ...others] = three.members as [Member, ...Member[]];
     for (const member of others) await member.kill();
-    const flags = [`--endpoints=${first.address}`, "--command-timeout=1s"];
+    const flags = [`--endpoints=${first.address}`, "--command-timeout=4s"];
     const { code, out } = await runQuorate(["doctor", ...flags]);
     expect(code).toBe(1);
     for (const { address } of others) expect(out.toString()).toContain(`${address} doesn't answer`);

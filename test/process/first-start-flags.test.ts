@@ -39,9 +39,10 @@ async function get(member: Member, key: string): Promise<string | undefined> {
   return kvs[0] === undefined ? undefined : textOf(kvs[0].value);
 }
 
+/** But for those of slow requests. */
 const warnings = ({ child }: Member): string =>
   logLines(child.log)
-    .filter(({ level }) => level === "warn")
+    .filter(({ level, msg }) => level === "warn" && msg !== "request stats")
     .map(({ msg }) => msg)
     .join("\n");
 

@@ -95,7 +95,11 @@ function comparable({ status, body }: JsonAnswer): unknown {
   const text = JSON.stringify(body, (name, value: unknown) =>
     ["cluster_id", "member_id", "raft_term", "members"].includes(name) ? undefined : value,
   );
-  const plain = JSON.parse(text) as { code?: number; message?: string };
+  // What is left of a lease of 600 s depends on the moment.
+  const plain = JSON.parse(text.replace(/"TTL":"5[7-9]\d"/, '"TTL":"599"')) as {
+    code?: number;
+    message?: string;
+  };
   return plain.code === undefined
     ? { status, body: plain }
     : { status, code: plain.code, message: plain.message };

@@ -131,9 +131,8 @@ test("open watches and connections don't hold up a stop", async () => {
       body: JSON.stringify({ create_request: { key: base64("x") } }),
     });
     expect(idle.status).toBe(200);
-    // From a supervisor that tells all processes of a service, and from the parent.
-    member.child.kill("SIGTERM");
-    await member.child.logged('"msg":"stopping"');
+    // From a supervisor that tells all processes of a service, and from the parent. Equal signals could merge.
+    member.child.kill("SIGINT");
     await terminate(member);
   } finally {
     for (const client of clients) client.close();

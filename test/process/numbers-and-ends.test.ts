@@ -25,17 +25,17 @@ function suite(start: () => Promise<Cluster>): void {
   };
 
   test("a key with --ttl ends by itself; a later put without it stays", async () => {
-    await said("put", "brief", "1", "--ttl", "1");
-    await said("put", "kept", "1", "--ttl=1");
+    await said("put", "brief", "1", "--ttl", "5");
+    await said("put", "kept", "1", "--ttl=5");
     await said("put", "kept", "2");
-    await expect.poll(() => said("get", "brief"), { timeout: 10_000 }).toBe("");
+    await expect.poll(() => said("lease", "list")).toBe("found 0 leases\n");
+    expect(await said("get", "brief")).toBe("");
     expect(await said("get", "kept")).toBe("kept\n2\n");
   });
 
   test("a put that is refused leaves no lease", async () => {
     const leases = () => said("lease", "list");
-    // Those of the test before are ending.
-    await expect.poll(leases, { timeout: 10_000 }).toBe("found 0 leases\n");
+    expect(await leases()).toBe("found 0 leases\n");
     expect((await run("put", "missing", "--ignore-value", "--ttl=600")).code).not.toBe(0);
     expect(await leases()).toBe("found 0 leases\n");
   });

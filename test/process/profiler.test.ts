@@ -11,9 +11,17 @@ const at = (path: string): string => `http://${cluster.addresses[0]}/debug/pprof
 test("profiles are made one at a time, and bad requests refused", async () => {
   cluster = await startQuorate({ flags: ["--enable-pprof"] });
   expect(await (await fetch(at(""))).text()).toContain("/debug/pprof/profile?seconds=30");
-  const profiling = fetch(at("profile?seconds=1"));
-  await expect.poll(async () => (await fetch(at("profile?seconds=0.01"))).status).toBe(503);
-  const profile = (await (await profiling).json()) as { nodes: object[]; samples: number[] };
+  const holder = new AbortController();
+  const besideLongOne = async (): Promise<number> => {
+    // Again each time: the short one may overtake it.
+    fetch(at("profile?seconds=300"), { signal: holder.signal }).catch(() => undefined);
+    return (await fetch(at("profile?seconds=0.01"))).status;
+  };
+  await expect.poll(besideLongOne).toBe(503);
+  holder.abort();
+  let answer = new Response();
+  await expect.poll(async () => (answer = await fetch(at("profile?seconds=1"))).status).toBe(200);
+  const profile = (await answer.json()) as { nodes: object[]; samples: number[] };
   expect(profile.nodes.length).toBeGreaterThan(1);
   expect(profile.samples.length).toBeGreaterThan(1);
   const heap = (await (await fetch(at("heap"))).json()) as { snapshot: { node_count: number } };

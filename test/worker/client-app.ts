@@ -13,6 +13,9 @@ interface AppEnv {
 let store: Store<string> | undefined;
 let shared: Session | undefined;
 
+/** Of every lease, in seconds. The tests hold locks for longer. */
+const TTL = 5;
+
 const pause = (milliseconds: number): Promise<void> =>
   new Promise((resolve) => {
     setTimeout(resolve, milliseconds);
@@ -26,12 +29,12 @@ export default {
     switch (pathname) {
       case "/brief":
         // Leaves a lease behind: whatever renews it ends with this request.
-        await store.lease(2);
+        await store.lease(TTL);
         return Response.json("left");
       case "/hold":
         return Response.json(await hold(store, milliseconds));
       case "/open":
-        shared = await openSession(store, { ttl: 2 });
+        shared = await openSession(store, { ttl: TTL });
         return Response.json(shared.name);
       case "/hold-shared":
         return Response.json(await hold(store, milliseconds, shared));
@@ -49,7 +52,7 @@ export default {
 
 /** Works under a lock; says whether it was the only one all the time. */
 async function hold(store: Store<string>, milliseconds: number, session?: Session) {
-  const mutex = new Mutex(store, "work", { session, ttl: 2 });
+  const mutex = new Mutex(store, "work", { session, ttl: TTL });
   const lock = await mutex.lock();
   const { signal } = lock;
   let told = false;

@@ -22,7 +22,10 @@ async function change<Answer>(
   ask: (client: EtcdClient) => Promise<Answer>,
 ): Promise<Answer> {
   const key = Uint8Array.of(0);
-  for (const channel of c.target.members) await new EtcdClient(channel).range({ key });
+  for (const channel of c.target.members) {
+    // A member that only now hears of a new leader refuses it.
+    await expect.poll(() => new EtcdClient(channel).range({ key })).toBeDefined();
+  }
   const until = performance.now() + HEALTH_MILLISECONDS;
   for (;;) {
     try {

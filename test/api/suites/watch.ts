@@ -400,6 +400,8 @@ export const watchControl: ApiSuite = (test) => {
     await watch.created({ ...range(c), startRevision: now + 100n });
     watch.requestProgress();
     await watch.quiet(QUIET_MILLISECONDS);
+    // An answer that was merely late would come before this one.
+    await watch.created(range(c));
   });
 
   test("watch: a request without content is ignored", async (c) => {

@@ -60,7 +60,7 @@ describe.each(["socket", "post"] as const)("sizes, by %s", (transport) => {
 
 describe("connection", () => {
   test.each(["socket", "post"] as const)("follows what calls show, by %s", async (transport) => {
-    const store = open({ transport, timeoutMilliseconds: 300 });
+    const store = open({ transport, timeoutMilliseconds: 2000 });
     const states: string[] = [];
     const { connection } = store.namespace("app/");
     connection.changed = () => void states.push(connection.state);

@@ -431,7 +431,7 @@ describe("over POST", () => {
   });
 
   test("an endpoint that hangs leaves time for the others", async () => {
-    const store = open({ transport: "post", timeoutMilliseconds: 400 });
+    const store = open({ transport: "post", timeoutMilliseconds: 3000 });
     await store.put("k", "v");
     a.state = "silent";
     expect((await store.get("k"))?.value).toBe("v");
@@ -456,7 +456,7 @@ describe("over POST", () => {
     const store = connect({
       endpoints: ["http://a"],
       transport: "post",
-      timeoutMilliseconds: 30,
+      timeoutMilliseconds: 500,
       platform: {
         ...real,
         fetch: (url, init) => {

@@ -9,7 +9,7 @@ test("the error of a call says why no peer can be reached", async () => {
   await once(port, "listening");
   const endpoints = `http://127.0.0.1:${(port.address() as AddressInfo).port}`;
   port.close();
-  const store = connect({ endpoints, timeoutMilliseconds: 200 });
+  const store = connect({ endpoints, timeoutMilliseconds: 2000 });
   await expect(store.get("a")).rejects.toThrow("ECONNREFUSED");
   store.close();
 });

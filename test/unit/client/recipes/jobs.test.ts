@@ -93,16 +93,20 @@ describe("jobs", () => {
   test("wait for their time, whoever planned them, and can be called off", async () => {
     const planner = connect();
     const later = new JobQueue(planner, "q");
-    await later.add("second", { delaySeconds: 0.4 });
-    await later.add("first", { at: new Date(Date.now() + 200) });
+    const start = Date.now();
+    await later.add("tomorrow", { delaySeconds: 86_400 });
+    await later.add("second", { at: new Date(start + 400) });
+    await later.add("first", { at: new Date(start + 200) });
     const off = await later.add("never", { delaySeconds: 0.3 });
     await planner.delete(off.key);
     planner.close();
     const { seen, handler } = recorder();
     const queue = new JobQueue(connect(), "q");
     await using _worker = queue.work(handler);
+    await expect.poll(() => seen, { interval: 5 }).toEqual(["first", "second"]);
+    expect(Date.now()).toBeGreaterThanOrEqual(start + 400);
     await queue.add("at once");
-    await expect.poll(() => seen).toEqual(["at once", "first", "second"]);
+    await expect.poll(() => seen).toEqual(["first", "second", "at once"]);
   });
 
   test.each([5, -5])(
@@ -345,7 +349,7 @@ describe("a worker", () => {
 
   test("says whose trouble it is while no member answers, and goes on once one does", async () => {
     await using cluster = await startTestCluster();
-    const queue = new JobQueue(cluster.connect({ timeoutMilliseconds: 500 }), "q");
+    const queue = new JobQueue(cluster.connect({ timeoutMilliseconds: 2000 }), "q");
     const { seen, handler } = recorder();
     const { errors, onError } = noted();
     await using _worker = queue.work(handler, { ttl: 1, onError });

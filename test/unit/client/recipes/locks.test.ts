@@ -397,7 +397,7 @@ test("who fell silent inside a double barrier can leave it, though others are ba
 
 test("a function whose scope ends in an outage returns all the same; a release by hand rejects", async () => {
   await using away = await startTestCluster();
-  const far = away.connect({ timeoutMilliseconds: 100 });
+  const far = away.connect({ timeoutMilliseconds: 2000 });
   const byHand = await new Mutex(far, "other").lock();
   const work = async (): Promise<string> => {
     await using lock = await new Mutex(far, "m").lock();

@@ -61,23 +61,29 @@ test.each([
   ["all", (first: number) => [first, first + 1, first + 2]],
   ["skip", () => []],
 ] as const)("ticks that nobody saw: %s", async (missed, expected) => {
-  // All but the last one are over when the next process starts; they are more than a minute old for it.
-  const soon = Date.now() + 100;
+  // Three ticks are over when the next process starts; they are more than a minute old for it.
+  const now = Date.now();
   const store = connect();
-  await abandoned(only(soon));
+  await abandoned(only(now + 3_600_000));
   const plans = store.namespace("s/");
   const [job] = (await plans.list({ prefix: "later/" })).entries;
-  const old = soon - 120_000;
+  const old = now - 120_000;
   const moved = `s/later/${String(old * 1000).padStart(16, "0")}-old-0`;
   await store.put(moved, JSON.stringify({ tick: old }));
   await store.delete(`s/${job?.key}`);
   await store.put("s/cron", JSON.stringify({ tick: old, job: moved }));
-  const last = Date.now() + 300;
   const { times, handler } = recorder();
-  const ticks = only(old, old + 1, old + 2, last);
-  await using _worker = await schedule(store, "s", ticks, handler, { missed });
-  await expect.poll(() => times.includes(last)).toBe(true);
-  expect(times).toEqual([...expected(old), last]);
+  const nextRun = (after: Date): Date | null =>
+    only(old, old + 1, old + 2).nextRun(after) ??
+    every(100).nextRun(new Date(Math.max(after.getTime(), now)));
+  await using _worker = await schedule(store, "s", { nextRun }, handler, { missed });
+  await expect.poll(() => times.some((time) => time > now)).toBe(true);
+  expect(
+    times.slice(
+      0,
+      times.findIndex((time) => time > now),
+    ),
+  ).toEqual(expected(old));
 });
 
 test.each([

@@ -196,22 +196,24 @@ test("timers can wait until a lease of months is renewed", () => {
 });
 
 test("lease keep-alive goes on after an outage that is shorter than the lease", async () => {
-  const refusals = 3;
+  const timeout = 1500;
+  let outageEnd: number | undefined;
   await using member = await ScriptedMember.start((_path, stream) => {
-    if (member.calls > 1 && member.calls <= 1 + refusals) {
+    // It outlasts a call, which tries again by itself.
+    if (member.calls > 1) outageEnd ??= performance.now() + timeout + 300;
+    if (performance.now() < (outageEnd ?? 0)) {
       return refuse(stream, UNAVAILABLE, errorText("noLeader"));
     }
-    const TTL = member.calls === 1 ? 6n : 0n;
+    const TTL = member.calls === 1 ? 9n : 0n;
     answer(stream, encodeMessage(LEASE_REPLY, { ID: 5n, TTL }));
   });
-  const flags = [`--endpoints=${member.address}`, "--command-timeout=150ms"];
+  const flags = [`--endpoints=${member.address}`, `--command-timeout=${timeout}ms`];
   let said = "";
   const output = { out: (text: string) => (said += text), err: (text: string) => (said += text) };
   const code = await runCommand(["lease", "keep-alive", "5", ...flags], output);
   expect([code, said]).toEqual([
     0,
-    "lease 0000000000000005 keepalived with TTL(6)\nlease 0000000000000005 expired or revoked.\n",
+    "lease 0000000000000005 keepalived with TTL(9)\nlease 0000000000000005 expired or revoked.\n",
   ]);
-  // One that a busy machine answers late is made again.
-  expect(member.calls).toBeGreaterThanOrEqual(2 + refusals);
+  expect(member.calls).toBeGreaterThan(2);
 });

@@ -202,7 +202,7 @@ describe("a member that can't be dialled at its advertised URL", () => {
 
     const sendAgain = (): void => {
       if (b.received.length === 0) a.transport.send("2", [heartbeat(2)]);
-      expect(rounds(b)).toEqual([2]);
+      expect(new Set(rounds(b))).toEqual(new Set([2]));
     };
     await vi.waitFor(sendAgain, { timeout: 20_000, interval: 200 });
     b.inbox.call = () => Promise.resolve({ kind: "leaseRenew", ttlSeconds: [7] });

@@ -61,8 +61,8 @@ test("files that can't be read again are told once, until they can; metrics tell
 
 test("a certificate that has expired resumes no session", async () => {
   const day = 24 * 60 * 60 * 1000;
-  // Certificates of the tests are valid for a day: this one for two more seconds.
-  vi.useFakeTimers({ toFake: ["Date"], now: Date.now() - day + 2000 });
+  // Certificates of the tests are valid for a day: this one for five more seconds.
+  vi.useFakeTimers({ toFake: ["Date"], now: Date.now() - day + 5000 });
   const shown = await authority.issue("client");
   vi.useRealTimers();
   const ca = readFileSync(authority.caFile);
