@@ -216,5 +216,8 @@ function readFileValue(
 function fileText(value: unknown): string | undefined {
   if (typeof value === "string") return value;
   if (typeof value === "number" || typeof value === "boolean") return String(value);
-  return Array.isArray(value) ? value.join(",") : undefined;
+  if (!Array.isArray(value)) return undefined;
+  return value.some((item) => typeof item === "object" && item !== null)
+    ? undefined
+    : value.join(",");
 }

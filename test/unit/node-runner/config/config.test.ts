@@ -162,8 +162,10 @@ test("a config file replaces flags and environment; its durations may be nanosec
       listenPeerUrls: [{ path: "/a" }],
       peerTls: { crlFile: "c" },
     });
-    writeFileSync(path, "name: {a: 1}\n");
-    expect(() => configOf([`--config-file=${path}`])).toThrow("must be a plain value");
+    for (const value of ["{a: 1}", "[x, {a: 1}]", "[[{toString: 0}]]"]) {
+      writeFileSync(path, `name: ${value}\n`);
+      expect(() => configOf([`--config-file=${path}`])).toThrow("must be a plain value");
+    }
     writeFileSync(path, "nonsense: 1\n");
     expect(() => configOf([`--config-file=${path}`])).toThrow("unknown flag --nonsense");
     writeFileSync(path, "- a\n- b\n");

@@ -149,7 +149,7 @@ describe("a config file", () => {
     expect(() => read(wrong)).toThrow("is neither UTF-8 nor UTF-16: save it in one of these");
     // An alias within itself, which fuzzing came upon.
     const circular = Buffer.from("auth-token: &a [*a]\n# \xfc\n", "latin1");
-    expect(read(circular).authToken).toBe("");
+    expect(() => read(circular)).toThrow("auth-token must be a plain value");
   });
 
   test("takes zeros, and the client section's names, as etcd's does", () => {
