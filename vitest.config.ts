@@ -11,13 +11,17 @@ const POLL_MILLISECONDS = 20_000;
 
 /** A suite run on Node. Those that start processes run after the others, which keep all processors busy: a cluster in real
  * processes loses its leader where it gets no time. */
-function suite(name: string, options: { startsProcesses?: boolean; timeoutSeconds?: number } = {}) {
+function suite(
+  name: string,
+  options: { startsProcesses?: boolean; timeoutSeconds?: number; setupFiles?: string[] } = {},
+) {
   return {
     test: {
       name,
       include: [`test/${name}/**/*.test.ts`],
       environment: "node" as const,
       env,
+      setupFiles: options.setupFiles ?? [],
       testTimeout: (options.timeoutSeconds ?? 10) * 1000,
       hookTimeout: 200_000,
       expect: { poll: { timeout: POLL_MILLISECONDS } },
@@ -30,7 +34,7 @@ export default defineConfig({
   test: {
     maxWorkers: availableParallelism(),
     projects: [
-      suite("unit", { timeoutSeconds: 30 }),
+      suite("unit", { timeoutSeconds: 30, setupFiles: ["test/support/property-sizes.ts"] }),
       suite("sim", { timeoutSeconds: 120 }),
       suite("api", { startsProcesses: true, timeoutSeconds: 120 }),
       suite("process", { startsProcesses: true, timeoutSeconds: 300 }),

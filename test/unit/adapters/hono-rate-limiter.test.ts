@@ -4,7 +4,8 @@ import { rateLimits } from "../../../shared/adapters/hono-rate-limiter.ts";
 import { startTestCluster } from "../../../shared/testing/index.ts";
 import type { TestCluster } from "../../../shared/testing/index.ts";
 
-const HOUR_MILLISECONDS = 3_600_000;
+/** A window that doesn't end during a test. */
+const CENTURY_MILLISECONDS = 100 * 365 * 24 * 3_600_000;
 
 let cluster: TestCluster;
 
@@ -20,13 +21,13 @@ function server(windowMs: number) {
 }
 
 test("servers count together, and take a call back", async () => {
-  const servers = [server(HOUR_MILLISECONDS), server(HOUR_MILLISECONDS)] as const;
+  const servers = [server(CENTURY_MILLISECONDS), server(CENTURY_MILLISECONDS)] as const;
   expect(await servers[0].get("ann")).toBeUndefined();
   const answers = await Promise.all([...servers, ...servers].map((each) => each.increment("ann")));
   expect(answers.map(({ totalHits }) => totalHits).sort((a, b) => a - b)).toEqual([1, 2, 3, 4]);
   const left = (answers[0]?.resetTime.getTime() ?? 0) - Date.now();
   expect(left).toBeGreaterThan(0);
-  expect(left).toBeLessThanOrEqual(HOUR_MILLISECONDS);
+  expect(left).toBeLessThanOrEqual(CENTURY_MILLISECONDS);
   await servers[1].decrement("ann");
   expect(await servers[0].get("ann")).toMatchObject({ totalHits: 3 });
   expect(await servers[0].increment("ben")).toMatchObject({ totalHits: 1 });
@@ -37,7 +38,7 @@ test("servers count together, and take a call back", async () => {
 });
 
 test("a call that was counted in a former window isn't taken from this one", async () => {
-  const store = server(HOUR_MILLISECONDS);
+  const store = server(CENTURY_MILLISECONDS);
   await store.decrement("late");
   expect(await store.increment("late")).toMatchObject({ totalHits: 1 });
   await store.resetAll();

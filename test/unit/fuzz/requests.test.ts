@@ -178,7 +178,7 @@ function post(target: string, body: Bytes): Promise<{ status: number; text: stri
       onAbort: () => {},
     };
     gateway(request, response);
-    setTimeout(() => resolve({ status, text }), 200);
+    setTimeout(() => resolve({ status, text }), target.endsWith("watch") ? 200 : 10_000).unref();
   });
 }
 
@@ -200,7 +200,8 @@ test("gateway: any JSON, and what is none, is answered by etcd's error or well",
   );
   await many(fc.tuple(fc.constantFrom(...names), bodies), async ([name, body]) => {
     const { status, text } = await post(`/v3/${name}`, body);
-    expect([0, 200, 400, 404, 501], text).toContain(status);
+    // A watch that was asked nothing says nothing.
+    expect([200, 400, 404, 501, ...(name === "watch" ? [0] : [])], text).toContain(status);
   });
 });
 
@@ -225,7 +226,7 @@ test("a stream of JSON values is cut alike however it arrives", async () => {
 describe("HTTP/2", () => {
   const block = Buffer.from("828684418cf1e3c2e5f23a6ba0ab90f4ff4086a8eb10649cbf03313233", "hex");
 
-  test("any header block is decoded or refused, and the table stays within its bound", async () => {
+  test("any header block is decoded or refused", async () => {
     const inputs = fc.array(inputsLike([block, block.subarray(0, 4)]), { maxLength: 3 });
     await many(inputs, (blocks) => {
       const decoder = new HeaderDecoder();

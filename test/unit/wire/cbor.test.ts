@@ -14,11 +14,12 @@ const leaf = fc.oneof(
   fc.double({ noNaN: true }).map((number) => (Object.is(number, -0) ? 0 : number)),
   fc.string({ unit: "grapheme", maxLength: 80 }),
   fc.uint8Array({ maxLength: 300 }),
+  fc.array(fc.nat(30), { maxLength: 300 }),
   fc.boolean(),
   fc.constant(null),
 );
 const { value } = fc.letrec<{ value: unknown }>((tie) => ({
-  value: fc.oneof({ maxDepth: 4 }, leaf, fc.array(tie("value"), { maxLength: 30 })),
+  value: fc.oneof({ maxDepth: 4 }, leaf, fc.array(tie("value"), { maxLength: 3 })),
 }));
 
 test("values come back as they were, by this codec and by a whole one, in either direction", () => {

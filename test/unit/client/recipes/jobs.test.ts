@@ -191,6 +191,7 @@ describe("a job that fails", () => {
     };
     await queue.add("a");
     await queue.work(fail, { backoff, onError, untilEmpty: true }).done;
+    expect(await queue.counts()).toEqual({ ...none, dead: 1 });
     for await (const letter of queue.deadLetters()) {
       expect(letter.error).toBe(text);
       expect(await letter.remove()).toBe(true);

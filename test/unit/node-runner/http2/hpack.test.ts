@@ -198,10 +198,17 @@ describe("a malformed block is refused", () => {
   });
 
   test("random blocks leave the dynamic table within its bound", () => {
+    // Random bytes alone are refused long before the table is full. 6.2.1: a literal that enters it.
+    const text = fc
+      .integer({ min: 1, max: 126 })
+      .map((length) => [length, ...Buffer.alloc(length, "a")]);
+    const literal = fc.tuple(text, text).map(([name, value]) => [0x40, ...name, ...value]);
+    const literals = fc.array(literal, { maxLength: 60 });
+    const noise = fc.array(fc.uint8Array({ maxLength: 20 }), { maxLength: 3 });
     fc.assert(
-      fc.property(fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 20 }), (blocks) => {
+      fc.property(literals, noise, (valid, random) => {
         const decoder = new HeaderDecoder();
-        for (const bytes of blocks) {
+        for (const bytes of [...valid, ...random]) {
           if (decodeBlock(decoder, Buffer.from(bytes)) === undefined) return;
           expect(decoder.table.bytes).toBeLessThanOrEqual(LIMITS.http2HeaderTableBytes);
         }

@@ -10,7 +10,8 @@ import { createStore } from "../../../../shared/mvcc/mvcc-store.ts";
 import { unpackFile } from "../../../released/files.ts";
 
 const RELEASED = join(import.meta.dirname, "../../../released/bb54886/backup.snapshot.gz");
-const file = unpackFile(RELEASED);
+/** No Buffer, whose `slice` copies nothing. */
+const file = new Uint8Array(unpackFile(RELEASED));
 
 function readAll(bytes: Bytes): "read" | "refused" {
   try {
