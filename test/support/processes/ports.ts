@@ -29,24 +29,25 @@ process.on("exit", () => {
 export function reserve(port: number): boolean {
   const file = join(FOLDER, String(port));
   mkdirSync(FOLDER, { recursive: true });
+  // Workers of vitest are killed, so each run leaves its files.
+  if (isLeftOver(file)) rmSync(file, { force: true });
   try {
     writeFileSync(file, String(process.pid), { flag: "wx" });
     given.add(port);
     return true;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
-    // One that was killed left its file: somebody may have the port after the next look.
-    if (!isRunning(file)) rmSync(file, { force: true });
     return false;
   }
 }
 
-function isRunning(file: string): boolean {
+/** The file is there, and its process is not. */
+function isLeftOver(file: string): boolean {
   try {
     process.kill(Number(readFileSync(file, "utf8")), 0);
-    return true;
-  } catch {
     return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "ESRCH";
   }
 }
 
