@@ -9,7 +9,7 @@
  *     zeros      padding to a multiple of 512 bytes, as etcd's clients require
  *     32 bytes   SHA-256 of everything before
  */
-import { equalBytes, utf8 } from "../../shared/base/bytes.ts";
+import { startsWith, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { Hasher } from "../../shared/peer/host.ts";
@@ -25,7 +25,7 @@ export type ReadAt = (position: number, length: number) => Bytes;
 
 /** Whether these bytes are the start of such a file. */
 export function isSnapshotFile(start: Bytes): boolean {
-  return equalBytes(start.subarray(0, FILE_MAGIC.length), FILE_MAGIC);
+  return startsWith(start, FILE_MAGIC);
 }
 
 /**

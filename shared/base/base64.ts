@@ -2,7 +2,7 @@
  * Base64 for every runtime. Workers and browsers have no `Buffer`, and `btoa` takes only strings of
  * single bytes.
  */
-import type { Bytes } from "./bytes.ts";
+import { type Bytes, fromBinaryString } from "./bytes.ts";
 
 /** At most this many bytes are passed as the arguments of one call. */
 const CHUNK_BYTES = 0x2000;
@@ -24,10 +24,5 @@ export function encodeBase64Url(bytes: Bytes): string {
 export function bytesOfBase64(text: string): Bytes | undefined {
   const standard = text.replaceAll("-", "+").replaceAll("_", "/").replace(/=+$/, "");
   if (!/^[A-Za-z0-9+/]*$/.test(standard) || standard.length % 4 === 1) return undefined;
-  const binary = atob(standard);
-  const bytes = new Uint8Array(binary.length);
-  for (let position = 0; position < binary.length; position += 1) {
-    bytes[position] = binary.charCodeAt(position);
-  }
-  return bytes;
+  return fromBinaryString(atob(standard));
 }

@@ -34,6 +34,14 @@ export function equalBytes(a: Bytes, b: Bytes): boolean {
   return true;
 }
 
+export function startsWith(bytes: Bytes, prefix: Bytes): boolean {
+  if (bytes.length < prefix.length) return false;
+  for (let position = 0; position < prefix.length; position += 1) {
+    if (bytes[position] !== prefix[position]) return false;
+  }
+  return true;
+}
+
 export function concatBytes(...parts: readonly Bytes[]): Bytes {
   return concatAll(parts);
 }
@@ -73,6 +81,25 @@ export function utf8(text: string): Bytes {
 /** Decodes UTF-8. Malformed sequences become U+FFFD. */
 export function textOf(bytes: Bytes): string {
   return decoder.decode(bytes);
+}
+
+/**
+ * Returns a string with one character per byte, from \0 to \xff. Such strings sort and match
+ * prefixes as the bytes do, and can be the keys of a `Map`.
+ */
+export function toBinaryString(bytes: Bytes): string {
+  let text = "";
+  for (const byte of bytes) text += String.fromCharCode(byte);
+  return text;
+}
+
+/** The inverse of `toBinaryString`. */
+export function fromBinaryString(text: string): Bytes {
+  const bytes = new Uint8Array(text.length);
+  for (let position = 0; position < text.length; position += 1) {
+    bytes[position] = text.charCodeAt(position);
+  }
+  return bytes;
 }
 
 const HEX_DIGITS = "0123456789abcdef";

@@ -18,11 +18,11 @@
 import { assert } from "../base/assert.ts";
 import {
   type Bytes,
-  compareBytes,
   EMPTY,
   eightBytes,
   keyAfter,
   readUint64,
+  startsWith,
   writeUint64,
 } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
@@ -262,8 +262,4 @@ function attachmentRow(id: bigint, key: Bytes): Bytes {
   writeId(row, 1, id);
   row.set(key, ROW_HEAD_BYTES);
   return row;
-}
-
-function startsWith(row: Bytes, head: Bytes): boolean {
-  return compareBytes(row.subarray(0, head.length), head) === 0;
 }

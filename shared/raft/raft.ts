@@ -202,16 +202,16 @@ class Raft implements RaftNode {
     if (readRoundDue(core)) beginReadRound(core);
     if (core.replicationDue) replicate(core);
     this.#sequence += 1;
-    const votedAnew = this.#termOrVoteChanged;
+    const termOrVoteChanged = this.#termOrVoteChanged;
     const hardState = this.#takeHardState();
     const entries = core.log.takeEntries();
     const snapshot = core.log.takeSnapshot();
-    if (votedAnew || entries.length > 0 || snapshot !== undefined) {
+    if (termOrVoteChanged || entries.length > 0 || snapshot !== undefined) {
       core.log.handedOut(this.#sequence, {
         lastIndex: entries.at(-1)?.index ?? 0,
         snapshotIndex: snapshot?.index ?? 0,
-        term: votedAnew ? core.term : 0,
-        vote: votedAnew ? core.vote : undefined,
+        term: termOrVoteChanged ? core.term : 0,
+        vote: termOrVoteChanged ? core.vote : undefined,
       });
     }
     assertAfterSnapshot(entries, snapshot);
@@ -225,7 +225,7 @@ class Raft implements RaftNode {
       hardState: hardState ?? (changesMembers ? this.#hardState : undefined),
       entries,
       snapshot,
-      mustSync: votedAnew || entries.length > 0 || snapshot !== undefined || changesMembers,
+      mustSync: termOrVoteChanged || entries.length > 0 || snapshot !== undefined || changesMembers,
       messages: core.outbox.take(),
       messagesAfterDurable: core.outbox.takeAfterDurable(),
       committed,

@@ -224,7 +224,7 @@ step("another URL for a member with data is refused", async () => {
   ]);
 });
 
-step("with most volumes lost, nothing starts anew until the survivor is named", async () => {
+step("with most volumes lost, no new cluster starts until the survivor is named", async () => {
   await expectAllData(1);
   await kill(0);
   for (const lost of [0, 2]) rmSync(volume(lost), { recursive: true });

@@ -339,8 +339,8 @@ test("a removed member doesn't start again with its data; emptied and added agai
   expect(code).toBe(1);
   expect(log).toContain("permanently removed");
   await clientOf(first()).put({ key: utf8("key"), value: utf8("value") });
-  const anew = await grow();
-  const { kvs } = await clientOf(anew).range({ key: utf8("key") });
+  const rejoined = await grow();
+  const { kvs } = await clientOf(rejoined).range({ key: utf8("key") });
   expect(kvs).toHaveLength(1);
 });
 

@@ -123,7 +123,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
     seedsMax: 60,
   },
   {
-    name: "counterBeginsAnew",
+    name: "counterRestarts",
     breaks: "an addition restarts a counter's TTL",
     edits: [
       {

@@ -63,11 +63,14 @@ Object.assign(globalThis, {
     watch(pair[1]);
     return pair;
   },
-  WebSocket: function WebSocket(url: string) {
-    const socket = new RealSocket(url);
-    watch(socket);
-    return socket;
-  },
+  // A proxy keeps the class's constants, such as `OPEN`, and `instanceof`.
+  WebSocket: new Proxy(RealSocket, {
+    construct(Socket, values: ConstructorParameters<typeof WebSocket>) {
+      const socket = new Socket(...values);
+      watch(socket);
+      return socket;
+    },
+  }),
 });
 
 function watch(socket: WebSocket): void {

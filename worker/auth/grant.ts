@@ -8,7 +8,7 @@
  * listing all leases) need an administrator.
  */
 import { RpcError, rpcError } from "../../shared/api/errors.ts";
-import { compareBytes, prefixEnd } from "../../shared/base/bytes.ts";
+import { compareBytes, prefixEnd, startsWith } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { KeyRange } from "../../shared/base/key-value.ts";
 import { timerDelay } from "../../shared/base/timer-delay.ts";
@@ -104,10 +104,6 @@ export function covers(prefixes: readonly Bytes[], { key, rangeEnd }: KeyRange):
     const open = rangeEnd.length === 1 && rangeEnd[0] === 0;
     return !open && compareBytes(rangeEnd, end) <= 0;
   });
-}
-
-function startsWith(key: Bytes, prefix: Bytes): boolean {
-  return key.length >= prefix.length && prefix.every((byte, position) => key[position] === byte);
 }
 
 /**

@@ -1,5 +1,6 @@
 /** A cancelable timer, and timeouts for a request and a promise. */
 import { timerDelay } from "../../shared/base/timer-delay.ts";
+import { within } from "../../shared/sdk/client/platform.ts";
 
 /** Runs `run` once after the delay. The returned function cancels it. */
 export type After = (milliseconds: number, run: () => void) => () => void;
@@ -27,18 +28,13 @@ export async function headWithin(
 }
 
 /** Rejects if `pending` has not settled in time. It doesn't cancel the work. */
-export async function withDeadline<Result>(
+export function withDeadline<Result>(
   pending: Promise<Result>,
   milliseconds: number,
 ): Promise<Result> {
-  let cancel = (): void => {};
-  const deadline = new Promise<never>((_, reject) => {
-    const late = (): void => reject(new Error(`no response within ${milliseconds} ms`));
-    cancel = runtimeTimer(milliseconds, late);
-  });
-  try {
-    return await Promise.race([pending, deadline]);
-  } finally {
-    cancel();
-  }
+  return within(
+    pending,
+    { milliseconds },
+    () => new Error(`no response within ${milliseconds} ms`),
+  );
 }

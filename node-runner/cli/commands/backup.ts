@@ -159,7 +159,8 @@ export const backupRestore = backupCommand(async (backup, parsed, output) => {
   await replaying(backup, { parsed, output }, async (parts, progress) => {
     const { replay, bypassed } = await recover(parts, timeline, moment);
     progress.end();
-    for (const fault of bypassed) output.err(`Warning: ${fault}. Other objects stood in for it.\n`);
+    for (const fault of bypassed)
+      output.err(`Warning: ${fault}. Other objects were used instead.\n`);
     output.out(`Read the backup up to ${pointText(replay.point)}\n`);
     await restoreTo(replay.state);
   });

@@ -2,18 +2,8 @@
  * The table of all commands. Parsing, help and completion read it, and nothing else declares a
  * command's name or flags. The commands that etcdctl has use its names and flags.
  */
-import type { Command, CommandFlag, CommandTable } from "./command.ts";
+import { type Command, type CommandFlag, type CommandTable, flag } from "./command.ts";
 import { PROJECT_COMMANDS } from "./project-commands.ts";
-
-type Kind = CommandFlag["kind"];
-type More = Omit<CommandFlag, "name" | "kind" | "help">;
-
-const flag = (name: string, kind: Kind, help: string, more: More = {}): CommandFlag => ({
-  name,
-  kind,
-  help,
-  ...more,
-});
 
 const CONSISTENCY = flag(
   "consistency",

@@ -1,4 +1,4 @@
-/** The types that define a command. `command-table.ts` lists all commands. */
+/** The definition of a command and its flags. `command-table.ts` lists all commands. */
 
 export interface CommandFlag {
   readonly name: string;
@@ -10,6 +10,15 @@ export interface CommandFlag {
   readonly short?: string;
   /** Help and completion offer these values; the command validates them. */
   readonly choices?: readonly string[];
+}
+
+export function flag(
+  name: string,
+  kind: CommandFlag["kind"],
+  help: string,
+  more: Omit<CommandFlag, "name" | "kind" | "help"> = {},
+): CommandFlag {
+  return { name, kind, help, ...more };
 }
 
 export interface Command {

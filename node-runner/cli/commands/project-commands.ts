@@ -1,11 +1,5 @@
 /** The part of the command table for developing and serving an app: `dev`, `init`, `edge` and `token`. */
-import type { Command, CommandFlag } from "./command.ts";
-
-const flag = (name: string, kind: CommandFlag["kind"], help: string): CommandFlag => ({
-  name,
-  kind,
-  help,
-});
+import { type Command, flag } from "./command.ts";
 
 /** These commands connect to no cluster. `in` and `to` remain abbreviations of `incr` and `top`. */
 const LOCAL = { isClient: false, needsFullName: true, usageCode: 1 } as const;

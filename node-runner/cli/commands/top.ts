@@ -186,7 +186,7 @@ export function prefixOf(key: Bytes): string {
   return /^\/?[^/]*\/(?:[^/]*\/)?/.exec(text)?.[0] ?? text;
 }
 
-/** These stand in for the calls of a member in a Durable Object, which serves no gRPC. */
+/** A member in a Durable Object serves no gRPC, so these counters replace those of its calls. */
 const STORE_COUNTERS = ["range", "put", "delete", "txn"].map((op) => `etcd_mvcc_${op}_total`);
 
 const TITLES = [

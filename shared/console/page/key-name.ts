@@ -4,18 +4,14 @@
  * can index a map. Users read and type another form, with UTF-8 as text and everything else
  * escaped.
  */
+import { fromBinaryString, toBinaryString } from "../../base/bytes.ts";
 import type { Bytes } from "./store.ts";
 
 /** One character for each byte, from \0 to \xff. */
 export type KeyName = string;
 
-export function nameOf(bytes: Bytes): KeyName {
-  return Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
-}
-
-export function bytesOf(name: KeyName): Bytes {
-  return Uint8Array.from(name, (character) => character.charCodeAt(0));
-}
+export const nameOf: (bytes: Bytes) => KeyName = toBinaryString;
+export const bytesOf: (name: KeyName) => Bytes = fromBinaryString;
 
 /** Returns the first name after all that start with `prefix`, or undefined if there is none. */
 export function behind(prefix: KeyName): KeyName | undefined {

@@ -11,7 +11,7 @@
  *
  * The name is covered, so an object can't pass for another, and what a name says can be trusted.
  */
-import { concatBytes, eightBytes, equalBytes, hexOf, utf8 } from "../../base/bytes.ts";
+import { concatBytes, eightBytes, equalBytes, hexOf, startsWith, utf8 } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { Hasher } from "../host.ts";
 import { BackupError } from "./bucket.ts";
@@ -26,7 +26,7 @@ const HASH_BYTES = 32;
 /** Key id, nonce and tag. */
 const CIPHER_BYTES = KEY_ID_BYTES + 12 + 16;
 
-/** One object can't be used. Another may stand in for it. */
+/** One object can't be used. Another may replace it. */
 export class ObjectError extends BackupError {
   override readonly name = "ObjectError";
 
@@ -106,7 +106,7 @@ export class Archive {
 function headerProblem(bytes: Bytes): string | undefined {
   if (bytes.length < HEADER_BYTES) return `is truncated: it has ${bytes.length} bytes`;
   const [version = 0, kind = 0] = bytes.subarray(MAGIC.length);
-  if (!equalBytes(bytes.subarray(0, MAGIC.length), MAGIC)) return "was altered: it has no header";
+  if (!startsWith(bytes, MAGIC)) return "was altered: it has no header";
   if (version !== VERSION || kind > 1) {
     return `has format ${version}.${kind}: a newer version of Quorate wrote it, or it was altered`;
   }

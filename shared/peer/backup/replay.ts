@@ -45,7 +45,7 @@ export interface Advance {
   readonly isReached: boolean;
   /** Why the log broke off. Undefined if it didn't. */
   readonly obstacle: string | undefined;
-  /** The faults of segments for which others stood in. */
+  /** The faults of segments that were bypassed by reading others. */
   readonly bypassed: readonly string[];
 }
 

@@ -9,8 +9,8 @@
  * says that all entries up to its index were applied by its time. The last mark is at the last entry.
  *
  * The digest is a running CRC-32C of the encoded entries, from a random start. It doesn't depend on where
- * segments are cut, so overlapping segments of two leaders can stand in for each other. Those of two
- * clusters that continued from copies of one disk can't.
+ * segments are cut, so overlapping segments of two leaders are interchangeable. Those of two
+ * clusters that continued from copies of one disk are not.
  */
 import { ByteReader, MalformedError } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";

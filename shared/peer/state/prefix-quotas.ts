@@ -10,7 +10,8 @@
  */
 import type { ErrorCode } from "../../api/errors.ts";
 import type { BackendReader, BatchWriter } from "../../backend/backend.ts";
-import { type Bytes, EMPTY, concatBytes, prefixEnd, textOf, utf8 } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
+import { EMPTY, concatBytes, prefixEnd, textOf, toBinaryString, utf8 } from "../../base/bytes.ts";
 import type { StepMeter, Steps } from "../../mvcc/step-meter.ts";
 import type { ChangeObserver, KeyReader, MvccStore } from "../../mvcc/store.ts";
 import { type KeyValue, wholeRange } from "../../mvcc/types.ts";
@@ -98,7 +99,7 @@ export class PrefixQuotas implements ChangeObserver {
   }
 
   at(prefix: Bytes): PrefixQuota | undefined {
-    return this.#byName.get(nameOf(prefix));
+    return this.#byName.get(toBinaryString(prefix));
   }
 
   /**
@@ -134,7 +135,7 @@ export class PrefixQuotas implements ChangeObserver {
 
   /** Adds the keys that existed before a quota. A second or outdated count is ignored. */
   counted(count: QuotaCount): void {
-    const quota = this.#byName.get(nameOf(count.prefix));
+    const quota = this.#byName.get(toBinaryString(count.prefix));
     if (quota?.createRevision !== count.createRevision || !this.#uncounted.delete(quota)) return;
     quota.isCounted = true;
     quota.bytes += count.bytes;
@@ -168,7 +169,7 @@ export class PrefixQuotas implements ChangeObserver {
       const quotas = this.#covering(op.key).filter(({ isCounted }) => isCounted);
       if (quotas.length === 0) continue;
       if (op.kind === "deleteRange") {
-        const name = nameOf(op.key);
+        const name = toBinaryString(op.key);
         if (deleted.has(name)) continue;
         deleted.add(name);
       }
@@ -209,7 +210,7 @@ export class PrefixQuotas implements ChangeObserver {
   #define(type: "put" | "delete", { key, value, createRevision }: KeyValue): void {
     const prefix = after(QUOTAS, key)?.slice();
     if (prefix === undefined || prefixFault(prefix) !== undefined) return;
-    const known = this.#byName.get(nameOf(prefix));
+    const known = this.#byName.get(toBinaryString(prefix));
     const limits = type === "put" ? decodeLimits(value) : undefined;
     if (typeof limits !== "object") {
       if (known === undefined) return;
@@ -221,14 +222,14 @@ export class PrefixQuotas implements ChangeObserver {
 
   #add(quota: Entry): void {
     const { prefix } = quota;
-    this.#byName.set(nameOf(prefix), quota);
+    this.#byName.set(toBinaryString(prefix), quota);
     this.#lengths.set(prefix.length, (this.#lengths.get(prefix.length) ?? 0) + 1);
     if (!quota.isCounted) this.#uncounted.add(quota);
   }
 
   #remove(quota: Entry): void {
     const { length } = quota.prefix;
-    this.#byName.delete(nameOf(quota.prefix));
+    this.#byName.delete(toBinaryString(quota.prefix));
     this.#uncounted.delete(quota);
     const others = (this.#lengths.get(length) ?? 0) - 1;
     if (others > 0) this.#lengths.set(length, others);
@@ -236,13 +237,13 @@ export class PrefixQuotas implements ChangeObserver {
   }
 
   #touch(prefix: Bytes): void {
-    this.#changed.set(nameOf(prefix), prefix);
+    this.#changed.set(toBinaryString(prefix), prefix);
   }
 
   /** Returns the quotas of all prefixes of the key. */
   #covering(key: Bytes): readonly Entry[] {
     if (this.size === 0) return NONE;
-    const name = nameOf(key.subarray(0, Math.max(...this.#lengths.keys())));
+    const name = toBinaryString(key.subarray(0, Math.max(...this.#lengths.keys())));
     const found: Entry[] = [];
     for (const length of this.#lengths.keys()) {
       const quota = length > key.length ? undefined : this.#byName.get(name.slice(0, length));
@@ -253,13 +254,6 @@ export class PrefixQuotas implements ChangeObserver {
 }
 
 const NONE: readonly Entry[] = [];
-
-/** Returns one character for each byte, so that a prefix's name is a prefix of the key's. */
-function nameOf(bytes: Bytes): string {
-  let name = "";
-  for (const byte of bytes) name += String.fromCharCode(byte);
-  return name;
-}
 
 function encodeCounters({ limits, createRevision, isCounted, bytes, keys }: Counters): Bytes {
   return utf8(JSON.stringify({ limits, createRevision, isCounted, bytes, keys }));

@@ -110,7 +110,7 @@ interface Twins {
   count: number;
   /**
    * Whether one of them has counted a request. Later ones share the first one's counters: an app that
-   * creates its limiter anew in each request would otherwise limit nothing.
+   * creates a new limiter in each request would otherwise limit nothing.
    */
   isServing: boolean;
 }

@@ -1,6 +1,6 @@
 /** `replicate`, which adds local copies of some prefixes to a store. */
 import { RpcError } from "../../api/errors.ts";
-import { compareBytes, equalBytes, prefixEnd, textOf } from "../../base/bytes.ts";
+import { compareBytes, prefixEnd, startsWith, textOf } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { messageOf } from "../../base/message-of.ts";
@@ -159,7 +159,7 @@ function prefixesOf(given: ReplicateOptions["prefix"]): readonly Bytes[] {
   const sorted = prefixes.toSorted(compareBytes);
   for (const [place, prefix] of sorted.entries()) {
     const next = sorted[place + 1];
-    if (next === undefined || !equalBytes(next.subarray(0, prefix.length), prefix)) continue;
+    if (next === undefined || !startsWith(next, prefix)) continue;
     const names = `${JSON.stringify(textOf(prefix))} and ${JSON.stringify(textOf(next))}`;
     throw invalid(`the prefixes ${names} overlap: leave the longer one out`);
   }

@@ -26,7 +26,7 @@ test("a command without a part is an error, not lost figures", () => {
   expect(() => replaceSection(TEXT, "three", "new")).toThrow('"three"');
 });
 
-test("a table that was measured anew replaces the one of its kind, and others stay", () => {
+test("a table that was measured again replaces the one of its kind, and others stay", () => {
   const tables = (...each: string[]) =>
     ["machine", ...each.map((name) => `| ${name} |`)].join("\n\n");
   const text = replaceSection(TEXT, "one", tables("a", "b | old", "c"));

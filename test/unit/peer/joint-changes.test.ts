@@ -198,8 +198,8 @@ describe("the rules of single changes", () => {
       "memberNotFound",
     );
     const remove = idsOf((await listed(leading)).filter(({ isLearner }) => isLearner));
-    const anew = await changed(leading, { add: [learner("a")], remove });
-    expect(anew.added[0]?.id).not.toBe(first.id);
+    const readded = await changed(leading, { add: [learner("a")], remove });
+    expect(readded.added[0]?.id).not.toBe(first.id);
   });
 
   test("what names nobody, somebody twice, or too many is no change", async () => {

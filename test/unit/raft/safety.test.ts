@@ -141,7 +141,7 @@ class Chaos {
     if (this.#prng.chance(0.01)) this.#partition.add(this.#anyId());
     if (this.#prng.chance(0.03)) {
       const host = this.#prng.pick([...this.cluster.hosts.values()]);
-      // Only what is durable here may be cut: the image stands in for it after a restart.
+      // Only what is durable here may be cut: the image replaces it after a restart.
       if (host.store.pendingWrites === 0 && host.appliedIndex >= host.store.firstIndex) {
         host.compact(host.appliedIndex);
       }

@@ -7,7 +7,13 @@ import type { ErrorCode } from "../../../api/errors.ts";
 import { rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import { compareBytes, equalBytes, keyAfter } from "../../../base/bytes.ts";
+import {
+  compareBytes,
+  equalBytes,
+  fromBinaryString,
+  keyAfter,
+  toBinaryString,
+} from "../../../base/bytes.ts";
 import { LIMITS } from "../../../base/limits.ts";
 import type { DeleteRangeOp, Op, PutOp, TxnOp } from "../../../wire/command.ts";
 import { checkQuotaPut } from "../quota/quota-requests.ts";
@@ -114,10 +120,10 @@ function writesOf(ops: readonly Op[]): Writes {
     const success = writesOf(op.success);
     const failure = writesOf(op.failure);
     for (const key of success.puts) {
-      demand(!puts.has(key) && !deletes.has(bytesOf(key)), "duplicateKey");
+      demand(!puts.has(key) && !deletes.has(fromBinaryString(key)), "duplicateKey");
     }
     for (const key of failure.puts) {
-      demand(!puts.has(key) && !deletes.has(bytesOf(key)), "duplicateKey");
+      demand(!puts.has(key) && !deletes.has(fromBinaryString(key)), "duplicateKey");
     }
     for (const key of success.puts) puts.add(key);
     for (const key of failure.puts) puts.add(key);
@@ -126,26 +132,11 @@ function writesOf(ops: readonly Op[]): Writes {
   }
   for (const op of ops) {
     if (op.kind !== "put") continue;
-    const key = stringOf(op.key);
+    const key = toBinaryString(op.key);
     demand(!puts.has(key) && !deletes.has(op.key), "duplicateKey");
     puts.add(key);
   }
   return { puts, deletes };
-}
-
-/** Converts a key to a string with one character per byte, so that a `Set` can hold it. */
-function stringOf(key: Bytes): string {
-  let text = "";
-  for (const byte of key) text += String.fromCharCode(byte);
-  return text;
-}
-
-function bytesOf(text: string): Bytes {
-  const key = new Uint8Array(text.length);
-  for (let position = 0; position < text.length; position += 1) {
-    key[position] = text.charCodeAt(position);
-  }
-  return key;
 }
 
 /**
