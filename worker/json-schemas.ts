@@ -4,6 +4,7 @@
  */
 const text = { type: "string" };
 const count = { type: "integer", minimum: 0 };
+const texts = { type: "array", items: text };
 const flag = { type: "boolean", default: false };
 
 type Name =
@@ -13,6 +14,9 @@ type Name =
   | "Lease"
   | "Store"
   | "StoreOptions"
+  | "Voters"
+  | "VotersGoal"
+  | "VotersProgress"
   | "Transaction"
   | "Condition"
   | "Operation"
@@ -47,7 +51,7 @@ const SELECTOR = {
 
 const STORE_OPTIONS = {
   voters: { type: "integer", minimum: 1, maximum: 7 },
-  regions: { type: "array", items: text, description: "The voters' location hints." },
+  regions: { ...texts, description: "The voters' location hints." },
   jurisdiction: text,
   quotaBytes: count,
   tenant: { ...text, description: "The tenant whose limit the store counts against." },
@@ -56,6 +60,22 @@ const STORE_OPTIONS = {
     description: "The source of a fork. Without `store` it is the default store.",
   },
 };
+
+const VOTER = objectOf(
+  {
+    name: text,
+    id: { ...text, description: "The member id in hexadecimal." },
+    role: { enum: ["leader", "follower", "learner"] },
+    state: {
+      enum: ["up", "lost", "unreachable"],
+      description: "A lost voter's storage is empty, so it can never vote again.",
+    },
+    region: text,
+    appliedIndex: count,
+    reason: { ...text, description: "Why it is not up, or could not confirm a read." },
+  },
+  ["name", "id", "role", "state"],
+);
 
 export const SCHEMAS = {
   StoreOptions: objectOf(STORE_OPTIONS),
@@ -72,6 +92,31 @@ export const SCHEMAS = {
       lastUsedAt: { ...text, format: "date-time" },
     },
     ["name", "state", "generation", "createdAt", "voters", "regions"],
+  ),
+  Voters: objectOf(
+    {
+      cluster: text,
+      clusterId: { ...text, description: "The cluster id in hexadecimal." },
+      jurisdiction: text,
+      available: { type: "boolean", description: "Whether a quorum confirmed a read just now." },
+      voters: { type: "array", items: VOTER },
+      problems: { ...texts, description: "What an operator has to act on, with the remedy." },
+      notes: { ...texts, description: "Settings that differ from the store and have no effect." },
+    },
+    ["cluster", "clusterId", "available", "voters", "problems", "notes"],
+  ),
+  VotersGoal: objectOf({
+    count: { ...STORE_OPTIONS.voters, description: "The default is the count that was last set." },
+    replace: { ...texts, description: "The voters that must leave. Lost ones always do." },
+    regions: { ...texts, description: "Location hints for new voters." },
+  }),
+  VotersProgress: objectOf(
+    {
+      done: { type: "boolean" },
+      steps: { ...texts, description: "What this request did, in order." },
+      waiting: { ...text, description: "What the change is waiting for, unless it is done." },
+    },
+    ["done", "steps"],
   ),
   Problem: objectOf(
     {

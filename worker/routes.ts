@@ -20,7 +20,7 @@ import { serveRestore } from "./restore/restore-route.ts";
 import { memberRoute } from "./gateway/member-routes.ts";
 import { commitTxn } from "./kv/json-txn.ts";
 import { VOTERS_PATH } from "../shared/api/voters.ts";
-import { serveVoters } from "./voters/voter-routes.ts";
+import { eraseVoters, listVoters, setVoters } from "./voters/voter-routes.ts";
 import { createStore, deleteStore, listStores, showStore } from "./stores/store-routes.ts";
 import { offerWatch, watchKeys } from "./watch/watch-routes.ts";
 
@@ -156,7 +156,6 @@ export const PASSED_ON: readonly Pick<Route, "path" | "handler" | "lasts">[] = [
   memberRoute("/metrics", "admin"),
   memberRoute("/version", "anyone"),
   { path: RESTORE_PATH, handler: serveRestore },
-  { path: VOTERS_PATH, handler: serveVoters },
   {
     path: "/v3/*",
     handler: (exchange) =>
@@ -164,15 +163,17 @@ export const PASSED_ON: readonly Pick<Route, "path" | "handler" | "lasts">[] = [
   },
 ];
 
-const storeResponse = (description: string, schema = schemaOf("Store")): RouteResponse => ({
+/** A response of the edge itself, which lacks the cluster's headers. */
+const jsonResponse = (description: string, schema: object): RouteResponse => ({
   description,
   types: [JSON_TYPE],
   schema,
   headers: {},
 });
+const STORE = schemaOf("Store");
 const DELETION = objectOf({ name: { type: "string" }, state: { enum: ["deleted", "deleting"] } });
 const STORE_PAGE = objectOf(
-  { stores: { type: "array", items: schemaOf("Store") }, cursor: { type: "string" } },
+  { stores: { type: "array", items: STORE }, cursor: { type: "string" } },
   ["stores"],
 );
 
@@ -182,7 +183,7 @@ const STORE_ROUTES: readonly Route[] = [
     path: "/stores",
     summary: "Lists the named stores. Each has all the other routes below /stores/{name}",
     parameters: ["prefix", "limit", "cursor", "usage"],
-    responses: { 200: storeResponse("A page of the stores that the caller may use.", STORE_PAGE) },
+    responses: { 200: jsonResponse("A page of the stores that the caller may use.", STORE_PAGE) },
     problems: [],
     handler: listStores,
   },
@@ -191,7 +192,7 @@ const STORE_ROUTES: readonly Route[] = [
     path: "/stores/{name}",
     summary: "Describes a named store",
     parameters: [],
-    responses: { 200: storeResponse("The store.") },
+    responses: { 200: jsonResponse("The store.", STORE) },
     problems: [],
     handler: showStore,
   },
@@ -206,9 +207,9 @@ const STORE_ROUTES: readonly Route[] = [
       json: { schema: schemaOf("StoreOptions"), example: { voters: 3, jurisdiction: "eu" } },
     },
     responses: {
-      200: storeResponse("The store exists already."),
-      201: storeResponse("The store was created."),
-      202: storeResponse("The creation continues. GET shows its progress."),
+      200: jsonResponse("The store exists already.", STORE),
+      201: jsonResponse("The store was created.", STORE),
+      202: jsonResponse("The creation continues. GET shows its progress.", STORE),
     },
     problems: [409],
     handler: createStore,
@@ -219,11 +220,54 @@ const STORE_ROUTES: readonly Route[] = [
     summary: "Deletes a named store with all its data",
     parameters: [],
     responses: {
-      200: storeResponse("The data are erased.", DELETION),
-      202: storeResponse("The erasure continues.", DELETION),
+      200: jsonResponse("The data are erased.", DELETION),
+      202: jsonResponse("The erasure continues.", DELETION),
     },
     problems: [],
     handler: deleteStore,
+  },
+];
+
+const VOTER_ROUTES: readonly Route[] = [
+  {
+    method: "get",
+    path: VOTERS_PATH,
+    summary: "Lists a serverless store's voters. It needs an administrator's token",
+    parameters: [],
+    responses: { 200: jsonResponse("The voters and their problems.", schemaOf("Voters")) },
+    problems: [],
+    handler: listVoters,
+  },
+  {
+    method: "put",
+    path: VOTERS_PATH,
+    summary: "Replaces voters or changes their count. It needs the edge's secret",
+    parameters: [],
+    body: {
+      type: JSON_TYPE,
+      description: "The goal.",
+      json: { schema: schemaOf("VotersGoal"), example: { count: 3, replace: ["quorate/1"] } },
+    },
+    responses: {
+      200: jsonResponse("The goal is reached.", schemaOf("VotersProgress")),
+      202: jsonResponse("Repeat the request to continue.", schemaOf("VotersProgress")),
+    },
+    problems: [409],
+    handler: setVoters,
+  },
+  {
+    method: "delete",
+    path: VOTERS_PATH,
+    summary: "Erases a serverless store that is no longer in use. It needs the edge's secret",
+    parameters: ["cluster"],
+    responses: {
+      200: jsonResponse(
+        "The names of the erased voters.",
+        objectOf({ erased: { type: "array", items: { type: "string" } } }, ["erased"]),
+      ),
+    },
+    problems: [409],
+    handler: eraseVoters,
   },
 ];
 
@@ -383,4 +427,5 @@ export const ROUTES: readonly Route[] = [
     handler: health,
   },
   ...STORE_ROUTES,
+  ...VOTER_ROUTES,
 ];

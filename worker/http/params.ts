@@ -94,6 +94,7 @@ export const PARAMETERS = {
     description: "Resumes after this event. The Last-Event-ID header takes precedence.",
     schema: text,
   },
+  cluster: { description: "The former QUORATE_CLUSTER of the store to erase.", schema: text },
   ticket: {
     description: "A ticket from POST /watch, in place of a token.",
     schema: text,

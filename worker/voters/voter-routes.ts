@@ -14,33 +14,38 @@ import { VoterRing } from "./voter-ring.ts";
 const GOAL_BYTES_MAX = 4096;
 const NO_STORE = { "cache-control": "no-store" };
 
-export async function serveVoters({ request, config, env, grant }: Exchange): Promise<Response> {
-  const ring = config.endpoints;
-  const isRead = request.method === "GET" || request.method === "HEAD";
-  if (isRead ? grant?.admin !== true : grant !== EVERYTHING) {
-    throw new HttpError(403, `${request.method} ${VOTERS_PATH} needs the edge's secret`);
-  }
-  if (!(ring instanceof VoterRing)) {
-    throw new HttpError(404, 'this edge has no serverless store: see "quorate member list"');
-  }
-  const { objects } = ring;
-  if (isRead) return Response.json(reportOf(objects, await survey(ring)), { headers: NO_STORE });
-  if (request.method === "PUT") {
-    const goal = goalOf(await readJson(request, GOAL_BYTES_MAX), objects);
-    const progress = await changeVoters(ring, goal);
-    return Response.json(progress, { status: progress.done ? 200 : 202, headers: NO_STORE });
-  }
-  if (request.method === "DELETE") {
-    const cluster = abandonedCluster(request, objects);
-    const erased = await eraseStore(new StoreObjects(env, cluster));
-    return Response.json({ erased }, { headers: NO_STORE });
-  }
-  const allow = "GET, HEAD, PUT, DELETE";
-  throw new HttpError(405, `${VOTERS_PATH} takes ${allow}`, { allow });
+export async function listVoters(exchange: Exchange): Promise<Response> {
+  const ring = authorizedRing(exchange, exchange.grant?.admin === true);
+  return Response.json(reportOf(ring.objects, await survey(ring)), { headers: NO_STORE });
 }
 
-function abandonedCluster(request: Request, objects: StoreObjects): string {
-  const cluster = new URL(request.url).searchParams.get("cluster") ?? "";
+export async function setVoters(exchange: Exchange): Promise<Response> {
+  const ring = authorizedRing(exchange, exchange.grant === EVERYTHING);
+  const goal = goalOf(await readJson(exchange.request, GOAL_BYTES_MAX), ring.objects);
+  const progress = await changeVoters(ring, goal);
+  return Response.json(progress, { status: progress.done ? 200 : 202, headers: NO_STORE });
+}
+
+export async function eraseVoters(exchange: Exchange): Promise<Response> {
+  const ring = authorizedRing(exchange, exchange.grant === EVERYTHING);
+  const cluster = abandonedCluster(exchange.params.text("cluster") ?? "", ring.objects);
+  const erased = await eraseStore(new StoreObjects(exchange.env, cluster));
+  return Response.json({ erased }, { headers: NO_STORE });
+}
+
+/** Returns the store's voters. Reading `params` rejects an unknown parameter. */
+function authorizedRing(
+  { request, config, params: _checked }: Exchange,
+  isAuthorized: boolean,
+): VoterRing {
+  if (!isAuthorized) {
+    throw new HttpError(403, `${request.method} ${VOTERS_PATH} needs the edge's secret`);
+  }
+  if (config.endpoints instanceof VoterRing) return config.endpoints;
+  throw new HttpError(404, 'this edge has no serverless store: see "quorate member list"');
+}
+
+function abandonedCluster(cluster: string, objects: StoreObjects): string {
   if (!CLUSTER_NAME.test(cluster)) {
     throw new HttpError(400, "name the store to erase: ?cluster=<a former QUORATE_CLUSTER>");
   }
