@@ -76,16 +76,18 @@ export function applyPut(op: PutOp, context: WriteContext): OpResult | Refused {
     const sum = sumOf(wholeIn(previous)?.value, op.value);
     if (typeof sum === "string") return refused(sum);
   }
-  const { quotas, txn } = context;
-  const code = quotas.follows(op.key) ? inOneStep(quotas.refusal([op], txn)) : undefined;
+  const { quotas } = context;
+  const code = quotas.follows(op.key)
+    ? inOneStep(quotas.refusal([op], { get: () => wholeIn(previous) }))
+    : undefined;
   return code === undefined ? putChecked(op, previous, context) : refused(code);
 }
 
 function* checkQuotas(
-  path: TxnPath,
+  operations: readonly Leaf[],
   { quotas, txn, meter }: SteppedWrite,
 ): Steps<Refused | undefined> {
-  const code = yield* quotas.refusal(flatten(path), txn, meter);
+  const code = yield* quotas.refusal(operations, txn, meter);
   return code === undefined ? undefined : refused(code);
 }
 
@@ -153,20 +155,20 @@ export function* applyDeleteRange(
 
 /** Returns undefined if the results were dropped. */
 export function* applyTxn(op: TxnOp, write: SteppedWrite): Steps<OpResult | Refused | undefined> {
-  let path: TxnPath;
+  // After a restart the compares can't be evaluated again: they would see the earlier steps' writes.
+  const path =
+    write.branches === undefined
+      ? yield* decidePath(op, write.txn, write.meter)
+      : followBranches(op, write.branches.values());
+  const operations = flatten(path);
   if (write.branches === undefined) {
-    path = yield* decidePath(op, write.txn, write.meter);
-    const refusal = (yield* checkPath(path, write)) ?? (yield* checkQuotas(path, write));
+    const refusal = (yield* checkPath(path, write)) ?? (yield* checkQuotas(operations, write));
     if (refusal !== undefined) {
       write.publish();
       return refusal;
     }
     write.branches = listBranches(path);
-  } else {
-    // The compares can't be evaluated again: they would see the writes from before the restart.
-    path = followBranches(op, write.branches.values());
   }
-  const operations = flatten(path);
   yield* runOperations(operations, write);
   write.counts.transaction(operations.length);
   const { list } = write.results;

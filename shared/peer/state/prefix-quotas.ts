@@ -44,6 +44,9 @@ interface Growth {
   keys: number;
 }
 
+/** The state before a write. */
+type Before = Pick<KeyReader, "get">;
+
 /** A limit that a write would exceed. */
 export interface Excess {
   readonly quota: PrefixQuota;
@@ -62,6 +65,8 @@ export class PrefixQuotas implements ChangeObserver {
   readonly #uncounted = new Set<Entry>();
   /** The prefixes whose rows are out of date, by name. */
   readonly #changed = new Map<string, Bytes>();
+  /** The last result of `#covering`. A put's check, write and count all ask for the same key. */
+  #last: { readonly key: Bytes; readonly quotas: readonly Entry[] } | undefined;
   #hasAdopted = false;
 
   constructor(backend: BackendReader, store: MvccStore, clusterVersion: () => number) {
@@ -73,6 +78,7 @@ export class PrefixQuotas implements ChangeObserver {
 
   load(): void {
     for (const each of [this.#byName, this.#lengths, this.#uncounted, this.#changed]) each.clear();
+    this.#last = undefined;
     this.#hasAdopted = false;
     this.#backend.scan("meta", { start: ROWS, end: prefixEnd(ROWS) }, (row, value) => {
       this.#add({ ...(JSON.parse(textOf(value)) as Counters), prefix: row.slice(ROWS.length) });
@@ -144,7 +150,7 @@ export class PrefixQuotas implements ChangeObserver {
   }
 
   /** Returns why these operations must not run together, by the state before them. */
-  *refusal(ops: readonly Op[], before: KeyReader, meter?: StepMeter): Steps<ErrorCode | undefined> {
+  *refusal(ops: readonly Op[], before: Before, meter?: StepMeter): Steps<ErrorCode | undefined> {
     if (!this.areKept) return undefined;
     let added = 0;
     for (const op of ops) {
@@ -160,7 +166,7 @@ export class PrefixQuotas implements ChangeObserver {
    * puts beside them, so that a full prefix can still rename a key. Range deletes don't, because
    * their size is unknown until they have run. Without `meter`, it takes one step.
    */
-  *excess(ops: readonly Op[], before: KeyReader, meter?: StepMeter): Steps<Excess | undefined> {
+  *excess(ops: readonly Op[], before: Before, meter?: StepMeter): Steps<Excess | undefined> {
     if (this.size === 0) return undefined;
     const growths = new Map<Entry, Growth>();
     const deleted = new Set<string>();
@@ -222,6 +228,7 @@ export class PrefixQuotas implements ChangeObserver {
 
   #add(quota: Entry): void {
     const { prefix } = quota;
+    this.#last = undefined;
     this.#byName.set(toBinaryString(prefix), quota);
     this.#lengths.set(prefix.length, (this.#lengths.get(prefix.length) ?? 0) + 1);
     if (!quota.isCounted) this.#uncounted.add(quota);
@@ -229,6 +236,7 @@ export class PrefixQuotas implements ChangeObserver {
 
   #remove(quota: Entry): void {
     const { length } = quota.prefix;
+    this.#last = undefined;
     this.#byName.delete(toBinaryString(quota.prefix));
     this.#uncounted.delete(quota);
     const others = (this.#lengths.get(length) ?? 0) - 1;
@@ -243,12 +251,14 @@ export class PrefixQuotas implements ChangeObserver {
   /** Returns the quotas of all prefixes of the key. */
   #covering(key: Bytes): readonly Entry[] {
     if (this.size === 0) return NONE;
+    if (this.#last?.key === key) return this.#last.quotas;
     const name = toBinaryString(key.subarray(0, Math.max(...this.#lengths.keys())));
     const found: Entry[] = [];
     for (const length of this.#lengths.keys()) {
       const quota = length > key.length ? undefined : this.#byName.get(name.slice(0, length));
       if (quota !== undefined) found.push(quota);
     }
+    this.#last = { key, quotas: found };
     return found;
   }
 }
