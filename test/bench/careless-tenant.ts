@@ -3,13 +3,15 @@
  * name of a habit, it repeats that habit's request until it is told to stop.
  */
 import { create, toBinary } from "@bufbuild/protobuf";
-import { TxnRequestSchema } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
-import { EMPTY, utf8, type Bytes } from "../../shared/base/bytes.ts";
+import { Auth, Lease, TxnRequestSchema } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { EMPTY, concatBytes, prefixEnd, utf8, type Bytes } from "../../shared/base/bytes.ts";
+import type { KeyRange } from "../../shared/base/key-value.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { encodeCbor } from "../../shared/wire/cbor.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
 import { LINK_VERSION } from "../../shared/wire/link.ts";
+import { READ_LEASES, READ_LEASE_SECONDS, encodeReadLease } from "../../shared/wire/read-lease.ts";
 import { EtcdClient, type TxnInit } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { sleep } from "./run.ts";
@@ -35,6 +37,7 @@ class Tenant {
   readonly channel: GrpcChannel;
   readonly client: EtcdClient;
   readonly call = { metadata: { token: "" }, timeoutMilliseconds: 60_000 };
+  hasFilled = false;
 
   constructor(access: Access) {
     this.access = access;
@@ -51,11 +54,17 @@ class Tenant {
     return () => this.channel.unaryBytes("/etcdserverpb.KV/Txn", bytes, this.call);
   }
 
-  async fill(prefix: string, keys: number): Promise<void> {
-    for (let from = 0; from < keys; from += 125) {
-      const success = times(125, (at) => putOp(`${prefix}${from + at}`));
+  /** Puts keys under the prefix, unless an earlier habit has. Returns their range. */
+  async fill(prefix: string, keys: number, valueBytes = 0): Promise<KeyRange> {
+    const range = { key: utf8(prefix), rangeEnd: prefixEnd(utf8(prefix)) ?? EMPTY };
+    const { count } = await this.client.range({ ...range, countOnly: true }, this.call);
+    const [value, perTxn] = [new Uint8Array(valueBytes), valueBytes === 0 ? 125 : 1];
+    for (let from = Number(count); from < keys; from += perTxn) {
+      const success = times(perTxn, (at) => putOp(`${prefix}${from + at}`, value));
       await this.client.txn({ success }, this.call);
+      this.hasFilled = true;
     }
+    return range;
   }
 
   /** Signs in through the TypeScript client, which uses a link. */
@@ -76,12 +85,14 @@ interface Habit {
 }
 
 const MIB = 1024 * 1024;
+/** The member commits a habit's keys to its database in this time, which isn't the habit's cost. */
+const SETTLE_MILLISECONDS = 1500;
 const LISTED = { key: utf8("a/list/"), rangeEnd: utf8("a/list0") };
 
 const times = <Each>(count: number, make: (at: number) => Each): Each[] =>
   Array.from({ length: count }, (_, at) => make(at));
-const putOp = (key: string) =>
-  ({ request: { case: "requestPut", value: { key: utf8(key) } } }) as const;
+const putOp = (key: string, value = EMPTY) =>
+  ({ request: { case: "requestPut", value: { key: utf8(key), value } } }) as const;
 /** Each compare holds for all keys of the range, so none is skipped. */
 const rangeCompares = (count: number) =>
   times(count, () => ({ ...LISTED, targetUnion: { case: "version", value: 1n } as const }));
@@ -131,9 +142,7 @@ export const HABITS: Readonly<Record<string, Habit>> = {
   "a write with 16 nested transactions of 64 such compares": {
     at: "member",
     async prepare(tenant) {
-      if ((await tenant.client.range({ ...LISTED, countOnly: true }, tenant.call)).count === 0n) {
-        await tenant.fill("a/list/", 5000);
-      }
+      await tenant.fill("a/list/", 5000);
       const nested = (at: number) => ({ compare: rangeCompares(64), success: [putOp(`a/${at}`)] });
       return tenant.txn({
         success: times(16, (at) => ({ request: { case: "requestTxn", value: nested(at) } })),
@@ -143,8 +152,8 @@ export const HABITS: Readonly<Record<string, Habit>> = {
   "a transaction that reads a value of 1 MiB 512 times": {
     at: "member",
     async prepare(tenant) {
-      const key = utf8("a/large");
-      await tenant.client.put({ key, value: new Uint8Array(MIB) }, tenant.call);
+      await tenant.fill("a/large/", 1, MIB);
+      const key = utf8("a/large/0");
       const success = times(
         64,
         () => ({ request: { case: "requestRange", value: { key } } }) as const,
@@ -165,6 +174,27 @@ export const HABITS: Readonly<Record<string, Habit>> = {
         let reason = "";
         for (let count = 0; count < 100; count += 1) reason = (await stream.next()).cancelReason;
         if (reason !== "") throw new Error(reason);
+      };
+    },
+  },
+  "a role's name of 1 MB, with a metric's label of 50 KB": {
+    at: "member",
+    prepare({ channel, call }) {
+      const metadata = { ...call.metadata, "client-api-version": "v".repeat(50_000) };
+      const role = "r".repeat(1e6);
+      return () => channel.unary(Auth.method.roleGet, { role }, { ...call, metadata });
+    },
+  },
+  "a put behind its own read lease, whose holder is silent": {
+    at: "member",
+    prepare({ channel, client, call }) {
+      const grant = { TTL: BigInt(READ_LEASE_SECONDS) };
+      const key = utf8("a/leased");
+      const value = encodeReadLease({ state: "asked", key, rangeEnd: EMPTY });
+      return async () => {
+        const { ID } = await channel.unary(Lease.method.leaseGrant, grant, call);
+        await client.put({ key: concatBytes(READ_LEASES, utf8(`${ID}`)), value, lease: ID }, call);
+        await client.put({ key }, call);
       };
     },
   },
@@ -219,12 +249,19 @@ export const HABITS: Readonly<Record<string, Habit>> = {
       return () => Promise.all(times(20, (at) => store.put(`a/flood/${at}`, "")));
     },
   },
-  "deleting 100 000 keys at once": {
+  "a delete that would return 140 MiB": {
     at: "member",
     async prepare(tenant) {
-      await tenant.fill("a/many/", 100_000);
-      const range = { key: utf8("a/many/"), rangeEnd: utf8("a/many0") };
-      return () => tenant.client.deleteRange(range, tenant.call).then(() => sleep(60_000));
+      const range = await tenant.fill("a/large/", 140, MIB);
+      return () => tenant.client.deleteRange({ ...range, prevKv: true }, tenant.call);
+    },
+  },
+  "deleting 100 000 keys at once": {
+    at: "member",
+    perSecond: 1 / 60,
+    async prepare(tenant) {
+      const range = await tenant.fill("a/many/", 100_000);
+      return () => tenant.client.deleteRange(range, tenant.call);
     },
   },
 };
@@ -235,7 +272,8 @@ async function indulge(habit: Habit, access: Access): Promise<void> {
   const { token } = await tenant.client.authenticate({ name: "a", password: access.password });
   tenant.call.metadata.token = token;
   const request = await habit.prepare(tenant);
-  const outcome = { requests: 0, last: "served" };
+  if (tenant.hasFilled) await sleep(SETTLE_MILLISECONDS);
+  const outcome = { requests: 0, last: "no response yet" };
   process.once("message", () => process.send?.(outcome, () => process.exit()));
   process.send?.("ready");
   for (const begun = performance.now(); ;) {

@@ -3,24 +3,26 @@
  * gets in turns at a fixed rate, and each latency counts from when its request was due. One member
  * with users serves both tenants, directly or through the edge in local workerd.
  *
- *     npx node test/bench/tenants.ts [--seconds 5] [--only TEXT] [--write]
+ *     npx node test/bench/tenants.ts [--rounds 3] [--seconds 3] [--only PATTERN] [--write]
  *
- * `--only` selects the habits whose description has this text.
+ * A round measures each habit once, and the idle latency before, amid and after them. A row has the
+ * median over its measurements. `--only` is a regular expression for "member: HABIT" or "edge: HABIT".
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
-import { setPriority } from "node:os";
 import { parseArgs } from "node:util";
 import { startEdge } from "../../node-runner/start/edge.ts";
 import { Permission_Type } from "../../shared/api/gen/authpb/auth_pb.js";
 import { Auth } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
-import { utf8 } from "../../shared/base/bytes.ts";
+import { EMPTY, prefixEnd, utf8 } from "../../shared/base/bytes.ts";
 import { Quotas, connect, type Store } from "../../shared/sdk/client/index.ts";
+import { READ_LEASES } from "../../shared/wire/read-lease.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { HABITS, type Access, type Outcome } from "./careless-tenant.ts";
+import { median } from "./compare.ts";
 import { machineLine } from "./report.ts";
 import { writeSection } from "./results-file.ts";
 import { sleep } from "./run.ts";
@@ -28,9 +30,10 @@ import { startMembers } from "./sides.ts";
 
 const PASSWORD = "a password";
 const REQUESTS_PER_SECOND = 200;
-const WARM_UP_REQUESTS = 2000;
-/** The careless tenant stands for another machine, so its own work yields to the others'. */
-const LOWEST_PRIORITY = 19;
+/** V8 optimizes the path of a request only after thousands of them. */
+const WARM_UP = { callers: 6, requests: 900, pauseMilliseconds: 1000 };
+/** The careless tenant stands for another machine, so it runs only on a core that is idle. */
+const ON_IDLE_CORES = { execPath: "chrt", execArgv: ["--idle", "0", process.execPath] };
 const SHOWN_CHARACTERS = 50;
 
 /** Enables authentication, with the users `a` and `b` who each have their prefix. */
@@ -45,6 +48,9 @@ async function addUsers(address: string): Promise<void> {
     await channel.unary(method.roleGrantPermission, { name, perm });
     await channel.unary(method.userGrantRole, { user: name, role: name });
   }
+  const readLeases = { key: READ_LEASES, rangeEnd: prefixEnd(READ_LEASES) ?? EMPTY };
+  const perm = { permType: Permission_Type.READWRITE, ...readLeases };
+  await channel.unary(method.roleGrantPermission, { name: "a", perm });
   await channel.unary(method.authEnable, {});
   channel.close();
 }
@@ -52,11 +58,27 @@ async function addUsers(address: string): Promise<void> {
 const request = (store: Store<string>, number: number): Promise<unknown> =>
   number % 2 === 0 ? store.put("b/key", "v".repeat(256)) : store.get("b/key");
 
-/** Returns latencies in milliseconds. Rejects if a request fails. */
-async function measure(
-  store: Store<string>,
-  seconds: number,
-): Promise<{ p50: number; p99: number }> {
+/** Connects the measured tenant. The edge's rate limit counts each `caller` separately. */
+type Connect = (caller: number) => Promise<Store<string>>;
+
+async function warmUp(open: Connect): Promise<void> {
+  const caller = async (_: unknown, place: number): Promise<void> => {
+    await using store = await open(place + 1);
+    for (let number = 0; number < WARM_UP.requests; number += 1) await request(store, number);
+  };
+  await Promise.all(Array.from({ length: WARM_UP.callers }, caller));
+  await sleep(WARM_UP.pauseMilliseconds);
+}
+
+/** The tenant's latencies in milliseconds, and what the careless tenant did meanwhile. */
+interface Measurement {
+  readonly p50: number;
+  readonly p99: number;
+  readonly outcome?: Outcome;
+}
+
+/** Rejects if a request fails. */
+async function measure(store: Store<string>, seconds: number): Promise<Measurement> {
   const begun = performance.now();
   const pending: Promise<number>[] = [];
   for (let number = 0; number < seconds * REQUESTS_PER_SECOND; number += 1) {
@@ -69,9 +91,13 @@ async function measure(
   return { p50: quantile(0.5), p99: quantile(0.99) };
 }
 
-async function beside<Result>(habit: string, access: Access, run: () => Promise<Result>) {
+async function beside(
+  habit: string,
+  access: Access,
+  run: () => Promise<Measurement>,
+): Promise<Measurement> {
   const path = new URL("careless-tenant.ts", import.meta.url);
-  const careless = fork(path, [habit, JSON.stringify(access)]);
+  const careless = fork(path, [habit, JSON.stringify(access)], ON_IDLE_CORES);
   const exited = once(careless, "exit");
   const message = async (): Promise<unknown> => {
     const gone = exited.then(() => Promise.reject(new Error("the careless tenant has exited")));
@@ -79,10 +105,9 @@ async function beside<Result>(habit: string, access: Access, run: () => Promise<
   };
   try {
     await message();
-    if (careless.pid !== undefined) setPriority(careless.pid, LOWEST_PRIORITY);
     const result = await run();
     careless.send("stop");
-    return { result, outcome: (await message()) as Outcome };
+    return { ...result, outcome: (await message()) as Outcome };
   } finally {
     careless.kill();
     await exited;
@@ -91,12 +116,14 @@ async function beside<Result>(habit: string, access: Access, run: () => Promise<
 
 const { values } = parseArgs({
   options: {
-    seconds: { type: "string", default: "5" },
+    rounds: { type: "string", default: "3" },
+    seconds: { type: "string", default: "3" },
     only: { type: "string", default: "" },
     write: { type: "boolean", default: false },
   },
 });
-const seconds = Number(values.seconds);
+const [rounds, seconds] = [Number(values.rounds), Number(values.seconds)];
+const only = new RegExp(values.only);
 await using opened = new AsyncDisposableStack();
 const cluster = await startMembers("quorate", 1);
 opened.defer(() => cluster.stop());
@@ -107,8 +134,8 @@ const root = opened.use(
 );
 await new Quotas(root).set("a/full/", { bytesMax: 1000 });
 const key = await makeKey("HS256", "bench");
-const jwtFor = (sub: string): Promise<string> =>
-  key.sign({ sub, exp: secondsFromNow(3600), quorate: { read: [`${sub}/`], write: [`${sub}/`] } });
+const jwtFor = (sub: string, prefix: string): Promise<string> =>
+  key.sign({ sub, exp: secondsFromNow(3600), quorate: { read: [prefix], write: [prefix] } });
 const [port = 0] = await freePorts(1);
 const dataDir = opened.adopt(makeTempDir("tenants"), removeTempDir);
 const variables = {
@@ -120,37 +147,62 @@ const variables = {
 const running = await startEdge({ port, peers: [`http://${address}`], dataDir, variables });
 opened.defer(() => running.stop());
 const edge = `http://127.0.0.1:${port}`;
-const access = { address, password: PASSWORD, edge, jwt: await jwtFor("a") };
-const stores = {
-  member: opened.use(connect({ endpoints: `http://${address}`, user: "b", password: PASSWORD })),
-  edge: opened.use(connect({ edge, token: await jwtFor("b") })),
+const access = { address, password: PASSWORD, edge, jwt: await jwtFor("a", "a/") };
+const connects: Record<"member" | "edge", Connect> = {
+  member: async () => connect({ endpoints: `http://${address}`, user: "b", password: PASSWORD }),
+  edge: async (caller) => connect({ edge, token: await jwtFor(`b${caller}`, "b/") }),
 };
 
-const rows: string[] = [];
-function addRow(...cells: readonly (string | number)[]): void {
-  rows.push(`| ${cells.join(" | ")} |`);
-  console.log(rows.at(-1));
+const IDLE = "nothing";
+
+/** Returns the measurements by habit, with `IDLE` first. */
+async function measureAll(open: Connect, habits: readonly string[]) {
+  await using store = await open(0);
+  const measured = new Map([IDLE, ...habits].map((name) => [name, [] as Measurement[]]));
+  const run = (): Promise<Measurement> => measure(store, seconds);
+  const half = Math.floor(habits.length / 2);
+  await request(store, 0);
+  await warmUp(open);
+  for (let round = 1; round <= rounds; round += 1) {
+    for (const name of [IDLE, ...habits.slice(0, half), IDLE, ...habits.slice(half), IDLE]) {
+      const one = await (name === IDLE ? run() : beside(name, access, run));
+      measured.get(name)?.push(one);
+      console.error(`round ${round}: p99 of ${one.p99.toFixed(1)} ms beside ${name}`);
+    }
+  }
+  return measured;
 }
-addRow("at", "the careless tenant sends", "times", "and gets", "p50 ms", "p99 ms", "of idle p99");
-addRow(...Array<string>(7).fill("---"));
-for (let number = 0; number < WARM_UP_REQUESTS; number += 1) await request(stores.member, number);
-for (const at of ["member", "edge"] as const) {
+
+function cells(measured: readonly Measurement[], idleP99: number): string[] {
+  const p99s = measured.map(({ p99 }) => p99);
+  const outcomes = measured.flatMap(({ outcome }) => outcome ?? []);
+  const isIdle = outcomes.length === 0;
+  const [last = ""] = (outcomes.at(-1)?.last ?? "").replace(/^etcdserver: /, "").split(/[:,(]/);
+  return [
+    isIdle ? "" : median(outcomes.map(({ requests }) => requests)).toFixed(0),
+    last.slice(0, SHOWN_CHARACTERS).trim(),
+    median(measured.map(({ p50 }) => p50)).toFixed(1),
+    median(p99s).toFixed(1),
+    `${Math.min(...p99s).toFixed(1)}-${Math.max(...p99s).toFixed(1)}`,
+    isIdle ? "" : `**${(median(p99s) / idleP99).toFixed(1)}**`,
+  ];
+}
+
+const figures = ["p50 ms", "p99 ms", "spread", "of idle p99"];
+const heads = ["at", "the careless tenant sends", "times", "and gets", ...figures];
+const rows = [heads, heads.map(() => "---")];
+for (const at of ["edge", "member"] as const) {
   const habits = Object.keys(HABITS).filter(
-    (name) => HABITS[name]?.at === at && name.includes(values.only),
+    (name) => HABITS[name]?.at === at && only.test(`${at}: ${name}`),
   );
   if (habits.length === 0) continue;
-  await measure(stores[at], 2);
-  const idle = await measure(stores[at], seconds);
-  addRow(at, "nothing", "", "", idle.p50.toFixed(1), idle.p99.toFixed(1), "");
-  for (const habit of habits) {
-    const { result, outcome } = await beside(habit, access, () => measure(stores[at], seconds));
-    const figures = [result.p50, result.p99].map((each) => each.toFixed(1));
-    const last = outcome.last.replace(/^etcdserver: /, "").split(/[:,(]/)[0] ?? "";
-    const ratio = `**${(result.p99 / idle.p99).toFixed(1)}**`;
-    addRow(at, habit, outcome.requests, last.slice(0, SHOWN_CHARACTERS).trim(), ...figures, ratio);
-  }
+  const measured = await measureAll(connects[at], habits);
+  const idleP99 = median((measured.get(IDLE) ?? []).map(({ p99 }) => p99));
+  for (const [name, each] of measured) rows.push([at, name, ...cells(each, idleP99)]);
 }
+const table = rows.map((row) => `| ${row.join(" | ")} |`).join("\n");
+console.log(table);
 if (values.write) {
-  const method = `${machineLine()}. ${seconds} s per row.`;
-  writeSection("npx node test/bench/tenants.ts --write", `${method}\n\n${rows.join("\n")}`);
+  const method = `${machineLine()}. Medians of ${rounds} round(s) of ${seconds} s per row.`;
+  writeSection("npx node test/bench/tenants.ts --write", `${method}\n\n${table}`);
 }
