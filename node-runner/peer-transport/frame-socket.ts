@@ -2,6 +2,9 @@
  * A WebSocket that carries frames between members; both ends use it. It decodes frames, exchanges
  * pings, and closes the connection after a silence, since TCP takes minutes to detect a half-open
  * one.
+ *
+ * Each ping wakes both processes. So the dialler pings, and the listener only if it has sent nothing
+ * for a while: the dialler's pings may be queued behind megabytes of entries.
  */
 import type { Duplex } from "node:stream";
 import type { RawData, WebSocket } from "ws";
@@ -25,14 +28,19 @@ export interface FrameSocketEvents {
 }
 
 export class FrameSocket implements FrameLink {
+  /** The open sockets. They share one timer, which wakes an idle member once for all. */
+  static readonly #open = new Set<FrameSocket>();
+  static #timer: NodeJS.Timeout | undefined;
+
   readonly #socket: WebSocket;
   readonly #connection: Duplex;
   readonly #hasDialled: boolean;
   readonly #events: FrameSocketEvents;
-  readonly #timer: NodeJS.Timeout;
   readonly #traffic: PeerTraffic | undefined;
   #ends: LinkEnds;
   #lastReceived = performance.now();
+  /** A frame other than a ping was sent since the last `#keepAlive`. */
+  #hasSent = false;
   #pings = 0;
   #pingedAt = 0;
   #closeReason: string | undefined;
@@ -60,12 +68,22 @@ export class FrameSocket implements FrameLink {
     socket.on("message", (data, isBinary) => this.#receive(data, isBinary));
     socket.on("error", (error) => (this.#closeReason ??= error.message));
     socket.once("close", (code, reason) => {
-      clearInterval(this.#timer);
+      FrameSocket.#open.delete(this);
       this.#events.onClose(code, this.#closeReason ?? reason.toString());
     });
-    this.#timer = setInterval(() => this.#keepAlive(), LIMITS.peerPingMilliseconds);
-    this.#timer.unref();
+    FrameSocket.#open.add(this);
+    FrameSocket.#timer ??= setInterval(
+      FrameSocket.#keepAllAlive,
+      LIMITS.peerPingMilliseconds,
+    ).unref();
   }
+
+  static readonly #keepAllAlive = (): void => {
+    for (const socket of FrameSocket.#open) socket.#keepAlive();
+    if (FrameSocket.#open.size > 0) return;
+    clearInterval(FrameSocket.#timer);
+    FrameSocket.#timer = undefined;
+  };
 
   /** The remote member, according to its hello. */
   get from(): NodeId {
@@ -94,6 +112,7 @@ export class FrameSocket implements FrameLink {
   send(frame: PeerFrame): void {
     if (this.#socket.readyState !== this.#socket.OPEN) return;
     const bytes = encodePeerFrame(frame);
+    this.#hasSent = frame.kind !== "ping";
     if (!this.#helloPending) this.#traffic?.sent(this.#ends.from, bytes.length);
     // Without compression `ws` writes each frame at once (its `Sender.dispatch`), so both paths
     // stay in order.
@@ -138,7 +157,9 @@ export class FrameSocket implements FrameLink {
   #keepAlive(): void {
     const idle = performance.now() - this.#lastReceived;
     if (idle > LIMITS.peerIdleMillisecondsMax) return this.terminate("nothing was received");
-    if (this.#helloPending) return;
+    const hasSent = this.#hasSent;
+    this.#hasSent = false;
+    if (this.#helloPending || (hasSent && !this.#hasDialled)) return;
     this.#pings += 1;
     this.#pingedAt = performance.now();
     this.send({ kind: "ping", number: this.#pings });
