@@ -151,7 +151,9 @@ export class Lessor {
     const isOutdated = this.checkpoint.expiries.has(lease.id);
     if (isOutdated) this.checkpoint.drop([lease.id], writer);
     if (isOutdated || belongsInCheckpoint(lease)) this.deadlineChanges += 1;
-    this.#lead?.inherited.delete(lease.id);
+    if (this.#lead === undefined) return;
+    this.#lead.inherited.delete(lease.id);
+    this.#lead.firstUnloaded = undefined;
   }
 
   /** Keeps a lease's deadline in memory. */
@@ -271,7 +273,11 @@ export class Lessor {
   }
 
   #deadlineAfter(after: LeaseExpiry | undefined): number {
-    return this.#deadlineOf(storedExpiries(this.#backend, { after, count: 1 })[0]?.expiresAt);
+    return this.#deadlineOf(this.#expiryAfter(after));
+  }
+
+  #expiryAfter(after: LeaseExpiry | undefined): number {
+    return storedExpiries(this.#backend, { after, count: 1 })[0]?.expiresAt ?? Infinity;
   }
 
   /** Converts a stored expiry to this member's monotonic clock. Without one the result is infinity. */
@@ -294,6 +300,7 @@ export class Lessor {
       spread: new SpreadDeadlines(),
       inherited,
       lastLoaded: undefined,
+      firstUnloaded: undefined,
     };
     for (const [, record] of this.#shared) this.#sharedQueue.add(record, now);
     // Overdue leases can't wait for their step: they are revoked before the first request.
@@ -375,7 +382,9 @@ export class Lessor {
     const { now, countMax } = options;
     const lead = this.#lead;
     if (lead === undefined) return [];
-    if (this.#deadlineAfter(lead.lastLoaded) <= now) {
+    lead.firstUnloaded ??= this.#expiryAfter(lead.lastLoaded);
+    if (this.#deadlineOf(lead.firstUnloaded) <= now) {
+      lead.firstUnloaded = undefined;
       for (const due of storedExpiries(this.#backend, {
         after: lead.lastLoaded,
         count: countMax,
@@ -454,4 +463,6 @@ interface Lead {
   readonly inherited: Map<bigint, number>;
   /** The index of stored expiries is queued up to this row. */
   lastLoaded: LeaseExpiry | undefined;
+  /** No later row expires before this wall-clock time, if it is known. An idle tick then reads no row. */
+  firstUnloaded: number | undefined;
 }

@@ -20,13 +20,13 @@ const STALL_SECONDS = LIMITS.streamStallMilliseconds / 1000;
 interface Entry {
   readonly requireLeader: boolean;
   readonly options: StreamOptions;
-  /** When its client stopped reading. */
-  stalledAt: number | undefined;
 }
 
 export class OpenStreams implements StreamService {
   readonly #context: WatchContext;
   readonly #streams = new Set<Entry>();
+  /** The streams that may time out, by the time at which their clients stopped reading, oldest first. */
+  readonly #stalled = new Map<Entry, number>();
   #isLeaving = false;
 
   constructor(context: WatchContext) {
@@ -36,13 +36,16 @@ export class OpenStreams implements StreamService {
   open(call: CallContext, options: StreamOptions): OpenStream {
     if (this.#isLeaving && options.endless) throw rpcError("stopped");
     if (call.requireLeader && this.#elections() > 1) throw rpcError("noLeader");
-    const stream: Entry = { requireLeader: call.requireLeader, options, stalledAt: undefined };
+    const stream: Entry = { requireLeader: call.requireLeader, options };
     this.#streams.add(stream);
     return {
       stalled: (isStalled) => {
-        stream.stalledAt = isStalled ? (stream.stalledAt ?? this.#context.host.now()) : undefined;
+        if (!isStalled) this.#stalled.delete(stream);
+        else if (!options.endless && this.#streams.has(stream) && !this.#stalled.has(stream)) {
+          this.#stalled.set(stream, this.#context.host.now());
+        }
       },
-      over: () => this.#streams.delete(stream),
+      over: () => this.#forget(stream),
     };
   }
 
@@ -77,18 +80,24 @@ export class OpenStreams implements StreamService {
   }
 
   #endStalled(now: number): void {
-    const since = now - LIMITS.streamStallMilliseconds;
-    const isDue = ({ options, stalledAt }: Entry): boolean =>
-      !options.endless && stalledAt !== undefined && stalledAt <= since;
-    const text = `the client has read nothing from this stream for ${STALL_SECONDS} s`;
-    this.#end(new RpcError("deadlineExceeded", text), isDue);
+    for (const [stream, stalledAt] of this.#stalled) {
+      if (now - stalledAt < LIMITS.streamStallMilliseconds) return;
+      const text = `the client has read nothing from this stream for ${STALL_SECONDS} s`;
+      this.#forget(stream);
+      stream.options.end(new RpcError("deadlineExceeded", text));
+    }
   }
 
   #end(error: RpcError, which: (stream: Entry) => boolean): void {
     for (const stream of this.#streams) {
       if (!which(stream)) continue;
-      this.#streams.delete(stream);
+      this.#forget(stream);
       stream.options.end(error);
     }
+  }
+
+  #forget(stream: Entry): void {
+    this.#streams.delete(stream);
+    this.#stalled.delete(stream);
   }
 }

@@ -1,5 +1,5 @@
 /** What survives a restart: the expiry of shared leases, and the checkpoint of renewed ones. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { BatchWriter } from "../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
@@ -60,6 +60,22 @@ test("a new leader finds shared leases by their expiry, and a revocation leaves 
   });
   expect(lessor.nextDeadline(70_000)).toBe(Infinity);
   backend.scan("lease", {}, () => expect.unreachable());
+});
+
+test("a leader's ticks read no row until a stored expiry is due", () => {
+  const { backend, start, join } = setUp();
+  join(start(0), 8n, 61_000);
+  const lessor = start(30_000);
+  const expired = (now: number) =>
+    lessor.expiredShared({ now, countMax: 9, retryMilliseconds: 1e6 });
+  expect(expired(30_000)).toEqual([]);
+  const scan = vi.spyOn(backend, "scan");
+  expect([expired(30_100), expired(61_000)]).toEqual([[], []]);
+  expect(scan).not.toHaveBeenCalled();
+  expect(expired(61_000 + SKEW)).toEqual([8n]);
+  expect(expired(62_000)).toEqual([]);
+  join(lessor, 9n, 63_000);
+  expect(expired(63_000 + SKEW)).toEqual([9n]);
 });
 
 test("a member that has caught up ignores the proposer's wall clock", () => {

@@ -40,6 +40,8 @@ export class WatchStreams implements WatchService, StreamOwner {
   readonly #holders = new Set<MergingSink>();
   #cancelPass: (() => void) | undefined;
   #passPending = false;
+  /** No stream's progress is due before this time, so most ticks visit no stream. */
+  #progressDue = Infinity;
   #stopped = false;
   /** Streams that buffer events until the end of this batch, so that they leave together. */
   #gathering: PeerWatchStream[] = [];
@@ -62,6 +64,8 @@ export class WatchStreams implements WatchService, StreamOwner {
     if (this.#stopped) throw rpcError("stopped");
     const progressDue = this.context.host.now() + this.#progressInterval();
     const stream = new PeerWatchStream(this, this.#merging(sink), { progressDue, call });
+    // A restored stream replaces its time, so the next tick finds the earliest one.
+    this.#progressDue = -Infinity;
     const end = (error: RpcError): void => stream.end(error);
     this.#streams.set(stream, this.#openStreams.open(call, { endless: true, end }));
     return stream;
@@ -108,15 +112,21 @@ export class WatchStreams implements WatchService, StreamOwner {
   }
 
   ticked(now: number): void {
+    if (this.#progressDue > now) return;
+    this.#progressDue = Infinity;
     for (const stream of this.#streams.keys()) {
-      if (stream.progressDue > now) continue;
-      // Count from when it was due, not from this tick, or a short interval would drift by a tick
-      // each time.
-      const interval = this.#progressInterval();
-      const next = stream.progressDue + interval;
-      stream.progressDue = next > now ? next : now + interval;
-      stream.reportProgress();
+      if (stream.progressDue <= now) this.#reportProgress(stream, now);
+      this.#progressDue = Math.min(this.#progressDue, stream.progressDue);
     }
+  }
+
+  #reportProgress(stream: PeerWatchStream, now: number): void {
+    // Count from when it was due, not from this tick, or a short interval would drift by a tick
+    // each time.
+    const interval = this.#progressInterval();
+    const next = stream.progressDue + interval;
+    stream.progressDue = next > now ? next : now + interval;
+    stream.reportProgress();
   }
 
   stop(): void {
