@@ -145,11 +145,14 @@ function nonLearner(services: Services): Check {
   };
 }
 
-/** Reads a key that need not exist, as a client would. */
+/**
+ * Reads a key that need not exist, as a client would. It doesn't wait for a large write: all members
+ * apply that at the same time, and a load balancer that drops them all would stop lease renewals.
+ */
 async function readNothing(services: Services, serializable: boolean): Promise<void> {
   await services.kv.range(
     { ...wholeRange(FIRST_KEY, EMPTY), limit: 1, keysOnly: true },
-    { serializable },
+    { serializable, passesLargeWrite: !serializable },
     CALL,
   );
 }

@@ -104,6 +104,11 @@ export interface ReadLevel {
   /** Reads the local state if it meets `fresh`; otherwise uses ReadIndex. */
   readonly serializable: boolean;
   readonly fresh?: Freshness | undefined;
+  /**
+   * For health checks: behind a large write that is making progress, it suffices that ReadIndex
+   * confirms the leader. The read then sees the state before that write.
+   */
+  readonly passesLargeWrite?: boolean;
 }
 
 /** These matter only to a transaction that has nothing but ranges. */

@@ -132,6 +132,12 @@ class Raft implements RaftNode {
     return this.#core.log.lastIndex;
   }
 
+  committedFrom(index: number): readonly Entry[] {
+    const { log, config } = this.#core;
+    if (index < log.firstIndex || index > log.commit) return [];
+    return log.slice(index, log.commit + 1, config.committedBytesMax);
+  }
+
   forgetLeader(): void {
     if (this.#core.role !== "leader") this.#core.becomeFollower(this.#core.term);
   }

@@ -350,6 +350,11 @@ export interface RaftNode {
    * aborted after an election timeout.
    */
   transferLeader(transferee: NodeId): Refusal | undefined;
+  /**
+   * Reads committed entries from `index` on, up to `committedBytesMax`, whether or not a `Ready` has
+   * had them. Returns none if the log doesn't hold that index.
+   */
+  committedFrom(index: number): readonly Entry[];
   hasReady(): boolean;
   ready(): Ready;
   /** All writes of the batches up to `sequence` are durable. */

@@ -33,7 +33,7 @@ export const STEP_MUTANTS: readonly Mutant[] = [
     "the leader renews a lease whose revocation it has yet to apply",
     {
       file: "shared/peer/service/lease/lease-service.ts",
-      find: " || leases.some(isAhead)",
+      find: "if (isUncertain) return false;",
       replace: "",
     },
   ),

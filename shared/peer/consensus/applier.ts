@@ -60,7 +60,8 @@ export class Applier {
   #begun: { readonly entry: Entry; readonly command: Command; readonly at: number } | undefined;
   /** When a large write last made a step. */
   #steppedAt = Number.NEGATIVE_INFINITY;
-  readonly #leasesAhead = new LeasesAhead();
+  /** Undefined unless `readAhead` has seen entries that are still unapplied. */
+  #leasesAhead: LeasesAhead | undefined;
   /** The read leases' `endedCount` when held-back proposals were last offered. */
   #endedCount = 0;
 
@@ -133,14 +134,18 @@ export class Applier {
   }
 
   /**
-   * While an entry takes several steps: returns a test for the leases that the unapplied entries
-   * grant or revoke. Undefined at other times, or if Raft has yet to hand out entries up to `index`.
+   * Reads some more of the entries that wait behind a large one, and returns what is known of them.
+   * They come from the log, because the queue holds only the first few megabytes.
    */
-  leasesAhead(index: number): ((id: bigint) => boolean) | undefined {
-    const { state } = this.#parts;
-    if (!state.isMidEntry || (this.#queue.at(-1)?.index ?? 0) < index) return undefined;
-    this.#leasesAhead.add(this.#queue, (entry) => this.#commandIn(entry));
-    return (id) => this.#leasesAhead.has(id, state.appliedIndex);
+  readAhead(): LeasesAhead {
+    const { state, raft } = this.#parts;
+    const ahead = (this.#leasesAhead ??= new LeasesAhead(state));
+    const unfinished = state.unfinishedEntry;
+    ahead.unfinished = unfinished && this.#commandIn(unfinished);
+    for (const entry of raft.committedFrom(ahead.knownIndex + 1)) {
+      ahead.add(entry, this.#commandIn(entry));
+    }
+    return ahead;
   }
 
   readonly #isLate = (): boolean =>
@@ -219,7 +224,7 @@ export class Applier {
       this.#tellOfChange(commands[count - 1] as MemberCommand | undefined, lastResult);
     }
     this.#tellRaft(last.index);
-    this.#leasesAhead.appliedTo(last.index);
+    if (this.#leasesAhead?.knownIndex === last.index) this.#leasesAhead = undefined;
     // This comes first: leases must be promoted before a confirmed keepalive looks at them.
     this.#parts.applied();
     for (let position = 0; position < results.length; position += 1) {
@@ -250,7 +255,7 @@ export class Applier {
   }
 
   #commandIn(entry: Entry): Command | undefined {
-    if (entry === this.#begun?.entry) return this.#begun.command;
+    if (entry.index === this.#begun?.entry.index) return this.#begun.command;
     return entry.data.length === 0 ? undefined : this.#read(entry);
   }
 

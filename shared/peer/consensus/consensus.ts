@@ -101,8 +101,8 @@ export class Consensus {
   readonly #view: LeaderView;
   readonly #placement = new LeaderPlacement();
   readonly #durable = new DurableQueue();
-  readonly #readIndex = (context: number) =>
-    this.#holds() ? "noLeader" : this.#raft.readIndex(context, this.#leaseNow());
+  readonly #readIndex = (context: number, isExempt: boolean) =>
+    !isExempt && this.#holds() ? "noLeader" : this.#raft.readIndex(context, this.#leaseNow());
   /** Undefined unless the host lets the member sleep. */
   readonly #onDemand: OnDemand | undefined;
   /** Forwarded requests that wait; undefined if the leader has held nothing back. */
@@ -208,6 +208,11 @@ export class Consensus {
   ageMilliseconds(): number | undefined {
     const { freshAt } = this.#confirmations;
     return freshAt === undefined ? undefined : this.#host.now() - freshAt;
+  }
+
+  /** True while a large write that is making progress explains why requests wait. */
+  get isBehindLargeWrite(): boolean {
+    return this.#applier.isBehindLargeWrite(this.#host.now());
   }
 
   get raft(): RaftNode {
@@ -494,8 +499,7 @@ export class Consensus {
         this.#applier.run();
       }
       this.#applier.run();
-      if (this.#state.isMidEntry)
-        this.#confirmations.offerEarly((index) => this.#applier.leasesAhead(index));
+      if (this.#state.isMidEntry) this.#confirmEarly();
     });
     this.#applier.endTurn();
     this.#inTurn = false;
@@ -503,6 +507,13 @@ export class Consensus {
     if (this.#applier.congested) this.#retryApplying();
     if (!this.#holdsCommits) this.#releaseCommitsLater();
     if (this.#hasWork()) this.#turnSoon();
+  }
+
+  /** Serves those that needn't wait for the large entry that is being applied. */
+  #confirmEarly(): void {
+    if (this.#held !== undefined)
+      this.#confirmations.exemptEarly(this.#readIndex, this.#host.now());
+    this.#confirmations.offerEarly(() => this.#applier.readAhead());
   }
 
   /** Proposals that Raft refused stay queued until a leader is found or the next tick. */

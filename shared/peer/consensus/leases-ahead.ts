@@ -1,35 +1,73 @@
 /**
- * The leases that committed but unapplied entries grant or revoke. While a large entry is applied,
- * the leader renews all other leases without waiting for it, so that none of them expires meanwhile.
+ * What committed but unapplied entries do to leases. While a large entry is applied, the leader
+ * renews all other leases without waiting for it, so that none of them expires meanwhile.
  */
 import type { Entry } from "../../raft/types.ts";
 import type { Command } from "../../wire/command.ts";
 
-export class LeasesAhead {
-  /** The index of the last entry that names each lease. */
-  readonly #lastIndex = new Map<bigint, number>();
-  /** Entries up to this index have been added. */
+export interface UnappliedLeases {
+  /** True if an unapplied entry grants the lease, or checkpoints it. */
+  starts(id: bigint): boolean;
+  /** True if one revokes it. Apply may still refuse that. */
+  revokes(id: bigint): boolean;
+  /** True if its revocation is partly written, and so is certain. */
+  isBeingRevoked(id: bigint): boolean;
+  /** True if an unapplied entry drops it from the checkpoint. */
+  drops(id: bigint): boolean;
+}
+
+/** The index of the last entry that does something to each lease. */
+type LastIndexes = Map<bigint, number>;
+
+export class LeasesAhead implements UnappliedLeases {
+  /** The command that is partly written. */
+  unfinished: Command | undefined;
+  readonly #state: { readonly appliedIndex: number };
+  readonly #started: LastIndexes = new Map();
+  readonly #revoked: LastIndexes = new Map();
+  readonly #dropped: LastIndexes = new Map();
   #addedIndex = 0;
 
-  /** Adds those of the consecutive `entries` that are new. */
-  add(entries: readonly Entry[], read: (entry: Entry) => Command | undefined): void {
-    const known = this.#addedIndex + 1 - (entries[0]?.index ?? 0);
-    for (let position = Math.max(known, 0); position < entries.length; position += 1) {
-      const entry = entries[position] as Entry;
-      const command = read(entry);
-      if (command?.kind === "leaseGrant") this.#lastIndex.set(command.id, entry.index);
-      if (command?.kind === "leaseRevoke") {
-        for (const id of command.ids) this.#lastIndex.set(id, entry.index);
-      }
-      this.#addedIndex = entry.index;
+  constructor(state: { readonly appliedIndex: number }) {
+    this.#state = state;
+  }
+
+  /** All entries up to this index are applied or added. */
+  get knownIndex(): number {
+    return Math.max(this.#addedIndex, this.#state.appliedIndex);
+  }
+
+  /** Adds the entry after `knownIndex`. */
+  add({ index }: Entry, command: Command | undefined): void {
+    this.#addedIndex = index;
+    if (command?.kind === "leaseGrant") this.#started.set(command.id, index);
+    else if (command?.kind === "leaseCheckpoint") {
+      for (const { id } of command.expiries) this.#started.set(id, index);
+    } else if (command?.kind === "leaseRevoke") {
+      for (const id of command.ids) this.#revoked.set(id, index);
+    } else if (command?.kind === "leaseCheckpointDrop") {
+      for (const id of command.ids) this.#dropped.set(id, index);
     }
   }
 
-  has(id: bigint, appliedIndex: number): boolean {
-    return (this.#lastIndex.get(id) ?? 0) > appliedIndex;
+  starts(id: bigint): boolean {
+    return this.#isAhead(this.#started, id);
   }
 
-  appliedTo(index: number): void {
-    if (this.#lastIndex.size > 0 && index >= this.#addedIndex) this.#lastIndex.clear();
+  revokes(id: bigint): boolean {
+    return this.#isAhead(this.#revoked, id);
+  }
+
+  isBeingRevoked(id: bigint): boolean {
+    const { unfinished } = this;
+    return this.revokes(id) && unfinished?.kind === "leaseRevoke" && unfinished.ids.includes(id);
+  }
+
+  drops(id: bigint): boolean {
+    return this.#isAhead(this.#dropped, id);
+  }
+
+  #isAhead(indexes: LastIndexes, id: bigint): boolean {
+    return (indexes.get(id) ?? 0) > this.#state.appliedIndex;
   }
 }

@@ -8,15 +8,16 @@ import { rpcError } from "../../api/errors.ts";
 import type { ErrorCode, RpcError } from "../../api/errors.ts";
 import { RisingMap } from "../../base/rising-map.ts";
 import type { ReadState, Refusal } from "../../raft/types.ts";
+import type { LeasesAhead, UnappliedLeases } from "./leases-ahead.ts";
 
 export interface ConfirmationOwner {
   confirmed(): void;
   failed(error: RpcError): void;
   /**
-   * Called at most once, if leadership is confirmed but a large entry delays the apply. `isAhead`
-   * tells the leases that unapplied entries grant or revoke. Returns true if it need wait no longer.
+   * Called once per tick while leadership is confirmed but a large entry delays the apply. Returns
+   * true if it need wait no longer.
    */
-  confirmedEarly?(isAhead: (lease: bigint) => boolean): boolean;
+  confirmedEarly?(ahead: UnappliedLeases): boolean;
   /** How long its caller waits, possibly forever. Behind a large write, it replaces the deadline. */
   readonly patienceMilliseconds?: number;
 }
@@ -34,6 +35,8 @@ interface Round {
   readonly begunAt: number;
   /** True once Raft has accepted the request. */
   asked: boolean;
+  /** True if it may begin while the leader holds requests back. */
+  readonly isExempt: boolean;
 }
 
 /** A confirmed round, with the index that this member has yet to apply. */
@@ -41,7 +44,9 @@ interface Confirmed {
   readonly index: number;
   waiters: readonly Waiter[];
   readonly begunAt: number;
-  wasOfferedEarly?: true;
+  readonly isExempt: boolean;
+  /** True if it was offered to `confirmedEarly` since the last tick. */
+  wasOffered?: boolean;
 }
 
 /** The value of etcd's readIndexRetryTime. */
@@ -92,14 +97,29 @@ export class ReadIndexRounds {
   /** Begins a round for those who joined. */
   flush(readIndex: ReadIndex, now: number): void {
     if (this.#joining.length === 0) return;
-    const round: Round = {
-      waiters: this.#joining,
-      contexts: [],
-      askedAt: now,
-      begunAt: now,
-      asked: false,
-    };
+    const waiters = this.#joining;
     this.#joining = [];
+    this.#begin(waiters, readIndex, now, false);
+  }
+
+  /**
+   * Begins a round for those waiters of refused rounds that need no apply. A leader that holds
+   * requests back may have to finish a large entry before it releases them.
+   */
+  exemptEarly(readIndex: ReadIndex, now: number): void {
+    const isEarly = ({ owner }: Waiter): boolean => owner.confirmedEarly !== undefined;
+    const refused = [...this.#rounds.values()].filter((each) => !each.asked && !each.isExempt);
+    const waiters = refused.flatMap((round) => round.waiters.filter(isEarly));
+    if (waiters.length === 0) return;
+    for (const round of refused) {
+      round.waiters = round.waiters.filter((waiter) => !isEarly(waiter));
+      if (round.waiters.length === 0) this.#forget(round);
+    }
+    this.#begin(waiters, readIndex, now, true);
+  }
+
+  #begin(waiters: readonly Waiter[], readIndex: ReadIndex, now: number, isExempt: boolean): void {
+    const round = { waiters, contexts: [], askedAt: now, begunAt: now, asked: false, isExempt };
     this.#rounds.add(this.#context + 1, round);
     this.#ask(round, readIndex, now);
   }
@@ -109,8 +129,8 @@ export class ReadIndexRounds {
     const round = this.#byContext.get(state.context);
     if (round === undefined) return; // It was confirmed under another context, or abandoned.
     this.#forget(round);
-    const { waiters, begunAt } = round;
-    const confirmed = { index: state.index, waiters, begunAt };
+    const { waiters, begunAt, isExempt } = round;
+    const confirmed = { index: state.index, waiters, begunAt, isExempt };
     if (state.index <= applied) this.#tell(confirmed);
     else this.#confirmed.push(confirmed);
   }
@@ -124,13 +144,15 @@ export class ReadIndexRounds {
     for (const each of ready) this.#tell(each);
   }
 
-  /** Offers confirmed rounds to the waiters that can do without their apply; see `Applier.leasesAhead`. */
-  offerEarly(leasesAhead: (index: number) => ((lease: bigint) => boolean) | undefined): void {
+  /** Offers confirmed rounds to the waiters that can do without their apply. */
+  offerEarly(readAhead: () => LeasesAhead): void {
+    let known: LeasesAhead | undefined;
     for (const round of this.#confirmed) {
-      const isAhead = round.wasOfferedEarly ? undefined : leasesAhead(round.index);
-      if (isAhead === undefined) continue;
-      round.wasOfferedEarly = true;
-      round.waiters = round.waiters.filter(({ owner }) => owner.confirmedEarly?.(isAhead) !== true);
+      if (round.wasOffered) continue;
+      const ahead = (known ??= readAhead());
+      if (ahead.knownIndex < round.index) continue;
+      round.wasOffered = true;
+      round.waiters = round.waiters.filter(({ owner }) => owner.confirmedEarly?.(ahead) !== true);
     }
   }
 
@@ -157,13 +179,14 @@ export class ReadIndexRounds {
   /** Fails overdue waiters, and retries rounds without a response. */
   sweep(readIndex: ReadIndex, now: number, isBehindLargeWrite = false): void {
     this.#confirmed = this.#confirmed
-      .map(({ waiters, ...rest }) => ({
-        ...rest,
+      .map((round) => ({
+        ...round,
+        wasOffered: false,
         waiters: failOverdue(
-          waiters,
+          round.waiters,
           now,
           "timeoutWaitAppliedIndex",
-          isBehindLargeWrite ? rest.begunAt : undefined,
+          isBehindLargeWrite ? round.begunAt : undefined,
         ),
       }))
       .filter((each) => each.waiters.length > 0);
@@ -187,8 +210,9 @@ export class ReadIndexRounds {
     this.#confirmed = [];
   }
 
-  #tell({ begunAt, waiters }: Confirmed): void {
-    this.#freshAt = Math.max(this.#freshAt ?? begunAt, begunAt);
+  #tell({ begunAt, waiters, isExempt }: Confirmed): void {
+    // Keys may have expired before an exempt round, and not be deleted yet.
+    if (!isExempt) this.#freshAt = Math.max(this.#freshAt ?? begunAt, begunAt);
     for (const waiter of waiters) waiter.owner.confirmed();
   }
 
@@ -197,7 +221,7 @@ export class ReadIndexRounds {
     round.contexts.push(this.#context);
     this.#byContext.add(this.#context, round);
     round.askedAt = now;
-    if (readIndex(this.#context) === undefined) round.asked = true;
+    if (readIndex(this.#context, round.isExempt) === undefined) round.asked = true;
   }
 
   #forget(round: Round): void {
@@ -207,7 +231,7 @@ export class ReadIndexRounds {
 }
 
 /** Raft's `readIndex`. */
-type ReadIndex = (context: number) => Refusal | undefined;
+type ReadIndex = (context: number, isExempt: boolean) => Refusal | undefined;
 
 /** Fails the overdue waiters, and returns the others. Their patience counts from `patientSince`. */
 function failOverdue(

@@ -27,6 +27,8 @@ export interface InProcessOptions {
   readonly config?: Partial<PeerConfig>;
   /** Logs that become durable only by `member.log.flush()`. */
   readonly explicitFlush?: boolean;
+  /** Members that tick only while they have work, and checkpoint leases. No alarm wakes them. */
+  readonly sleeps?: boolean;
 }
 
 class MemoryHost implements Host {
@@ -35,6 +37,7 @@ class MemoryHost implements Host {
   readonly record: RecordStore;
   readonly transport: PeerTransport;
   readonly passwords = plainPasswords;
+  sleep: Host["sleep"];
   readonly #member: InProcessMember;
   readonly #clock: Clock;
   readonly #prng: Prng;
@@ -248,6 +251,7 @@ export function startInProcessCluster(options: InProcessOptions = {}): InProcess
     const transport = network.attach(member.nodeId);
     const detach = (): void => network.detach(member.nodeId);
     const host = new MemoryHost(member, { clock, prng: prng.fork(), transport, detach });
+    if (options.sleeps === true) host.sleep = { setAlarm() {}, failures: 0, fellAsleep() {} };
     const peer = startPeer(host, {
       ...DEFAULT_PEER_CONFIG,
       clusterId: 0xc1n,

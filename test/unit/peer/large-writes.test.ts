@@ -1,6 +1,7 @@
 /** What a member does while it applies a large write, and how watchers get one. */
 import { expect, test } from "vitest";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
+import { LIMITS } from "../../../shared/base/limits.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { WatchCreate, WatchResponse, WatchSink } from "../../../shared/peer/services.ts";
 import { readUnfinishedEntry } from "../../../shared/peer/state/unfinished-entry.ts";
@@ -8,15 +9,16 @@ import { MemoryLogStore } from "../../../shared/raft/memory-log-store.ts";
 import { watchRequest } from "../../support/clients/watch-request.ts";
 import type { InProcessMember } from "../../support/peers/in-process-cluster.ts";
 import { compare, deleteOp, get, put, putOp, rangeOp } from "./driven-cluster.ts";
-import { startDriven, texts, txnOp, valueOf } from "./driven-cluster.ts";
+import { startDriven, texts, txnOp, valueOf, type Driven } from "./driven-cluster.ts";
 
 const KEYS = Array.from({ length: 10 }, (_, at) => `k${at}`);
 const ALL = deleteOp("k", "l");
 const LINEARIZABLE = { serializable: false };
 
 /** Starts members with steps of two rows and fragments of two events, and writes ten keys. */
-async function start(members = 1) {
-  const driven = await startDriven({ members, config: { steps: { rows: 2, fragmentBytes: 150 } } });
+async function start(members = 1, sleeps = false) {
+  const config = { steps: { rows: 2, fragmentBytes: 150 } };
+  const driven = await startDriven({ members, config, sleeps });
   const member = await driven.leader();
   for (const key of KEYS) await driven.settled(put(member, key, "v"));
   return { ...member.peer.services, ...driven, member };
@@ -65,6 +67,10 @@ test.each([
         kv.range(rangeOp("other"), LINEARIZABLE, call),
       ]),
     );
+    const level = { ...LINEARIZABLE, passesLargeWrite: true };
+    const probe = kv.range(rangeOp("k0"), level, { ...OWN_CALL, timeoutMilliseconds: 5000 });
+    const [{ status: health }] = await settled(Promise.allSettled([probe]));
+    expect(health).toBe(advances ? "fulfilled" : "rejected");
     expect((await settled(requests)).map(({ status }) => status)).toEqual(outcomes);
     expect(clock.now() - startedAt > 10_000).toBe(advances);
   },
@@ -92,6 +98,96 @@ test("leases are renewed meanwhile, serializable reads see the old state, and th
   expect(valueOf(await settled(reading))).toBeUndefined();
   expect(member.peer.raftStatus().term).toBe(term);
 });
+
+/** Renews a lease as a client does, which gives it up if a response takes a third of its TTL. */
+async function keepAlive(
+  { clock, settled }: Driven,
+  member: InProcessMember,
+  lease: { readonly id: bigint; readonly ttlSeconds: number },
+): Promise<void> {
+  const call = { ...OWN_CALL, timeoutMilliseconds: (lease.ttlSeconds * 1000) / 3 };
+  for (let renewals = 0; renewals < 6; renewals += 1) {
+    const { ttlSeconds } = await settled(member.peer.services.lease.keepAlive([lease.id], call));
+    expect(ttlSeconds).toEqual([lease.ttlSeconds]);
+    await clock.advance(call.timeoutMilliseconds);
+  }
+}
+
+test.each([false, true])(
+  "a leader that is elected halfway renews leases, but not a revoked one (overdue keys: %s)",
+  async (hasOverdueKeys) => {
+    const driven = await start(3);
+    const { cluster, clock, settled, member, kv, lease } = driven;
+    const others = cluster.followers;
+    const kept = await settled(lease.grant({ id: 0n, ttlSeconds: 2n }, OWN_CALL));
+    const revoked = await settled(lease.grant({ id: 0n, ttlSeconds: 60n }, OWN_CALL));
+    // With an expired key, the next leader holds all other requests back.
+    if (hasOverdueKeys) await settled(put(member, "brief", "", { ttlSeconds: 1 }));
+    const resumes = others.map(stallMidEntry);
+    await settled(kv.deleteRange(ALL, OWN_CALL));
+    await settled(lease.revoke(revoked.id, OWN_CALL));
+    member.crash();
+    const leader = await driven.leader();
+    for (const each of others) await keepAlive(driven, each, kept);
+    const renewing = leader.peer.services.lease.keepAlive([revoked.id], OWN_CALL);
+    await clock.advance(200);
+    for (const resume of resumes) resume();
+    expect((await settled(renewing)).ttlSeconds).toEqual([0]);
+    expect(valueOf(await settled(get(leader, "brief")))).toBeUndefined();
+    await keepAlive(driven, leader, kept);
+  },
+);
+
+test("a renewal of the lease that is being revoked doesn't delay those beside it", async () => {
+  const { clock, settled, member, lease } = await start();
+  const grant = () => settled(lease.grant({ id: 0n, ttlSeconds: 5n }, OWN_CALL));
+  const [kept, revoked] = [await grant(), await grant()];
+  for (const key of KEYS) await settled(put(member, key, "v", { lease: revoked.id }));
+  stallMidEntry(member);
+  lease.revoke(revoked.id, OWN_CALL).catch(() => undefined);
+  await clock.until(() => readUnfinishedEntry(member.backend) !== undefined);
+  const { ttlSeconds } = await settled(lease.keepAlive([revoked.id, kept.id], OWN_CALL));
+  expect(ttlSeconds).toEqual([0, 5]);
+});
+
+test("leases are renewed behind more waiting writes than the apply queue holds", async () => {
+  const driven = await start();
+  const { settled, member, kv, lease } = driven;
+  const kept = await settled(lease.grant({ id: 0n, ttlSeconds: 2n }, OWN_CALL));
+  const resume = stallMidEntry(member);
+  const deleting = kv.deleteRange(ALL, OWN_CALL);
+  const value = "v".repeat(LIMITS.committedBytesMax / 4);
+  const puts = Promise.all(KEYS.map((key) => put(member, key, value)));
+  await keepAlive(driven, member, kept);
+  resume();
+  await settled(Promise.all([deleting, puts]));
+});
+
+test.each([false, true])(
+  "a checkpointed lease is renewed meanwhile, and outlives its checkpoint (restart: %s)",
+  async (restarts) => {
+    const driven = await start(1, true);
+    const { clock, settled, member, kv, lease } = driven;
+    const kept = await settled(lease.grant({ id: 0n, ttlSeconds: 12n }, OWN_CALL));
+    const abandoned = await settled(lease.grant({ id: 0n, ttlSeconds: 12n }, OWN_CALL));
+    await clock.advance(1000);
+    const resume = stallMidEntry(member);
+    kv.deleteRange(ALL, OWN_CALL).catch(() => undefined);
+    await clock.until(() => readUnfinishedEntry(member.backend) !== undefined);
+    if (restarts) {
+      member.crash();
+      member.start();
+    }
+    const { services } = member.peer;
+    await keepAlive(driven, member, kept);
+    const late = await settled(services.lease.keepAlive([abandoned.id], OWN_CALL));
+    expect(late.ttlSeconds).toEqual([0]);
+    resume();
+    await clock.advance(1000);
+    await keepAlive(driven, member, kept);
+    expect([...(await settled(services.lease.leases(OWN_CALL))).ids]).toEqual([kept.id]);
+  },
+);
 
 test("a write times out after all if a snapshot overtakes its steps", async () => {
   const config = { steps: { rows: 2, fragmentBytes: 150 }, compactLogEvery: 1, catchUpEntries: 0 };

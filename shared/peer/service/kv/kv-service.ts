@@ -62,10 +62,25 @@ export class ReplicatedKv implements KvService {
     call: CallContext,
     taker?: KeyValueTaker,
   ): Promise<RangeAnswer> {
+    if (level.passesLargeWrite === true) {
+      return this.#confirmLeader(call).then(() => this.range(query, { serializable: true }, call));
+    }
     const caller = query.rangeEnd.length === 0 ? undefined : new RangeCaller(call);
     const read = this.#timed("range", (age) => this.#readNow(query, age, caller, taker));
     const needs = readOf(rangeToAuthorize(query));
     return this.#context.atReadPoint(level, call, needs, read, () => checkKey(query.key));
+  }
+
+  #confirmLeader(call: CallContext): Promise<void> {
+    const { consensus } = this.#context;
+    return new Promise((confirmed, failed) => {
+      const confirmedEarly = (): boolean => {
+        if (!consensus.isBehindLargeWrite) return false;
+        confirmed();
+        return true;
+      };
+      consensus.confirm({ confirmed, confirmedEarly, failed }, call.timeoutMilliseconds);
+    });
   }
 
   /** Wraps a read so that it is timed from now on, if there is an observer. */

@@ -6,11 +6,14 @@
  * that term, and is dropped by apply in any other: a deposed leader can't revoke a lease that its
  * successor has extended.
  *
+ * A leader that is elected in the middle of a large write can't apply an entry of its term for a
+ * while. It acknowledges renewals all the same: when its clock starts, so does every TTL.
+ *
  * Leases may have expired while nobody was running their clock: during a restart, or while the
  * store slept. The leader then holds back all requests until it has revoked them.
  */
 import { LIMITS } from "../../../base/limits.ts";
-import { SHORT_LEASE_SECONDS } from "../../../lease/lessor.ts";
+import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../lease/lessor.ts";
 import { electionMillisecondsOf } from "../../peer.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
@@ -38,6 +41,8 @@ export class LeaseClock {
   #scannedAt = Number.NEGATIVE_INFINITY;
   #isTakingOver = false;
   #backlog: Backlog | undefined;
+  /** The last entry of `dropEarly`. */
+  #drop = { term: 0, index: 0 };
 
   constructor(context: ServiceContext) {
     this.#context = context;
@@ -70,10 +75,35 @@ export class LeaseClock {
     const { consensus, state } = this.#context;
     const { leads, term } = consensus.leadership;
     const wanted = leads && state.appliedTerm === term ? term : undefined;
+    // Starting before that entry would take over deadlines that renewals have since extended.
+    const drop = this.#drop;
+    if (this.#term === undefined && wanted === drop.term && state.appliedIndex < drop.index) return;
     if (wanted !== this.#term) this.#enter(wanted);
     this.#heldExpiries.review(this.#term);
     this.#drain();
     this.checkpointer.review();
+  }
+
+  /**
+   * Renews a lease on the leader, and returns its TTL; undefined if it can't be renewed. `isDropped`
+   * is true if an unapplied entry drops it from the checkpoint.
+   */
+  renew(id: bigint, now: number, isDropped: boolean): number | undefined {
+    const { state, host } = this.#context;
+    const { lessor } = state;
+    if (this.active) return lessor.renew(id, now);
+    const lease = lessor.lookup(id);
+    const expiresAt = isDropped ? undefined : lessor.checkpoint.expiries.get(id);
+    const isOverdue = (expiresAt ?? Infinity) + WALL_CLOCK_SKEW_MILLISECONDS <= host.wallClock();
+    return lease?.isShared === true || isOverdue ? undefined : lease?.ttlSeconds;
+  }
+
+  /** Proposes to drop leases from the checkpoint, for renewals that wait only for its commit. */
+  dropEarly(ids: readonly bigint[]): void {
+    const { consensus } = this.#context;
+    const { term } = consensus.leadership;
+    if (!consensus.proposeAsLeader({ kind: "leaseCheckpointDrop", ids }, term)) return;
+    this.#drop = { term, index: consensus.raft.lastIndex };
   }
 
   /** Called when the member wakes, before it handles the input that woke it. */

@@ -12,6 +12,7 @@ import { LIMITS } from "../../../base/limits.ts";
 import { LeaseGroups, separated } from "../../../lease/lease-groups.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
 import type { LeaseCall, PeerReply } from "../../../wire/peer-call.ts";
+import type { UnappliedLeases } from "../../consensus/leases-ahead.ts";
 import { leaseSecondsMinOf } from "../../peer.ts";
 import type { Need } from "../auth/access.ts";
 import type { ServiceContext } from "../context.ts";
@@ -144,13 +145,18 @@ export class ReplicatedLeases implements LeaseService {
   #renewEarly(
     ids: readonly bigint[],
     respond: (reply: PeerReply) => void,
-  ): (isAhead: (id: bigint) => boolean) => boolean {
-    return (isAhead) => {
-      if (!this.#clock.active) return false;
-      const { ttlSeconds, leases, checkpointed } = this.#renewNow(ids);
-      if (checkpointed.length > 0 || leases.some(isAhead)) return false;
-      respond({ kind: "leaseRenew", ttlSeconds });
-      return true;
+  ): (ahead: UnappliedLeases) => boolean {
+    const { consensus } = this.#context;
+    const { term } = consensus.leadership;
+    let isDropProposed = false;
+    return (ahead) => {
+      if (!consensus.leadership.leads || consensus.leadership.term !== term) return false;
+      const { ttlSeconds, checkpointed, isUncertain } = this.#renewNow(ids, ahead);
+      if (isUncertain) return false;
+      if (checkpointed.length === 0) respond({ kind: "leaseRenew", ttlSeconds });
+      else if (!isDropProposed) this.#clock.dropEarly(checkpointed);
+      isDropProposed = true;
+      return checkpointed.length === 0;
     };
   }
 
@@ -219,10 +225,12 @@ export class ReplicatedLeases implements LeaseService {
 
   /** Serves another member's request, if this one is the leader and can confirm it. */
   async answer(call: LeaseCall): Promise<PeerReply> {
-    if (!this.#clock.active) return { kind: "refused", reason: "notLeader" };
+    const { consensus, state } = this.#context;
+    const isEarly = call.kind === "leaseRenew" && consensus.leadership.leads && state.isMidEntry;
+    if (!this.#clock.active && !isEarly) return { kind: "refused", reason: "notLeader" };
     try {
       return await new Promise((resolve, failed) => {
-        this.#context.consensus.confirm({
+        consensus.confirm({
           confirmed: () => resolve(this.#answerConfirmed(call)),
           failed,
           ...(call.kind === "leaseRenew" && {
@@ -264,28 +272,37 @@ export class ReplicatedLeases implements LeaseService {
       );
   }
 
-  /** `leases` are the ids with groups expanded, and `checkpointed` the renewed ones in a checkpoint. */
-  #renewNow(ids: readonly bigint[]): {
+  /**
+   * `checkpointed` are the renewed leases in a checkpoint. `isUncertain` is true if an entry `ahead`
+   * may change the result.
+   */
+  #renewNow(
+    ids: readonly bigint[],
+    ahead?: UnappliedLeases,
+  ): {
     ttlSeconds: number[];
-    leases: bigint[];
     checkpointed: bigint[];
+    isUncertain: boolean;
   } {
     const { host, state } = this.#context;
     const { lessor, readLeases, users } = state;
     const now = host.now();
-    const leases: bigint[] = [];
+    let isUncertain = false;
     const checkpointed: bigint[] = [];
     const renew = (id: bigint): number => {
-      leases.push(id);
-      const ttl = readLeases.isWanted(id) ? undefined : lessor.renew(id, now);
+      const isEnding = readLeases.isWanted(id) || ahead?.isBeingRevoked(id) === true;
+      const isDropped = ahead?.drops(id) === true;
+      const ttl = isEnding ? undefined : this.#clock.renew(id, now, isDropped);
+      if (ahead?.starts(id) || (ttl !== undefined && ahead?.revokes(id))) isUncertain = true;
       if (ttl === undefined) return 0;
-      if (this.#clock.checkpointer.covers(id)) checkpointed.push(id);
+      if (!isDropped && this.#clock.checkpointer.covers(id)) checkpointed.push(id);
       else state.counts.renewals += 1;
       return ttl;
     };
     // With authentication on, groups are disabled, because each renewal is authorized by its ids.
     const isLease = (id: bigint): boolean => users.isEnabled || lessor.lookup(id) !== undefined;
-    return { ttlSeconds: this.#groups.renew(ids, now, { renew, isLease }), leases, checkpointed };
+    const ttlSeconds = this.#groups.renew(ids, now, { renew, isLease });
+    return { ttlSeconds, checkpointed, isUncertain };
   }
 
   #sendBatch(): void {
