@@ -23,7 +23,7 @@ import { StoreObjects } from "../durable/store-objects.ts";
 import { namedClusterId } from "../durable/voters.ts";
 import { withDeadline } from "../upstream/timers.ts";
 import { Directory } from "./directory.ts";
-import { copyStore } from "./fork.ts";
+import { copySlice } from "./fork.ts";
 import type { ForkProgress } from "./fork.ts";
 import { enlistVoters, eraseObjects, readUsage, spreadQuota } from "./generation.ts";
 import { describeEntry, exists, notReadyError, WORK_WAIT_MILLISECONDS } from "./store-entry.ts";
@@ -172,6 +172,7 @@ export class StoreController {
       afterwards: state === "deleted" ? "deleted" : "missing",
       fork: fork && { source: fork.cluster, revision: fork.revision },
     });
+    this.#copiedBytes = 0;
     this.#options.onCreating();
   }
 
@@ -223,9 +224,12 @@ export class StoreController {
   async #workOff(): Promise<void> {
     const { storage, report } = this.#options;
     try {
-      while (this.#record.pendingSince !== undefined) await this.#takeStep();
-      this.#obstacle = undefined;
-      void storage.deleteAlarm();
+      let isPaused = false;
+      while (this.#record.pendingSince !== undefined && !isPaused) {
+        isPaused = (await this.#takeStep()) === "paused";
+        this.#obstacle = undefined;
+      }
+      void (isPaused ? storage.setAlarm(Date.now()) : storage.deleteAlarm());
     } catch (error) {
       this.#obstacle = messageOf(error);
       report("warn", `will try again: ${this.#obstacle}`, { state: this.entry.state });
@@ -235,8 +239,11 @@ export class StoreController {
     }
   }
 
-  /** Only one step runs at a time, but a call may change the record while it does. */
-  async #takeStep(): Promise<void> {
+  /**
+   * Only one step runs at a time, but a call may change the record while it does. "paused" means that the
+   * work must continue in a new invocation.
+   */
+  async #takeStep(): Promise<"paused" | void> {
     const record = this.#record;
     const directory = new Directory(this.#options.env);
     if (record.entry.state === "creating") return this.#build(directory);
@@ -246,15 +253,18 @@ export class StoreController {
     if (this.#record === record) this.#save({ ...record, pendingSince: undefined });
   }
 
-  async #build(directory: Directory): Promise<void> {
+  async #build(directory: Directory): Promise<"paused" | void> {
     const isWanted = (): boolean => this.entry.state === "creating";
     try {
-      await directory.add(this.entry);
-      if (isWanted()) await enlistVoters(this.#objects(), this.entry.roster);
       const { fork } = this.#record;
-      if (fork !== undefined && isWanted()) await this.#copy(fork, isWanted);
-      if (isWanted())
-        this.#change({ entry: { ...this.entry, state: "ready" }, afterwards: "deleted" });
+      if (fork?.upload === undefined) {
+        await directory.add(this.entry);
+        if (isWanted()) await enlistVoters(this.#objects(), this.entry.roster);
+      }
+      const isComplete = fork === undefined || (isWanted() && (await this.#copy(fork)));
+      if (!isWanted()) return;
+      if (!isComplete) return "paused";
+      this.#change({ entry: { ...this.entry, state: "ready" }, afterwards: "deleted" });
     } catch (error) {
       if (!isWanted()) return;
       if (!isPermanent(error)) throw error;
@@ -264,20 +274,12 @@ export class StoreController {
     }
   }
 
-  #copy(progress: ForkProgress, isWanted: () => boolean): Promise<void> {
-    const check = (): void => {
-      if (!isWanted()) throw new Error("the store is being deleted");
-    };
-    return copyStore(this.#options.env, this.entry, progress, {
-      copied: (bytes) => {
-        check();
-        this.#copiedBytes = bytes;
-      },
-      save: (fork) => {
-        check();
-        const from = { ...this.entry.from, revision: fork.revision };
-        this.#save({ ...this.#record, entry: { ...this.entry, from }, fork });
-      },
+  #copy(progress: ForkProgress): Promise<boolean> {
+    return copySlice(this.#options.env, this.entry, progress, (fork) => {
+      if (this.entry.state !== "creating") throw new Error("the store is being deleted");
+      const from = { ...this.entry.from, revision: fork.revision };
+      this.#save({ ...this.#record, entry: { ...this.entry, from }, fork });
+      this.#copiedBytes = fork.upload?.bytes ?? this.#copiedBytes;
     });
   }
 

@@ -1,8 +1,11 @@
 /**
  * Copies a store into a new one, which no client can reach yet. The new store's controller reads pieces
  * from a voter of the source (`fork-export.ts`) and uploads them as a restore (`restore-protocol.ts`).
- * The source keeps serving, and holds nothing for the copy. An interrupted copy starts over, at the same
- * revision.
+ * The source keeps serving, and holds nothing for the copy.
+ *
+ * The platform limits the calls and the time of one invocation, so the copy runs in slices, each started by
+ * an alarm. It continues from its stored progress. If it was interrupted during an upload, or a new voter has
+ * restarted, it starts over, at the same revision.
  */
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeCluster } from "../../shared/api/stores.ts";
@@ -21,54 +24,73 @@ export interface ForkProgress {
   readonly source: string;
   /** Undefined until the first piece has fixed it. */
   readonly revision: number | undefined;
+  /** Absent while a step is being uploaded. */
+  readonly upload?: Upload | undefined;
   /** The query of the restore's commit, which may have been sent. */
   readonly commit?: Query | undefined;
 }
 
-export interface ForkListener {
-  /** Reports the bytes copied so far. It throws to cancel the copy. */
-  copied(bytes: number): void;
-  /** Stores the progress, which a later attempt gets. */
-  save(progress: ForkProgress): void;
+/** A restore's session, with what the voters have staged in it. */
+interface Upload {
+  readonly session: string;
+  /** Where the next export begins. */
+  readonly cursor: string;
+  readonly pieces: number;
+  readonly bytes: number;
 }
 
 type Query = Readonly<Record<string, string | number>>;
 
+/** A step is one export of up to a MiB, and its upload. */
+const SLICE_STEPS = 8;
 const STEP_MILLISECONDS = 30_000;
 /** The commit includes a restart of the voters and an election. */
 const COMMIT = { attempts: 100, pauseMilliseconds: 100 };
 /** The status of a commit whose upload the voters have lost. */
 const INTERRUPTED = 409;
 
-/** Throws `RpcError` if the copy can never succeed, and any other error if it should be repeated. */
-export async function copyStore(
+/**
+ * Copies the next slice, and returns whether the copy is complete. It throws `RpcError` if the copy can never
+ * succeed, and any other error if the call should be repeated. `save` throws to cancel the copy.
+ */
+export async function copySlice(
   env: ServerlessEnv,
   entry: StoreEntry,
   progress: ForkProgress,
-  listener: ForkListener,
-): Promise<void> {
+  save: (progress: ForkProgress) => void,
+): Promise<boolean> {
   const target = new StoreObjects(env, storeCluster(entry));
-  if (progress.commit !== undefined && (await commit(target, progress.commit))) return;
-  const source = new VoterRing(new StoreObjects(env, progress.source));
-  const begun = await upload(target, { step: "begin", format: RESTORE_FORMAT });
-  const { session } = JSON.parse(await begun.text()) as { readonly session: string };
-  let [piece, bytes, cursor] = [0, 0, "" as string | undefined];
+  if (progress.commit !== undefined && (await commit(target, progress.commit))) return true;
+  const ring = new VoterRing(new StoreObjects(env, progress.source));
+  const { source } = progress;
   let { revision } = progress;
-  let version = 0;
-  while (cursor !== undefined) {
-    const exported = await readPiece(source, { revision: revision ?? 0, cursor });
-    if (revision === undefined) listener.save({ ...progress, revision: exported.revision });
-    ({ revision, cursor, version } = exported);
+  let { session, cursor, pieces, bytes } = progress.upload ?? (await beginUpload(target));
+  for (let step = 0; step < SLICE_STEPS; step += 1) {
+    const exported = await readPiece(ring, { revision: revision ?? 0, cursor });
+    ({ revision } = exported);
+    // A repeated step may end at another key, so the voters must never get one twice.
+    save({ source, revision });
     for (const rows of exported.pieces) {
-      await (await upload(target, { step: "rows", session, piece }, rows)).text();
-      piece += 1;
+      await (await upload(target, { step: "rows", session, piece: pieces }, rows)).text();
+      pieces += 1;
       bytes += rows.length;
     }
-    listener.copied(bytes);
+    if (exported.cursor === undefined) {
+      const query = { step: "commit", session, pieces, version: exported.version };
+      save({ source, revision, commit: query });
+      if (await commit(target, query)) return true;
+      throw new Error("the new voters restarted during the copy");
+    }
+    ({ cursor } = exported);
+    save({ source, revision, upload: { session, cursor, pieces, bytes } });
   }
-  const query = { step: "commit", session, pieces: piece, version };
-  listener.save({ ...progress, revision, commit: query });
-  if (!(await commit(target, query))) throw new Error("the new voters restarted during the copy");
+  return false;
+}
+
+async function beginUpload(target: StoreObjects): Promise<Upload> {
+  const begun = await upload(target, { step: "begin", format: RESTORE_FORMAT });
+  const { session } = JSON.parse(await begun.text()) as { readonly session: string };
+  return { session, cursor: "", pieces: 0, bytes: 0 };
 }
 
 async function readPiece(

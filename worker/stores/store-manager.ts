@@ -12,7 +12,7 @@ import { readStorageSettings } from "../durable/storage-settings.ts";
 import { Directory } from "./directory.ts";
 import { checkStoreName, demandNamedStores, storeConfig } from "./store-config.ts";
 import { callController, describeEntry } from "./store-entry.ts";
-import type { StoreEntry, StoreSpec } from "./store-entry.ts";
+import type { ControllerCalls, StoreEntry, StoreSpec } from "./store-entry.ts";
 import { checkInteger, parseStoreOptions, storeSpec } from "./store-options.ts";
 import { DEFAULT_STORE_ONLY, nameRanges } from "./store-patterns.ts";
 
@@ -59,11 +59,9 @@ export class StoreManager {
   async create(name: string, given: unknown): Promise<{ store: StoreInfo; isNew: boolean }> {
     this.#authorizeChange(name);
     const options = parseStoreOptions(given);
-    const spec = await this.#spec(name, options);
-    const call = { kind: "create", spec, isImplicit: false } as const;
-    const { entry: found, isNew } = await callController(this.#env, name, call);
+    const { entry: found, isNew } = await this.#createOrFind(name, options);
     let entry = found;
-    if (!isNew) checkSame(entry, options, spec);
+    if (!isNew) checkSame(entry, options);
     const { quotaBytes = entry.quotaBytes } = options;
     if (quotaBytes !== undefined && quotaBytes !== entry.quotaBytes) {
       entry = await callController(this.#env, name, { kind: "setQuota", quotaBytes });
@@ -85,6 +83,23 @@ export class StoreManager {
       if (!(error instanceof RpcError)) throw error;
       return error.status === "notFound" ? [] : [describeEntry(entry)];
     }
+  }
+
+  async #createOrFind(
+    name: string,
+    options: StoreOptions,
+  ): Promise<ControllerCalls["create"]["response"]> {
+    let spec: StoreSpec;
+    try {
+      spec = await this.#spec(name, options);
+    } catch (error) {
+      if (!(error instanceof RpcError && error.status === "notFound")) throw error;
+      // The source is gone, but this may repeat a fork that has succeeded.
+      const entry = await callController(this.#env, name, { kind: "entry" });
+      if (entry.state !== "ready" && entry.state !== "creating") throw error;
+      return { entry, isNew: false };
+    }
+    return callController(this.#env, name, { kind: "create", spec, isImplicit: false });
   }
 
   async #spec(name: string, options: StoreOptions): Promise<StoreSpec> {
@@ -133,13 +148,12 @@ export class StoreManager {
 }
 
 /** Throws if a given option differs from the existing store's. */
-function checkSame(entry: StoreEntry, options: StoreOptions, spec: StoreSpec): void {
+function checkSame(entry: StoreEntry, options: StoreOptions): void {
   const { voters, regions, jurisdiction, tenant, from } = describeEntry(entry);
-  const sorted = (list: readonly (string | undefined)[]) =>
-    [...new Set(list)].map(String).toSorted().join();
+  const sorted = (list: readonly string[]) => [...new Set(list)].toSorted().join();
   const isSame: Record<Exclude<keyof StoreOptions, "quotaBytes">, boolean> = {
     voters: voters === options.voters,
-    regions: sorted(regions) === sorted(spec.regions),
+    regions: sorted(regions) === sorted(options.regions ?? []),
     jurisdiction: jurisdiction === options.jurisdiction,
     tenant: tenant === options.tenant,
     from:
