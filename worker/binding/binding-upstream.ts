@@ -3,6 +3,7 @@ import { checkStore } from "../auth/grant.ts";
 import type { EdgeConfig, EdgeEnv } from "../config.ts";
 import { storeConfig } from "../stores/store-config.ts";
 import { Upstream } from "../upstream/upstream.ts";
+import { seekNearestVoter } from "../voters/voter-ring.ts";
 import { type StoreProps, grantOfProps } from "./props.ts";
 
 /** `name` is that of a named store. */
@@ -19,5 +20,6 @@ export async function bindingUpstream(
   const upstream = new Upstream(config, grant);
   upstream.arrival = { rateLimiter: env.RATE_LIMITER };
   if (!grant.admin) await upstream.meter.request();
+  seekNearestVoter(config.endpoints);
   return upstream;
 }

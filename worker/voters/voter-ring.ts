@@ -6,13 +6,15 @@
  * request is sent to one of those. The witnesses are asked only after every voter in the ring has failed.
  *
  * An isolate prefers the voter nearest to its callers. The leadership follows the writes from there
- * (`leader-placement.ts`).
+ * (`leader-placement.ts`). An HTTP request says where it is from. Calls of `openStore` and of bindings
+ * don't, so now and then they probe all voters, and prefer the one that responds first.
  */
 import { Endpoints } from "../../shared/sdk/client/endpoints.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../durable/roster.ts";
 import type { StoreObjects } from "../durable/store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../durable/voter-control.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
+import { withDeadline } from "../upstream/timers.ts";
 import { distance } from "../upstream/location.ts";
 
 /** How long after a failure an isolate returns to its nearest voter. */
@@ -21,7 +23,18 @@ const RETURN_MILLISECONDS = 60_000;
 /** The least time between two lookups by one isolate. */
 const LOOKUP_PAUSE_MILLISECONDS = 1000;
 
+/** The calls between two probes. Probes start early, because many isolates are short-lived. */
+const PROBE_CALLS = { first: 2, growth: 4, max: 1024 };
+
+/** How much sooner than the current voter another one must respond. Less than this may be jitter. */
+const PROBE_MARGIN_MILLISECONDS = 20;
+
 const RING_URL = /^(?:http|ws):\/\/store\/[^/]+\/(\d+)\//;
+
+/** Prepares a call whose origin is unknown. It does nothing in front of Node members. */
+export function seekNearestVoter(endpoints: Endpoints): void {
+  if (endpoints instanceof VoterRing) endpoints.seekNearest();
+}
 
 export class VoterRing extends Endpoints {
   /** It changes when a named store is created again. */
@@ -32,8 +45,11 @@ export class VoterRing extends Endpoints {
   #listed = "";
   /** The voters' regions, as the header has them. */
   #regions = "";
-  /** The last origin and the voter nearest to it, if their regions are known. */
-  #nearest: { readonly origin: string; readonly position: number } | undefined;
+  /** The nearest voter: to the last origin if their regions are known, or else by a probe. */
+  #nearest: { readonly origin?: string; readonly position: number } | undefined;
+  /** The calls without an origin, and their number at the next probe. */
+  #calls = 0;
+  #probeAt = PROBE_CALLS.first;
   #failedAt = Number.NEGATIVE_INFINITY;
   #position = 0;
   /** Voters that have failed since the last lookup. */
@@ -92,6 +108,34 @@ export class VoterRing extends Endpoints {
     this.#position = this.#nearest.position;
   }
 
+  /** Like `approach`, before a call whose origin is unknown. The call doesn't wait for a probe. */
+  seekNearest(): void {
+    // Without regions the ring is still a guess.
+    if (this.count < 2 || this.#regions === "") return;
+    if (Date.now() - this.#failedAt < RETURN_MILLISECONDS) return;
+    this.#position = this.#nearest?.position ?? this.#position;
+    this.#calls += 1;
+    if (this.#calls < this.#probeAt || this.#nearest?.origin !== undefined) return;
+    this.#probeAt = Math.min(this.#calls * PROBE_CALLS.growth, this.#calls + PROBE_CALLS.max);
+    // A probe that fails, or that ends with its request, changes nothing.
+    this.#probe().catch(() => undefined);
+  }
+
+  async #probe(): Promise<void> {
+    const [numbers, { objects }] = [this.#numbers, this];
+    const ask = async (position: number): Promise<number> => {
+      await objects.call(objects.voter(numbers[position] as number), { kind: "roster" });
+      return position;
+    };
+    const current = ask(this.#position);
+    const others = [...numbers.keys()].filter((each) => each !== this.#position).map(ask);
+    const first = await Promise.any([current, ...others]);
+    const position = await withDeadline(current, PROBE_MARGIN_MILLISECONDS).catch(() => first);
+    if (this.#numbers === numbers && this.#nearest?.origin === undefined) {
+      this.#nearest = { position };
+    }
+  }
+
   /** Sends a request to the voter in its URL, or to a current voter if that object is none. */
   async fetch(url: string, init: RequestInit): Promise<Response> {
     if (this.#failures >= this.count) await this.#lookUp();
@@ -136,10 +180,13 @@ export class VoterRing extends Endpoints {
 
   #use(numbers: readonly number[], regions = ""): void {
     const current = this.#numbers[this.#position] ?? 0;
+    if (numbers.join() !== this.#listed || regions !== this.#regions) {
+      this.#nearest = undefined;
+      [this.#calls, this.#probeAt] = [0, PROBE_CALLS.first];
+    }
     this.#numbers = numbers;
     this.#listed = numbers.join();
     this.#regions = regions;
-    this.#nearest = undefined;
     this.#urls = numbers.map((number) => `http://store/${voterName(this.objects.cluster, number)}`);
     this.#position = Math.max(0, numbers.indexOf(current));
   }
