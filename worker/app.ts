@@ -14,6 +14,7 @@ import { configOf } from "./config.ts";
 import { corsHeaders, preflightResponse } from "./http/cors.ts";
 import type { EdgeConfig, EdgeEnv } from "./config.ts";
 import type { Exchange } from "./exchange.ts";
+import { parseBasePath, setBasePath } from "./http/base-path.ts";
 import { Params } from "./http/params.ts";
 import { locationHintOf } from "./upstream/location.ts";
 import { CONSOLE_PATH } from "../shared/console/built-page.ts";
@@ -99,9 +100,21 @@ function parameterOf(context: EdgeContext, name: string): string | undefined {
   return /^[a-z]+:\/\/[^/]+\/kv\/([^?#]+)/.exec(context.req.url)?.[1];
 }
 
-export function createApp(): Hono<AppTypes> {
+export interface AppOptions {
+  /** The path at which another app mounts this one, such as "/store". URLs in responses begin with it. */
+  readonly basePath?: string | undefined;
+}
+
+export function createApp(options: AppOptions = {}): Hono<AppTypes> {
+  const basePath = parseBasePath(options.basePath);
   // `strict: false` ignores a trailing slash. Keys keep theirs, since they come from the raw URL.
   const app = new Hono<AppTypes>({ strict: false });
+  if (basePath !== "") {
+    app.use(({ req }, next) => {
+      setBasePath(req.raw, basePath);
+      return next();
+    });
+  }
   // A named store has the same routes, so its requests are dispatched again without their prefix.
   app.use(`${STORES_PATH}/*`, async ({ req, env }, next) => {
     const inner = withinStore(req.raw);

@@ -4,13 +4,15 @@
  * - To embed the store, export `PeerObject`, bind it as `PEER`, and call `openStore(env)`.
  * - For a store per tenant, call `openStore(env, { store })`. `openStores(env)` lists, forks and deletes them.
  * - For Workers KV's interface, bind `KVEntrypoint`, or call `kvNamespace(store)`.
- * - To serve the HTTP API below a path of a Hono app, use `app.mount("/store", createApp().fetch)`.
+ * - To serve the HTTP API below a path of a Hono app, use
+ *   `app.mount("/store", createApp({ basePath: "/store" }).fetch)`.
  * - To deploy the standard edge, use a configuration like this project's `wrangler.toml` with the entry point
  *   `export { default, KVEntrypoint, LeaseHub, PeerObject, Replica, StoreEntrypoint } from "quorate/edge"`.
  */
 import { createApp } from "./app.ts";
 
 export { createApp };
+export type { AppOptions } from "./app.ts";
 export { PeerObject } from "./durable/peer-object.ts";
 export { LeaseHub } from "./leases/lease-hub.ts";
 export { Replica } from "./replica/replica-object.ts";

@@ -1,4 +1,4 @@
-/** The path that `quorate/proxy` has removed from a request. URLs in the response must begin with it. */
+/** The path that `quorate/proxy` or a mounting app has removed from a request. URLs in the response must begin with it. */
 
 const basePaths = new WeakMap<Request, string>();
 
@@ -6,7 +6,13 @@ export function setBasePath(request: Request, basePath: string): void {
   basePaths.set(request, basePath);
 }
 
-/** It is empty unless the proxy has a `basePath`. */
+/** Validates the option `basePath`, and removes a trailing slash. */
+export function parseBasePath(text = ""): string {
+  if (/^(\/[\w.~-]+)*\/?$/.test(text)) return text.replace(/\/$/, "");
+  throw new TypeError(`basePath must be a path such as "/store", not ${JSON.stringify(text)}`);
+}
+
+/** It is empty unless the app or the proxy has a `basePath`. */
 export function getBasePath(request: Request): string {
   return basePaths.get(request) ?? "";
 }

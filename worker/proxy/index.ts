@@ -8,7 +8,7 @@ import { messageOf } from "../../shared/base/message-of.ts";
 import { createApp } from "../app.ts";
 import { configOf } from "../config.ts";
 import type { EdgeEnv } from "../config.ts";
-import { setBasePath } from "../http/base-path.ts";
+import { parseBasePath, setBasePath } from "../http/base-path.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import { PendingSocket, Upgraded, offerSockets } from "./pending-socket.ts";
 import { memberNetwork } from "./member-network.ts";
@@ -82,11 +82,6 @@ function edgeEnv(settings: ProxySettings, options: ProxyOptions): EdgeEnv {
   }
   const variables = Object.entries(settings).filter(([name]) => name.startsWith("QUORATE_"));
   return { ...Object.fromEntries(variables), MEMBER_NETWORK: memberNetwork(options.WebSocket) };
-}
-
-function parseBasePath(text = ""): string {
-  if (/^(\/[\w.~-]+)*\/?$/.test(text)) return text.replace(/\/$/, "");
-  throw new TypeError(`basePath must be a path such as "/store", not ${JSON.stringify(text)}`);
 }
 
 /** Works on the text, because a key in the path must keep its percent-encoding. */

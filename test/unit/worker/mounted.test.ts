@@ -18,13 +18,15 @@ test("an app that is mounted serves its routes there, and the client", async () 
   const env = { PEER: { getByName: () => ({ fetch: peer }) }, QUORATE_VOTERS: "1" } as unknown;
   const app = new Hono<{ Bindings: EdgeEnv }>();
   app.get("/", (context) => context.text("mine"));
-  app.mount("/store", createApp().fetch);
+  app.mount("/store", createApp({ basePath: "/store" }).fetch);
   const ask = async (path: string, init?: RequestInit): Promise<Response> =>
     app.fetch(new Request(`http://localhost${path}`, init), env as EdgeEnv);
   expect(await (await ask("/")).text()).toBe("mine");
   expect((await ask("/store/kv/a%2Fb", { method: "PUT", body: "v" })).status).toBe(200);
   expect(await (await ask("/store/kv?key=a/b")).text()).toBe("v");
   expect((await ask("/store/openapi.json")).status).toBe(200);
+  const offer = await ask("/store/watch?key=a", { method: "POST" });
+  expect(await offer.json()).toEqual({ url: "/store/watch?key=a" });
   const platform = { fetch: (url: string, init: RequestInit) => ask(new URL(url).pathname, init) };
   const store = connect({ edge: "http://localhost/store", transport: "post", platform } as never);
   expect((await store.get("a/b"))?.value).toBe("v");
