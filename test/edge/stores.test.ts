@@ -1,12 +1,14 @@
 /** Named stores in local workerd: routing, isolation, tokens, limits, deletion under faults, and forks. */
 import { join } from "node:path";
+import { crc32 } from "node:zlib";
 import { SignJWT } from "jose";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { runCommand } from "../../node-runner/cli/commands/commands.ts";
 import { type RunningEdge, startEdge, WORKER_NAME } from "../../node-runner/start/edge.ts";
 import type { StoreInfo, StoreOptions, StorePage } from "../../shared/api/stores.ts";
 import { connect, type ConnectOptions, type Store } from "../../shared/sdk/client/index.ts";
-import type { SocketLike } from "../../shared/sdk/client/index.ts";
+import { idleLease, type SocketLike } from "../../shared/sdk/client/index.ts";
+import { CLOSE_GIVEN_UP } from "../../shared/wire/idle-lease.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { misfit } from "./described.ts";
@@ -71,6 +73,16 @@ const list = async (query: string, token?: string): Promise<StorePage> =>
 const names = async (query: string, token?: string): Promise<string[]> =>
   (await list(query, token)).stores.map(({ name }) => name);
 
+async function recreate(name: string): Promise<void> {
+  await jsonOf(await send(`DELETE /stores/${name}`));
+  await create(name);
+}
+
+function sendWith(line: string, headers: Record<string, string>): Promise<Response> {
+  const [method = "", path = ""] = line.split(" ");
+  return edge.fetch(path, { method, headers: { authorization: `Bearer ${SECRET}`, ...headers } });
+}
+
 function tokenFor(sub: string, quorate: object): Promise<string> {
   const claims = { sub, quorate: { read: [""], write: [""], ...quorate } };
   const token = new SignJWT(claims).setProtectedHeader({ alg: "HS256" });
@@ -110,6 +122,49 @@ describe("routing", () => {
     await fault("calls");
     await value("/stores/direct/kv/a");
     expect(await fault("calls")).toEqual(["~direct~1/0"]);
+  });
+
+  test("a batch or a ticket without a valid signature calls no object", async () => {
+    await fault("calls");
+    const refused = client("nobody", { token: "", transport: "post" }).get("a");
+    await expect(refused).rejects.toMatchObject({ status: "unauthenticated" });
+    expect((await edge.fetch("/stores/nobody/watch?key=a&ticket=1.1.a.b")).status).toBe(401);
+    expect(await fault("calls")).toEqual([]);
+  });
+
+  test.each([
+    ["embedded", { store: "embedded" }],
+    ["binding", { props: { store: "binding" } }],
+  ])("calls without an origin turn to the voter that responds first (%s)", async (name, body) => {
+    await create(name, { voters: 3 });
+    await Promise.all([0, 1].map((number) => fault("far", `~${name}~1/${number}`)));
+    const lastCalled = async () => {
+      await jsonOf(await send(`POST /${name}`, body));
+      return new Set((await fault<string[]>("calls")).filter((each) => each.includes(name)));
+    };
+    await expect.poll(lastCalled).toEqual(new Set([`~${name}~1/2`]));
+  });
+
+  test("an idle lease is renewed and released at a hub of its own store", async () => {
+    const sockets: WebSocket[] = [];
+    const pongs: unknown[] = [];
+    const openSocket = async (url: string) => {
+      const socket = new WebSocket(url);
+      socket.addEventListener("message", ({ data }) => pongs.push(data));
+      return sockets[sockets.push(socket) - 1] as SocketLike;
+    };
+    const store = client("idle", { transport: "post", platform: { openSocket } });
+    const lease = await idleLease(store, { ttl: 600 });
+    await store.put("online", "yes", { lease });
+    await expect.poll(() => pongs).toEqual([expect.any(String)]);
+    await jsonOf(await send("POST /stores/busy/lease", { ttl: 600, id: `${lease.id}` }), 201);
+    await expect.poll(() => store.secondsLeft("online")).toBeLessThan(599);
+    expect(await fault("round")).toContain("~idle");
+    const afterRound = () => fault("round").then(() => store.secondsLeft("online"));
+    await expect.poll(afterRound).toBeGreaterThanOrEqual(599);
+    sockets[0]?.close(CLOSE_GIVEN_UP);
+    await expect.poll(() => store.get("online")).toBeUndefined();
+    expect(await status(`GET /stores/busy/lease/${lease.id}`)).toBe(200);
   });
 
   test("a missing store reads as empty, and only a write that adds data creates it", async () => {
@@ -342,6 +397,101 @@ describe("deletion", () => {
     expect(await store.put("a", "new")).toMatchObject({ revision: 2 });
     expect(await status(`GET /stores/gone/kv/a?session=${session}`)).toBe(400);
     expect((await edge.fetch(url)).status).toBe(401);
+    const offer = await jsonOf<{ url: string }>(await send("POST /stores/gone/watch?key=a"), 201);
+    const reopened = await edge.fetch(offer.url);
+    await reopened.body?.cancel();
+    expect(reopened.status).toBe(200);
+  });
+
+  test("an ETag matches neither in another store nor in the successor", async () => {
+    const put = async (name: string) =>
+      (await send(`PUT /stores/${name}/kv/a`, "1")).headers.get("etag") ?? "";
+    const [etag] = await Promise.all([put("tag"), put("tag2")]);
+    const statuses = async (name: string, tag: string) => [
+      (await sendWith(`PUT /stores/${name}/kv/a`, { "if-match": tag })).status,
+      (await sendWith(`DELETE /stores/${name}/kv/a`, { "if-match": tag })).status,
+      (await sendWith(`GET /stores/${name}/kv/a`, { "if-none-match": tag })).status,
+    ];
+    expect((await sendWith("GET /stores/tag/kv/a", { "if-none-match": etag })).status).toBe(304);
+    expect(await statuses("tag2", etag)).toEqual([412, 412, 200]);
+    // A fork has the same revisions, and the edge still has the route to the deleted store.
+    await jsonOf(await send("DELETE /stores/tag"));
+    await create("tag", { from: { store: "tag2" } });
+    expect(await statuses("tag", etag)).toEqual([412, 412, 200]);
+    const failed = await sendWith("PUT /stores/tag/kv/a", { "if-match": etag });
+    const current = failed.headers.get("etag") ?? "";
+    expect(await statuses("tag", current)).toEqual([200, 412, 200]);
+    expect(await statuses("tag2", '"2"')).toEqual([200, 412, 200]);
+  });
+
+  test("an event id resumes a watch only in its own store", async () => {
+    const firstPut = async (response: Response): Promise<string> => {
+      let text = "";
+      for await (const chunk of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+        if (/event: put\n.*\n\n/s.test((text += chunk))) break;
+      }
+      return text.split("\n\n").find((event) => event.includes("event: put")) ?? "";
+    };
+    for (const key of ["first", "second"]) await client("feed").put(key, "");
+    await client("feed2").put("other", "");
+    const first = await firstPut(await send("GET /stores/feed/watch?all=true&revision=1"));
+    const headers = { "last-event-id": /^id: (.*)$/m.exec(first)?.[1] ?? "" };
+    const resume = (base: string) => sendWith(`GET ${base}/watch?all=true`, headers);
+    expect(await firstPut(await resume("/stores/feed"))).toContain("second");
+    const offer = await sendWith("POST /stores/feed/watch?all=true", headers);
+    const { url } = await jsonOf<{ url: string }>(offer, 201);
+    expect(await firstPut(await edge.fetch(url))).toContain("second");
+    await recreate("feed");
+    for (const base of ["/stores/feed", "/stores/feed2", "/stores/no-feed", ""]) {
+      expect(await title(resume(base), 400)).toContain("from another store");
+    }
+  });
+
+  test("a session token is accepted only by its own store, and a client's session starts over", async () => {
+    const writer = client("mark");
+    for (const text of ["1", "2", "3"]) await writer.put("a", text);
+    const { sessionToken } = writer;
+    const read = (store: Store<string>) => store.get("a", { consistency: "session" });
+    const reader = client("mark", { sessionToken });
+    expect(reader.sessionToken).toBe(sessionToken);
+    expect((await read(reader))?.value).toBe("3");
+    expect(await value(`/stores/mark/kv/a?consistency=session&session=${sessionToken}`)).toBe("3");
+    const embedded = await send("POST /embedded", { store: "mark", sessionToken });
+    expect(await jsonOf(embedded)).toBe(sessionToken);
+    expect(() => client(undefined, { sessionToken })).toThrow("not a session token of this store");
+
+    await recreate("mark");
+    const byUrl = client(undefined, { edge: `${edge.url}/stores/mark/`, sessionToken });
+    for (const store of [byUrl, client("mark2", { sessionToken })]) {
+      await expect(read(store)).rejects.toThrow("from another store");
+      expect(await read(store)).toBeUndefined();
+      expect(store.sessionToken).toMatch(/-1$/);
+    }
+    expect(await read(writer)).toBeUndefined();
+    await writer.put("a", "new");
+    expect(writer.sessionToken).toBe(byUrl.sessionToken.replace(/1$/, "2"));
+  });
+
+  test("a watch over server-sent events doesn't resume in the successor", async () => {
+    const outage = new AbortController();
+    const back = Promise.withResolvers<void>();
+    const platform = {
+      openSocket: () => Promise.reject(new Error("responded with HTTP 501")),
+      fetch: async (url: string, init: RequestInit) => {
+        if (url.endsWith("?sockets")) return new Response(null, { status: 501 });
+        if (outage.signal.aborted) return back.promise.then(() => fetch(url, init));
+        return fetch(url, { ...init, signal: outage.signal });
+      },
+    };
+    await client("sse").put("a", "old");
+    const store = client("sse", { platform } as Partial<ConnectOptions>);
+    const watch = store.watch({ prefix: "" });
+    await watch.ready;
+    outage.abort();
+    await recreate("sse");
+    for (const key of ["missed", "seen"]) await client("sse").put(key, "new");
+    back.resolve();
+    await expect(watch[Symbol.asyncIterator]().next()).rejects.toThrow("created again");
   });
 
   test("a watch that was offline meanwhile doesn't resume in the successor", async () => {
@@ -358,8 +508,7 @@ describe("deletion", () => {
     isOnline = false;
     for (const socket of sockets) socket.close();
     await expect.poll(() => store.connection.state).toBe("disconnected");
-    await jsonOf(await send("DELETE /stores/again"));
-    await create("again");
+    await recreate("again");
     for (const key of ["missed", "seen"]) await client("again").put(key, "new");
     isOnline = true;
     await expect(watch[Symbol.asyncIterator]().next()).rejects.toThrow("created again");
@@ -374,8 +523,7 @@ describe("deletion", () => {
     const events = await send("GET /stores/reset/watch?prefix=near/");
     // The edge can't reconnect before the successor exists.
     await fault("hold", "~reset~1/0");
-    await jsonOf(await send("DELETE /stores/reset"));
-    await create("reset");
+    await recreate("reset");
     for (const key of ["missed", "seen"]) await status(`PUT /stores/reset/kv/near/${key}`, "new");
     await fault("up", "~reset~1/0");
     let text = "";
@@ -441,7 +589,35 @@ describe("forks", () => {
     expect(await fork.put("k/0", "mine")).toMatchObject({ revision: revision + 1 });
     expect((await source.get("k/0"))?.value).toMatch(/^0+$/);
     await expect(fork.get("k/0", { revision: revision - 1 })).rejects.toThrow("compacted");
-    expect(await status("PUT /stores/preview", { from: { store: "prod" } })).toBe(200);
+    const again = { from: { store: "prod" } };
+    expect(await status("PUT /stores/preview", again)).toBe(200);
+    await jsonOf(await send("DELETE /stores/prod"));
+    expect(await status("PUT /stores/preview", again)).toBe(200);
+    expect(await status("PUT /stores/preview", { from: { store: "prod", revision: 2 } })).toBe(409);
+    expect(await status("PUT /stores/preview2", again)).toBe(404);
+  });
+
+  test("a large fork takes several invocations, and survives a crash of any object", async () => {
+    const source = client("large");
+    for (let at = 0; at < 10; at += 1) await source.put(`k/${at}`, `${at}`.repeat(1024 * 1024));
+    const dump = async (store: Store<string>) =>
+      (await store.list({ prefix: "" })).entries.map(({ key, modRevision, bytes }) => [
+        key,
+        modRevision,
+        crc32(bytes),
+      ]);
+    const expected = await dump(source);
+    // Each restart comes when the fork's voter receives its third request, which is an upload.
+    const victims = { f0: "~nobody", f1: "~f1", f2: "~f2~1/0", f3: "~large~1/0" };
+    await Promise.all(
+      Object.entries(victims).map(async ([name, victim]) => {
+        await fault("trip", `~${name}~1/0`, { at: 3, victim });
+        await status(`PUT /stores/${name}`, { from: { store: "large" } });
+        await untilReady(name);
+        expect(await dump(client(name))).toEqual(expected);
+      }),
+    );
+    expect(await fault("alarms", "~f0")).toBeGreaterThan(0);
   });
 
   test("the default store can be forked, and a fork that fails leaves nothing", async () => {

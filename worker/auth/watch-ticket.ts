@@ -6,7 +6,7 @@
  *
  *   opens      the last time at which the ticket opens a watch, in seconds since 1970
  *   ends       the time at which that watch is closed at the latest
- *   caller     a hash of the caller's name, for rate limiting
+ *   caller     a hash of the caller's name, for rate limiting; then a named store's generation, unless 1
  *   signature  HMAC-SHA-256 with the edge's secret, over everything before it
  *
  * A ticket is valid for exactly that watch. URLs end up in logs and histories, so it opens nothing
@@ -39,17 +39,23 @@ interface Ticket {
   readonly signer: Signer;
 }
 
+/** The named store for which tickets are valid. */
+export interface TicketScope {
+  readonly name: string;
+  /** Looks up the current generation, which costs a call. */
+  generation(): Promise<number>;
+}
+
+const CALLER_LENGTH = 11;
+
 export class WatchTickets {
   /** All of them verify, and the first one signs. */
   readonly #signers: readonly Signer[];
 
-  readonly #scope: () => Promise<string>;
+  readonly #scope: TicketScope | undefined;
 
-  /**
-   * `secrets` are the edge's secret and, during a rotation, the previous or next one. `scope` identifies
-   * the named store for which the tickets are valid.
-   */
-  constructor(secrets: readonly (string | undefined)[], scope = () => Promise.resolve("")) {
+  /** `secrets` are the edge's secret and, during a rotation, the previous or next one. */
+  constructor(secrets: readonly (string | undefined)[], scope?: TicketScope) {
     this.#scope = scope;
     const long = secrets.map((secret) => utf8(secret ?? ""));
     // A ticket lets its holder guess the secret offline, so short secrets sign nothing.
@@ -68,9 +74,10 @@ export class WatchTickets {
     const now = Math.floor(nowMilliseconds / 1000);
     const opens = now + LIMITS.edgeTicketSeconds;
     const ends = Math.min(Math.floor(grant.expiresAt / 1000), now + LIMITS.edgeTicketedSecondsMax);
-    const caller = (await signer.sign(`caller\n${grant.caller}`)).slice(0, 11);
-    const terms = `${opens}.${ends}.${caller}`;
-    const signed = `watch${await this.#scope()}\n${query}\n${terms}`;
+    const caller = (await signer.sign(`caller\n${grant.caller}`)).slice(0, CALLER_LENGTH);
+    const generation = (await this.#scope?.generation()) ?? 1;
+    const terms = `${opens}.${ends}.${caller}${generation === 1 ? "" : generation}`;
+    const signed = this.#signedText(generation, query, terms);
     return `${query}&ticket=${terms}.${await signer.sign(signed)}`;
   }
 
@@ -107,13 +114,21 @@ export class WatchTickets {
     return verified === undefined ? "" : `.${await idProofOf(verified)}`;
   }
 
+  #signedText(generation: number, query: string, terms: string): string {
+    const store = this.#scope === undefined ? "" : ` ${this.#scope.name} ${generation}`;
+    return `watch${store}\n${query}\n${terms}`;
+  }
+
   async #verifiedTicket({ url }: Request): Promise<Ticket | undefined> {
     const found = TICKETED.exec(new URL(url).search.slice(1));
     if (found === null) return undefined;
-    const [, query, ticket = "", terms, opens, ends, caller = "", signature = ""] = found;
-    const signed = `watch${await this.#scope()}\n${query}\n${terms}`;
+    const [, query = "", ticket = "", terms = "", opens, ends, caller = "", signature = ""] = found;
+    const generation = Number(caller.slice(CALLER_LENGTH) || 1);
+    const signed = this.#signedText(generation, query, terms);
     for (const signer of this.#signers) {
       if (!sameSecret(signature, await signer.sign(signed))) continue;
+      // The signature is checked first, so that a made-up ticket costs no call.
+      if (generation !== ((await this.#scope?.generation()) ?? 1)) break;
       return { ticket, opens: Number(opens), ends: Number(ends), caller, signer };
     }
     throw invalidToken("the ticket is not valid for this watch: get one with POST /watch");

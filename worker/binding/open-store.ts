@@ -11,10 +11,12 @@ import type { ConnectOptions } from "../../shared/sdk/client/connect.ts";
 import { SessionMark } from "../../shared/sdk/client/consistency.ts";
 import { Endpoints } from "../../shared/sdk/client/endpoints.ts";
 import { LeaseKeeper } from "../../shared/sdk/client/lease.ts";
+import type { ClientPlatform } from "../../shared/sdk/client/platform.ts";
 import { PostCaller } from "../../shared/sdk/client/post-caller.ts";
 import type { Store } from "../../shared/sdk/client/store.ts";
 import type { EdgeEnv } from "../config.ts";
 import { storeConfig } from "../stores/store-config.ts";
+import { seekNearestVoter } from "../voters/voter-ring.ts";
 
 /** What `openStore` needs of a Worker's `env`. It also reads the optional `QUORATE_*` variables there. */
 export type StoreEnv =
@@ -56,9 +58,17 @@ export function openStore(env: StoreEnv, options: OpenStoreOptions = {}): Store<
   checkOptions(options, ["store", "namespace", "sessionToken"]);
   // A client that was opened once per module must outlive a store that is deleted and created again.
   const config = storeConfig(checkedEnv(env), options.store, { isPinned: false });
-  const { platform } = config;
+  const platform: ClientPlatform = {
+    ...config.platform,
+    fetch(url, init) {
+      seekNearestVoter(config.endpoints);
+      return config.platform.fetch(url, init);
+    },
+  };
+  const endpoints = new EndpointsView(config.endpoints);
+  endpoints.isNamed = options.store !== undefined;
   const callerOptions = {
-    endpoints: new EndpointsView(config.endpoints),
+    endpoints,
     lanes: config.lanes,
     platform,
     role: "client",
@@ -66,7 +76,7 @@ export function openStore(env: StoreEnv, options: OpenStoreOptions = {}): Store<
     timeoutMilliseconds: options.timeoutMilliseconds ?? config.timeoutMilliseconds,
   } as const;
   const caller = new PostCaller(callerOptions);
-  const session = new SessionMark();
+  const session = new SessionMark(endpoints);
   const core = { ...callerOptions, caller, leases: new LeaseKeeper(caller, platform), session };
   return rootStore(core, options);
 }

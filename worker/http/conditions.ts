@@ -1,20 +1,23 @@
 /**
  * Conditional requests with ETags (RFC 9110, 8.8.3 and 13.1). A key's ETag is its modRevision in
- * quotes. The headers hold `*` or a list of tags. If-Match compares strongly, so a weak tag never
- * matches. If-None-Match compares weakly, because compressing proxies turn strong tags into weak
- * ones.
+ * quotes. In a named store it is "<cluster id in hex>-<modRevision>", which matches in no other store.
+ * The headers hold `*` or a list of tags. If-Match compares strongly, so a weak tag never matches.
+ * If-None-Match compares weakly, because compressing proxies turn strong tags into weak ones.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { compare, get } from "../../shared/sdk/client/operations.ts";
 import type { Condition, Operation, OperationResult } from "../../shared/sdk/client/operations.ts";
 import type { Store } from "../../shared/sdk/client/store.ts";
 import type { Entry } from "../../shared/sdk/client/values.ts";
+import type { StoreAccess } from "../stores/store-access.ts";
 import { HttpError } from "./problem.ts";
 
 interface Tag {
   readonly weak: boolean;
   /** Undefined for a tag that the edge never issues, which matches no key. */
   readonly revision: number | undefined;
+  /** The named store that issued the tag. */
+  readonly storeId: string | undefined;
 }
 
 type Tags = "*" | readonly Tag[];
@@ -28,6 +31,13 @@ export interface Conditions {
 /** One list element and its separator. A revision without quotes is accepted too. */
 const ELEMENT = /^[ \t]*(?:(W\/)?"([\x21\x23-\x7e\x80-\xff]*)"|(\d{1,16}))?[ \t]*(?:,|$)/;
 
+const OPAQUE = /^(?:([\da-f]{1,16})-)?([1-9]\d{0,14})$/;
+
+/** `storeId` is undefined for the default store. */
+export function formatEtag(revision: number, storeId: string | undefined): string {
+  return storeId === undefined ? `"${revision}"` : `"${storeId}-${revision}"`;
+}
+
 /** Parses a header's tags. Returns undefined if it is malformed or empty. */
 function tagsOf(text: string): Tags | undefined {
   if (text.trim() === "*") return "*";
@@ -38,8 +48,9 @@ function tagsOf(text: string): Tags | undefined {
     const [whole, weak, quoted, bare] = element;
     const opaque = quoted ?? bare;
     if (opaque !== undefined) {
-      const revision = /^[1-9]\d{0,14}$/.test(opaque) ? Number(opaque) : undefined;
-      tags.push({ weak: weak !== undefined, revision });
+      const [, storeId, digits] = OPAQUE.exec(opaque) ?? [];
+      const revision = digits === undefined ? undefined : Number(digits);
+      tags.push({ weak: weak !== undefined, revision, storeId });
     }
     rest = rest.slice(whole.length);
   }
@@ -76,13 +87,26 @@ export function isConditional({ match, noneMatch }: Conditions): boolean {
   return match !== undefined || noneMatch !== undefined;
 }
 
+/** Removes the tags that other stores have issued. A bare revision counts in every store. */
+function inStore({ match, noneMatch }: Conditions, id: string | undefined): Conditions {
+  const own = (tags: Tags | undefined): Tags | undefined =>
+    typeof tags === "object" ? tags.filter(({ storeId = id }) => storeId === id) : tags;
+  return { match: own(match), noneMatch: own(noneMatch) };
+}
+
 function matches(tags: Tags, revision: number, how: "strong" | "weak"): boolean {
   if (tags === "*") return true;
   return tags.some((tag) => tag.revision === revision && (how === "weak" || !tag.weak));
 }
 
 /** The status for a read of an existing key. */
-export function readStatus({ match, noneMatch }: Conditions, modRevision: number): 200 | 304 | 412 {
+export function readStatus(
+  conditions: Conditions,
+  modRevision: number,
+  storeId: string | undefined,
+): 200 | 304 | 412 {
+  if (!isConditional(conditions)) return 200;
+  const { match, noneMatch } = inStore(conditions, storeId);
   if (match !== undefined && !matches(match, modRevision, "strong")) return 412;
   return noneMatch !== undefined && matches(noneMatch, modRevision, "weak") ? 304 : 200;
 }
@@ -93,17 +117,28 @@ export type Outcome =
   /** `current` is the key's actual state, or undefined if it does not exist. */
   | { readonly done: false; readonly current: Entry<Bytes> | undefined; readonly revision: number };
 
-/** Runs `operation` on `key` if the conditions hold, atomically. */
-export async function changeIf(
+interface Change {
+  readonly key: Bytes;
+  readonly operation: Operation<Bytes>;
+  readonly timeoutMilliseconds: number | undefined;
+}
+
+/** Runs `operation` on `key` if the conditions hold, atomically. `named` is undefined for the default store. */
+export function changeIf(
+  store: Store<Bytes>,
+  conditions: Conditions,
+  change: Change,
+  named: StoreAccess | undefined,
+): Promise<Outcome> {
+  const run = (id?: string): Promise<Outcome> => transact(store, inStore(conditions, id), change);
+  return named === undefined ? run() : named.withId(run);
+}
+
+async function transact(
   store: Store<Bytes>,
   { match, noneMatch }: Conditions,
-  change: {
-    readonly key: Bytes;
-    readonly operation: Operation<Bytes>;
-    readonly timeoutMilliseconds: number | undefined;
-  },
+  { key, operation, timeoutMilliseconds }: Change,
 ): Promise<Outcome> {
-  const { key, operation, timeoutMilliseconds } = change;
   const attempt = async (conditions: readonly Condition[]): Promise<Outcome> => {
     const transaction = { if: conditions, do: [operation], else: [get(key)] } as const;
     const { succeeded, results, revision } = await store.txn(transaction, { timeoutMilliseconds });

@@ -13,6 +13,7 @@ import { wholeNumberOf } from "../../shared/peer/state/sums.ts";
 import {
   changeConditionsOf,
   changeIf,
+  formatEtag,
   isConditional,
   readConditionsOf,
   readStatus,
@@ -32,24 +33,30 @@ import { storeOver } from "../upstream/upstream.ts";
 
 const NO_STORE = { "cache-control": "no-store" };
 
-function entryHeaders(entry: Omit<KeyValue, "key" | "value">): Record<string, string> {
+/** The id of the named store that has responded. Undefined for the default store. */
+function servingStore({ config, upstream }: Exchange): string | undefined {
+  return config.store && upstream.served?.clusterId.toString(16);
+}
+
+function entryHeaders(
+  entry: Omit<KeyValue, "key" | "value">,
+  storeId: string | undefined,
+): Record<string, string> {
   return {
-    etag: `"${entry.modRevision}"`,
+    etag: formatEtag(entry.modRevision, storeId),
     "x-quorate-create-revision": `${entry.createRevision}`,
     "x-quorate-version": `${entry.version}`,
     ...(entry.lease === 0n ? {} : { "x-quorate-lease": `${entry.lease}` }),
   };
 }
 
-export async function getKeys(
-  { request, upstream, params }: Exchange,
-  pathKey: string | undefined,
-): Promise<Response> {
+export async function getKeys(exchange: Exchange, pathKey: string | undefined): Promise<Response> {
+  const { request, upstream, params } = exchange;
   const selector = params.selector(pathKey);
   const level = readLevelOf(params, request);
   if (level.token !== undefined) upstream.demandCluster(level.token.clusterId);
   if (selector instanceof Uint8Array) {
-    return getKey(selector, { params, request, level, upstream });
+    return getKey(selector, exchange, { params, level });
   }
   const store = storeOver(upstream);
   if (level.token !== undefined) store.observe(`${level.token.revision}`);
@@ -67,8 +74,10 @@ export async function getKeys(
 /** The most frequent request, so it calls the upstream directly and builds no `Store`. */
 async function getKey(
   key: Bytes,
-  { params, request, level, upstream }: ReadRequest & Pick<Exchange, "request" | "upstream">,
+  exchange: Exchange,
+  { params, level }: ReadRequest,
 ): Promise<Response> {
+  const { request, upstream } = exchange;
   for (const name of ["cursor", "keysOnly", "countOnly"]) {
     if (params.has(name) && params.text(name) !== "false") {
       throw new HttpError(400, `${name} needs a range: prefix=, from= or all`);
@@ -90,11 +99,12 @@ async function getKey(
     });
     return problemResponse(missing, { revision });
   }
+  const storeId = servingStore(exchange);
   // Setting the served-by headers here is cheaper than having `serve` add them to the finished
   // response.
   const headers: Record<string, string> = {
     ...servedHeaders(upstream.served),
-    ...entryHeaders(entry),
+    ...entryHeaders(entry, storeId),
     ...NO_STORE,
     "x-quorate-revision": `${revision}`,
     "x-quorate-consistency": level.name,
@@ -103,10 +113,10 @@ async function getKey(
     "x-content-type-options": "nosniff",
     "content-security-policy": "sandbox",
   };
-  const status = readStatus(readConditionsOf(request), entry.modRevision);
+  const status = readStatus(readConditionsOf(request), entry.modRevision, storeId);
   if (status === 412) {
     const current = new Entry(entry, new KeySpace(), bytes);
-    return preconditionFailed({ current, revision }, params);
+    return preconditionFailed({ current, revision }, exchange);
   }
   if (status === 304) {
     delete headers["content-type"];
@@ -124,23 +134,21 @@ function plusAdvice(url: string): string {
 /** A 412 that includes the key's current state, so that the caller can retry without another read. */
 function preconditionFailed(
   { current, revision }: { readonly current: Entry<Bytes> | undefined; readonly revision: number },
-  { encoding }: Params,
+  exchange: Exchange,
 ): Response {
   const headers = {
     "x-quorate-revision": `${revision}`,
-    ...(current === undefined ? {} : entryHeaders(current)),
+    ...(current === undefined ? {} : entryHeaders(current, servingStore(exchange))),
   };
   const text = "the condition does not hold: `current` is the key's current state";
   return problemResponse(new HttpError(412, text, headers), {
     revision,
-    current: current === undefined ? null : entryJson(current, encoding),
+    current: current === undefined ? null : entryJson(current, exchange.params.encoding),
   });
 }
 
-export async function putKey(
-  { request, upstream, params, config }: Exchange,
-  pathKey: string | undefined,
-): Promise<Response> {
+export async function putKey(exchange: Exchange, pathKey: string | undefined): Promise<Response> {
+  const { request, upstream, params, config } = exchange;
   const key = params.key(pathKey);
   if (key === undefined) throw new HttpError(400, "name the key: PUT /kv?key=<key>");
   if (key.length === 0) throw new HttpError(400, "the key is empty");
@@ -165,8 +173,8 @@ export async function putKey(
   let revision: number;
   if (isConditional(conditions)) {
     const change = { key, operation: put(key, value, { lease, ttl }), timeoutMilliseconds };
-    const outcome = await changeIf(store, conditions, change);
-    if (!outcome.done) return preconditionFailed(outcome, params);
+    const outcome = await changeIf(store, conditions, change, config.store);
+    if (!outcome.done) return preconditionFailed(outcome, exchange);
     ({ revision } = outcome);
   } else {
     ({ revision } = await store.put(key, value, { lease, ttl, timeoutMilliseconds }));
@@ -174,7 +182,7 @@ export async function putKey(
   const headers = {
     ...servedHeaders(upstream.served),
     ...NO_STORE,
-    etag: `"${revision}"`,
+    etag: formatEtag(revision, servingStore(exchange)),
     "x-quorate-revision": `${revision}`,
   };
   return Response.json({ revision }, { status: conditions.noneMatch === "*" ? 201 : 200, headers });
@@ -198,9 +206,10 @@ export async function incrementKey({ upstream, params }: Exchange): Promise<Resp
 }
 
 export async function deleteKeys(
-  { request, upstream, params }: Exchange,
+  exchange: Exchange,
   pathKey: string | undefined,
 ): Promise<Response> {
+  const { request, upstream, params, config } = exchange;
   const selector = params.selector(pathKey, { deletes: true });
   const conditions = changeConditionsOf(request);
   const { timeoutMilliseconds } = params;
@@ -217,8 +226,8 @@ export async function deleteKeys(
     );
   }
   const change = { key: selector, operation: remove(selector, { previous }), timeoutMilliseconds };
-  const outcome = await changeIf(store, conditions, change);
-  if (!outcome.done) return preconditionFailed(outcome, params);
+  const outcome = await changeIf(store, conditions, change, config.store);
+  if (!outcome.done) return preconditionFailed(outcome, exchange);
   const { result, revision } = outcome;
   const [deleted, found] = result.kind === "remove" ? [result.removed, result.previous] : [0, []];
   return deletedResponse({ deleted, previous: found, revision }, params);

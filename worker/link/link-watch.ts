@@ -1,7 +1,7 @@
 /**
  * POST /link/watch: one watch of the TypeScript client as server-sent events, for runtimes without
  * WebSockets. The body is a batch with one `watchCreate` frame, and each event's data is a batch of
- * reply frames in base64.
+ * reply frames in base64. A named store's cluster id precedes them, as an event's id.
  *
  * The client can't pause the watch, so a stream whose reader lags by more than a buffer ends after
  * that buffer. The client then resumes at its revision, as after any disconnect.
@@ -29,7 +29,7 @@ const CREATE_BYTES_MAX = 256 * 1024;
 const KEEPALIVE = utf8(": keepalive\n\n");
 
 export async function watchOverEvents(exchange: Exchange): Promise<Response> {
-  const { request, upstream } = exchange;
+  const { request, upstream, config } = exchange;
   if (request.method !== "POST") {
     throw new HttpError(405, "/link/watch accepts only POST", { allow: "POST" });
   }
@@ -37,7 +37,10 @@ export async function watchOverEvents(exchange: Exchange): Promise<Response> {
   const stream = new FrameStream(exchange);
   try {
     await upstream.watch(create, {
-      response: (response) => stream.send({ kind: "watchResponse", stream: 1, response }),
+      response: (response) => {
+        if (response.created) stream.identify(config.store?.id);
+        stream.send({ kind: "watchResponse", stream: 1, response });
+      },
       end: (error) => stream.end(error),
     });
   } catch (error) {
@@ -83,6 +86,11 @@ class FrameStream {
       { pull: (controller) => this.#pull(controller), cancel: () => this.discard() },
       { highWaterMark: 0 },
     );
+  }
+
+  identify(storeId: string | undefined): void {
+    if (storeId === undefined || this.#stopWatch === undefined) return;
+    this.#push(utf8(`id: 0x${storeId}\n\n`));
   }
 
   send(frame: LinkReplyFrame): void {

@@ -111,7 +111,9 @@ export class NamedStore {
     url: string,
     init: RequestInit,
   ): Promise<Response> {
-    if (!caller.mayUse(generation)) throw notReadyError({ name: this.name, state: "deleted" });
+    if (!caller.mayUse(generation)) {
+      throw new RpcError("notFound", `the store "${this.name}" was deleted, and created again`);
+    }
     let isGone = false;
     try {
       const response = await this.ring.fetch(url, init);

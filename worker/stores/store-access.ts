@@ -5,6 +5,13 @@ import type { StoreEntry } from "./store-entry.ts";
 /** The asynchronous methods throw `RpcError`. */
 export interface StoreAccess {
   readonly name: string;
+  /** The cluster id, in hexadecimal, of the generation that has served this caller. Undefined until one has. */
+  readonly id: string | undefined;
+  /**
+   * Runs `work` with the store's cluster id, and lets its requests reach no other generation. If the cached
+   * generation turns out to be over before a request has reached it, `work` runs again with the successor's.
+   */
+  withId<Result>(work: (id: string) => Promise<Result>): Promise<Result>;
   /** A store that this caller creates counts against its tenant. Tokens that name none share a limit. */
   actAs(grant: Grant): void;
   /** Returns the store's entry, from the cache unless `isFresh` is set. */

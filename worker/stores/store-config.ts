@@ -9,6 +9,7 @@ import { WatchTickets } from "../auth/watch-ticket.ts";
 import { configOf, hedgesOf } from "../config.ts";
 import type { EdgeConfig, EdgeEnv } from "../config.ts";
 import { StoreObjects } from "../durable/store-objects.ts";
+import { namedClusterId } from "../durable/voters.ts";
 import type { Hedges } from "../upstream/hedge.ts";
 import { platformOf } from "../upstream/platform.ts";
 import { ServerlessLanes } from "../upstream/serverless-lanes.ts";
@@ -35,7 +36,10 @@ class CallerAccess implements StoreAccess, StoreCaller {
   tenant: string | undefined;
   readonly #store: NamedStore;
   readonly #isPinned: boolean;
+  /** The generation that has served the caller, and the one that `withId` has promised. */
   #generation: number | undefined;
+  #promised: number | undefined;
+  #id: string | undefined;
 
   constructor(store: NamedStore, { isPinned }: { readonly isPinned: boolean }) {
     this.name = store.name;
@@ -43,8 +47,29 @@ class CallerAccess implements StoreAccess, StoreCaller {
     this.#isPinned = isPinned;
   }
 
+  get id(): string | undefined {
+    const [{ name }, generation] = [this, this.#generation];
+    if (generation !== undefined) this.#id ??= namedClusterId(storeCluster({ name, generation }));
+    return this.#id;
+  }
+
+  async withId<Result>(work: (id: string) => Promise<Result>): Promise<Result> {
+    const runIn = ({ generation, roster }: StoreEntry): Promise<Result> => {
+      this.#promised = generation;
+      return work(roster.clusterId);
+    };
+    try {
+      return await runIn(await this.locate());
+    } catch (error) {
+      const current = this.#store.readyEntry;
+      const isStale = current !== undefined && !this.mayUse(current.generation);
+      if (!isStale || this.#generation !== undefined) throw error;
+      return runIn(current);
+    }
+  }
+
   mayUse(generation: number): boolean {
-    return (this.#generation ?? generation) === generation;
+    return (this.#generation ?? this.#promised ?? generation) === generation;
   }
 
   used(generation: number): void {
@@ -92,7 +117,7 @@ export function storeConfig(
   const { store, hedges } = cachedStore(base, env, name);
   const access = new CallerAccess(store, { isPinned });
   const { ring } = store;
-  const scope = async (): Promise<string> => ` ${name} ${(await store.lookUp()).generation}`;
+  const scope = { name, generation: async () => (await store.lookUp()).generation };
   return {
     ...base,
     store: access,

@@ -52,6 +52,8 @@ export async function locateStore(
 
 async function locateNamed(request: Request, store: StoreAccess, env: EdgeEnv): Promise<EdgeEnv> {
   const { pathname, searchParams } = new URL(request.url);
+  // A posted batch may present its token in the body, and must cost no call before that is checked.
+  if (request.method === "POST" && /^\/link\/?$/.test(pathname)) return withoutHubs(env);
   // These routes call particular objects, and wouldn't notice that a cached generation is over.
   // The link names no member, and its caller may be unknown yet: it must not learn which stores exist.
   const namesMember =
@@ -61,9 +63,11 @@ async function locateNamed(request: Request, store: StoreAccess, env: EdgeEnv): 
     await store.readyCluster();
   }
   const entry = await store.locate({ isFresh: pathname === RESTORE_PATH });
-  if (entry.state === "ready") return clusterEnv(env, storeCluster(entry));
   // A store that doesn't exist has no leases, and gets no hubs.
-  const { LEASE_HUB: _hubs, ...rest } = env;
+  return entry.state === "ready" ? clusterEnv(env, storeCluster(entry)) : withoutHubs(env);
+}
+
+function withoutHubs({ LEASE_HUB: _hubs, ...rest }: EdgeEnv): EdgeEnv {
   return rest;
 }
 

@@ -25,7 +25,7 @@ export interface CarrierParts {
 }
 
 /** A watch that a caller asks for. */
-export interface AskedWatch extends Omit<FeedOptions, "taken"> {
+export interface AskedWatch extends Omit<FeedOptions, "taken" | "store"> {
   readonly config: EdgeConfig;
   readonly upstream: Upstream;
   readonly selector: Selector;
@@ -53,7 +53,7 @@ export async function carry<Carrier>(
   const open = (fromRevision: number | undefined): Watch<Bytes> =>
     store.watch(selector, { ...watch, fromRevision, bufferBytesMax });
   const taken = (event: WatchEvent<Bytes>): void => reader.took(takenBytes(event));
-  const feed = new WatchFeed(open, { ...options, taken });
+  const feed = new WatchFeed(open, { ...options, taken, store: config.store });
   const close = (): void => {
     feed.close();
     upstream.close();

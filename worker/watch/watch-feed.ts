@@ -1,7 +1,8 @@
 /**
  * Turns a watch into messages for HTTP readers, independent of their carrier. An `id` is
  * "<revision>.<position>", where the position counts that revision's matching events, so that a
- * reader can resume in the middle of one.
+ * reader can resume in the middle of one. In a named store it begins with "<cluster id in hex>-",
+ * and no other store resumes from it.
  *
  * The events are `ready` (nothing is missed from here on), `put`, `delete`, `compacted` (reload the
  * state; the feed continues from the oldest remaining revision) and `error` (a problem document;
@@ -18,21 +19,28 @@ import { jsonBytes } from "../http/encoding.ts";
 import type { Encoding } from "../http/encoding.ts";
 import { entryJson } from "../http/entry-json.ts";
 import { HttpError, problemOf } from "../http/problem.ts";
+import type { StoreAccess } from "../stores/store-access.ts";
 
 /** A reader's position in the history. */
 export interface Position {
   readonly revision: number;
   /** Matching events of that revision that were delivered. */
   readonly delivered: number;
+  /** The named store whose history it is. */
+  readonly storeId?: string | undefined;
+}
+
+export function formatPosition({ revision, delivered, storeId }: Position): string {
+  return `${storeId === undefined ? "" : `${storeId}-`}${revision}.${delivered}`;
 }
 
 /** Parses an event id. A suffix after the position belongs to a ticket (`auth/watch-ticket.ts`). */
 export function positionOf(text: string): Position {
-  const match = /^(\d{1,16})\.(\d{1,9})(?:\.[\w-]+)?$/.exec(text);
-  if (match === null || Number(match[1]) < 1) {
+  const match = /^(?:([\da-f]{1,16})-)?(\d{1,16})\.(\d{1,9})(?:\.[\w-]+)?$/.exec(text);
+  if (match === null || Number(match[2]) < 1) {
     throw new HttpError(400, "Last-Event-ID is <revision>.<position>, as this edge sends them");
   }
-  return { revision: Number(match[1]), delivered: Number(match[2]) };
+  return { revision: Number(match[2]), delivered: Number(match[3]), storeId: match[1] };
 }
 
 export interface Message {
@@ -48,6 +56,8 @@ export interface FeedOptions {
   readonly start: Position | undefined;
   /** The reader's grant; the feed ends when it expires. */
   readonly grant: Grant | undefined;
+  /** Undefined for the default store. */
+  readonly store?: Pick<StoreAccess, "id"> | undefined;
   /** Called for each event that leaves the watch's buffer. */
   readonly taken?: (event: WatchEvent<Bytes>) => void;
 }
@@ -57,6 +67,9 @@ export class WatchFeed {
   readonly #encoding: Encoding;
   readonly #grant: Grant | undefined;
   readonly #taken: FeedOptions["taken"];
+  readonly #store: FeedOptions["store"];
+  /** The store that the reader's last event came from. */
+  readonly #resumedStore: string | undefined;
   #watch: Watch<Bytes>;
   #events: AsyncIterator<WatchEvent<Bytes>>;
   #revision: number;
@@ -74,6 +87,8 @@ export class WatchFeed {
     this.#encoding = options.encoding;
     this.#grant = options.grant;
     this.#taken = options.taken;
+    this.#store = options.store;
+    this.#resumedStore = start?.storeId;
     this.#revision = start?.revision ?? 0;
     this.#skip = start?.delivered ?? 0;
     this.#delivered = this.#skip;
@@ -90,10 +105,14 @@ export class WatchFeed {
       const revision = await within(this.#watch.ready, { milliseconds: timeoutMilliseconds }, late);
       if (this.#revision === 0) this.#revision = revision;
       const data = { revision: this.#revision };
-      this.#opening = { event: "ready", data, id: `${this.#revision}.${this.#delivered}` };
+      this.#opening = { event: "ready", data, id: this.#position };
     } catch (error) {
       if (!(error instanceof CompactedError)) throw error;
     }
+    if (this.#resumedStore === undefined || this.#resumedStore === this.#store?.id) return;
+    const remedy = "read the keys again, and watch without it";
+    const text = `the event id is from another store, or from a deleted one: ${remedy}`;
+    throw new RpcError("failedPrecondition", text, { code: "clusterIdMismatch" });
   }
 
   close(): void {
@@ -117,7 +136,12 @@ export class WatchFeed {
 
   /** Where the feed is; undefined before `begin`, or when its start was compacted. */
   get id(): string | undefined {
-    return this.#revision === 0 ? undefined : `${this.#revision}.${this.#delivered}`;
+    return this.#revision === 0 ? undefined : this.#position;
+  }
+
+  get #position(): string {
+    const storeId = this.#store?.id;
+    return formatPosition({ revision: this.#revision, delivered: this.#delivered, storeId });
   }
 
   /** The next message; undefined once the feed was closed. */
@@ -159,7 +183,7 @@ export class WatchFeed {
         ? entryJson(entry, this.#encoding)
         : { ...jsonBytes("key", entry.keyBytes, this.#encoding), modRevision: revision };
     const before = previous === undefined ? {} : { previous: entryJson(previous, this.#encoding) };
-    const id = `${revision}.${this.#delivered}`;
+    const id = this.#position;
     return { event: type, data: { revision, ...changed, ...before }, id, change: event };
   }
 
@@ -170,6 +194,6 @@ export class WatchFeed {
     this.#revision = compactRevision;
     this.#delivered = 0;
     this.#skip = 0;
-    return { event: "compacted", data: { compactRevision }, id: `${compactRevision}.0` };
+    return { event: "compacted", data: { compactRevision }, id: this.#position };
   }
 }

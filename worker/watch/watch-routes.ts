@@ -28,7 +28,7 @@ import { HttpError } from "../http/problem.ts";
 import { carry } from "./watch-carrier.ts";
 import type { AskedWatch, CarrierParts } from "./watch-carrier.ts";
 import { EventStream, eventsResponse, returnTime } from "./watch-events.ts";
-import { positionOf } from "./watch-feed.ts";
+import { formatPosition, positionOf } from "./watch-feed.ts";
 import { SocketFeed } from "./watch-socket.ts";
 
 export async function watchKeys(exchange: Exchange): Promise<Response> {
@@ -68,8 +68,7 @@ function resumedAt({ headers, url }: Request): string {
   if (new URL(url).searchParams.has("lastEventId")) {
     throw new HttpError(400, "send Last-Event-ID or lastEventId=, not both");
   }
-  const { revision, delivered } = positionOf(id);
-  return `&lastEventId=${revision}.${delivered}`;
+  return `&lastEventId=${formatPosition(positionOf(id))}`;
 }
 
 /** Parses what a request wants to watch, and from which position. */

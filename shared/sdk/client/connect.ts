@@ -94,6 +94,8 @@ export function connect(options: ConnectOptions): Store<string> {
     fallback: options.transport === "socket" ? undefined : new HttpFallback({ isEdge: !!edge }),
     timeoutMilliseconds: options.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds,
   });
+  // The store's name may also be part of the edge's URL.
+  core.endpoints.isNamed = !endpoints && /\/stores\/[^/]+$/.test(core.endpoints.current);
   return rootStore(core, options);
 }
 
@@ -110,10 +112,9 @@ function storeUrl(edges: string, store: string | undefined): string {
 /** Returns a new client's first view, with the options that don't depend on the transport. */
 export function rootStore(
   core: ClientCore,
-  options: Pick<ConnectOptions, "store" | "namespace" | "sessionToken" | "signal" | "traceparent">,
+  options: Pick<ConnectOptions, "namespace" | "sessionToken" | "signal" | "traceparent">,
 ): Store<string> {
   const { namespace, sessionToken, signal, traceparent } = options;
-  core.isNamed = options.store !== undefined;
   if (sessionToken !== undefined) core.session.join(sessionToken);
   const view = { space: new KeySpace().within(namespace ?? ""), codec: text };
   const store = new Store(core, view, { traceparent });

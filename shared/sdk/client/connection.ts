@@ -13,6 +13,14 @@ export class Connection {
   /** The cluster ID from the latest handshake; undefined before the first. */
   declare clusterId: bigint | undefined;
 
+  /** @internal Whether it leads to a named store, which may be deleted and created again. */
+  isNamed = false;
+
+  /** @internal A named store's cluster ID in hexadecimal, which tells it from its successor. */
+  get storeId(): string | undefined {
+    return this.isNamed ? this.clusterId?.toString(16) : undefined;
+  }
+
   /** @internal The number of `signIn` calls. Whatever caches a user's data is keyed by it. */
   signIns = 0;
 

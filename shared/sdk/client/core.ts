@@ -28,8 +28,6 @@ export interface ClientCore {
     | undefined;
   /** Absent if the client's credentials are fixed. */
   signIn?(credentials: Credentials | undefined): void;
-  /** Whether it uses a named store, which may be deleted and created again. */
-  isNamed?: boolean;
   /** Called when the client is closed. */
   onClose?: () => void;
 }
@@ -43,7 +41,7 @@ interface Settings extends Pick<
 
 /** The core of a client that `connect` made. */
 export class RemoteCore implements ClientCore {
-  readonly session = new SessionMark();
+  readonly session: SessionMark;
   readonly endpoints: Endpoints;
   dialer: CallerOptions;
   caller: Caller;
@@ -53,6 +51,7 @@ export class RemoteCore implements ClientCore {
   constructor(credentials: Credentials, settings: Settings) {
     this.#settings = settings;
     this.endpoints = settings.endpoints;
+    this.session = new SessionMark(this.endpoints);
     [this.dialer, this.caller, this.leases] = this.#open(presentedBy(credentials));
   }
 

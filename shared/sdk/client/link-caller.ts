@@ -48,7 +48,7 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
 export function heard(options: CallerOptions, welcome: LinkWelcome): void {
   options.endpoints.clusterId = welcome.clusterId;
   options.endpoints.become("connected");
-  options.lanes.heard(welcome.appliedIndex);
+  options.lanes.heard(welcome.appliedIndex, welcome.clusterId);
   options.answeredBy?.(welcome);
 }
 

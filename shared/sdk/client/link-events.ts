@@ -1,7 +1,8 @@
 /**
  * One watch over server-sent events, for an edge without WebSockets. It POSTs the watch's
  * `watchCreate` frame to /link/watch, and each event's data is a batch of reply frames in base64.
- * So a watch has the same guarantees as over a socket.
+ * A named store first sends its cluster ID as an event id. So a watch has the same guarantees as
+ * over a socket.
  */
 import { RpcError } from "../../api/errors.ts";
 import { bytesOfBase64 } from "../../base/base64.ts";
@@ -93,7 +94,9 @@ export class EventLink {
       const [rest = "", ...more] = textOf(value).split("\n");
       const lines = [partial + rest, ...more];
       partial = lines.pop() ?? "";
-      for (const line of lines.filter((each) => each.startsWith("data: "))) {
+      for (const line of lines) {
+        if (line.startsWith("id: ")) this.#options.endpoints.clusterId = BigInt(line.slice(4));
+        if (!line.startsWith("data: ")) continue;
         for (const frame of decodeReplies(endpoint, bytesOfBase64(line.slice(6)) ?? EMPTY)) {
           if (frame.kind === "watchEnd") throw errorOf(frame.failure);
           if (frame.kind === "watchResponse" && !this.closed) listener.response(frame.response);

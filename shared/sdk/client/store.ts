@@ -80,14 +80,16 @@ export class Store<Value> implements AsyncDisposable {
 
   /**
    * The highest revision that this client has seen, as a string. A client that passes it to
-   * `observe` sees at least as much in reads with `consistency: "session"`.
+   * `observe` sees at least as much in reads with `consistency: "session"`. A named store's token
+   * also identifies that store.
    */
   get sessionToken(): string {
     return this.#core.session.token;
   }
 
   /**
-   * Makes session reads see at least what the token's client had seen.
+   * Makes session reads see at least what the token's client had seen. If the token is from another
+   * named store, the next session read fails with `failedPrecondition`, and the token is dropped.
    *
    * @example
    * ```ts
@@ -583,9 +585,11 @@ export class Store<Value> implements AsyncDisposable {
 
   /** Reads at the requested consistency. A member whose state is too stale asks the leader. */
   #read(op: RangeOp, options: ReadOptions): Promise<LinkAnswerOf<"range">> {
+    const { session } = this.#core;
     const consistency = options.serializable ? "serializable" : options.consistency;
-    const level = readLevel(consistency ?? "linearizable", this.#core.session);
-    return this.#call({ method: "range", op, ...level }, options);
+    const level = () => readLevel(consistency ?? "linearizable", session);
+    const read = () => this.#call({ method: "range", op, ...level() }, options);
+    return consistency === "session" ? session.guard(read) : read();
   }
 
   /**

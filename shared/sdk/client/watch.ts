@@ -102,9 +102,9 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
   readonly #session: Pick<SessionMark, keyof SessionMark>;
   readonly #view: View<Value>;
   readonly #range: KeyRange;
-  /** The connection to a named store, and the cluster whose revisions this watch counts. */
-  readonly #namedStore: Connection | undefined;
-  #clusterId: bigint | undefined;
+  readonly #connection: Connection;
+  /** The named store whose revisions this watch counts. */
+  #storeId: string | undefined;
   readonly #options: WatchOptions;
   #queue: WatchedEvent[] = [];
   #queuedBytes = 0;
@@ -134,12 +134,10 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
       caller,
       session,
       endpoints,
-      isNamed,
     }: {
       caller: Caller;
       session: Pick<SessionMark, keyof SessionMark>;
       endpoints: Connection;
-      isNamed?: boolean;
     },
     view: View<Value>,
     range: KeyRange,
@@ -147,7 +145,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
   ) {
     this.#caller = caller;
     this.#session = session;
-    this.#namedStore = isNamed ? endpoints : undefined;
+    this.#connection = endpoints;
     this.#late = caller.closed === true;
     this.#view = view;
     this.#range = range;
@@ -213,7 +211,8 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
     const { space, codec } = this.#view;
     const entry = new Entry(kv, space, codec);
     const revision = kv.modRevision;
-    this.#session.saw(revision);
+    // The reader may lag so far that the client has moved on to the store's successor.
+    if (this.#storeId === this.#connection.storeId) this.#session.saw(revision);
     return {
       type,
       revision,
@@ -293,12 +292,12 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
       return;
     }
     if (response.created) {
-      const clusterId = this.#namedStore?.clusterId;
+      const { storeId } = this.#connection;
       // A watch that is still at an empty store's first write has seen nothing of the former store.
-      if (this.#next > 2 && (this.#clusterId ?? clusterId) !== clusterId) {
+      if (this.#next > 2 && (this.#storeId ?? storeId) !== storeId) {
         return this.#end(new RpcError("notFound", "the store was deleted, and created again"));
       }
-      this.#clusterId = clusterId;
+      this.#storeId = storeId;
       this.#duplicates = response.fragment ? 0 : (this.#partial?.count ?? 0);
       // Pin the start, so that a reconnect before the first event loses nothing.
       if (this.#next === 0) this.#next = response.header.revision + 1;

@@ -13,6 +13,7 @@ export class WriteLanes {
   /** The idle lanes, each with its last sequence number. */
   readonly #free: Pick<WriteIdentity, "client" | "sequence">[] = [];
   #floor: number | undefined;
+  #clusterId: bigint | undefined;
 
   constructor(randomBytes: (count: number) => Bytes) {
     this.#randomBytes = randomBytes;
@@ -20,10 +21,11 @@ export class WriteLanes {
 
   /**
    * Records that a member has applied the log up to `index`. Writes that start from now on come
-   * after it.
+   * after it. Another cluster, such as a store's successor, has a log of its own.
    */
-  heard(index: number): void {
-    this.#floor = Math.max(this.#floor ?? 0, index);
+  heard(index: number, clusterId = this.#clusterId): void {
+    this.#floor = clusterId === this.#clusterId ? Math.max(this.#floor ?? 0, index) : index;
+    this.#clusterId = clusterId;
   }
 
   /**

@@ -1,5 +1,4 @@
 /** A `Store` that serves some prefixes from copies in the app's own process. */
-import { SessionMark } from "../client/consistency.ts";
 import { KeySpace } from "../client/keys.ts";
 import { Store } from "../client/store.ts";
 import type { CopyStatus, LocalCopy } from "./local-copy.ts";
@@ -14,7 +13,7 @@ export class NearStore<Value> extends Store<Value> {
 
   constructor(store: Store<Value>, copies: readonly LocalCopy[]) {
     const { client, prefix, core } = store.scope;
-    const session = new SharedMark(store);
+    const { session } = core;
     super(
       {
         dialer: core.dialer,
@@ -56,25 +55,5 @@ export class NearStore<Value> extends Store<Value> {
   override async [Symbol.asyncDispose](): Promise<void> {
     await this.release();
     this.close();
-  }
-}
-
-/** A session revision that is shared with the original store. */
-class SharedMark extends SessionMark {
-  readonly #store: Pick<Store<unknown>, "sessionToken" | "observe">;
-
-  constructor(store: Pick<Store<unknown>, "sessionToken" | "observe">) {
-    super();
-    this.#store = store;
-  }
-
-  override get revision(): number {
-    return Math.max(super.revision, Number(this.#store.sessionToken));
-  }
-
-  override saw(revision: number): void {
-    if (revision <= super.revision) return;
-    super.saw(revision);
-    this.#store.observe(String(revision));
   }
 }

@@ -195,7 +195,7 @@ export class Waiter implements Holding {
     }
     const key = `${prefix}${session.name}`;
     // A key that this session created before this call cannot be newer than this revision.
-    const before = Number(store.sessionToken);
+    const before = store.scope.core.session.revision;
     for (let isUnknown = false; ; isUnknown = true) {
       try {
         const { succeeded, results, revision } = await store
