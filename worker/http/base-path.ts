@@ -1,4 +1,4 @@
-/** The path that `quorate/proxy` or a mounting app has removed from a request. URLs in the response must begin with it. */
+/** The path that the proxy or a mounting app has removed from a request. URLs in the response must begin with it. */
 
 const basePaths = new WeakMap<Request, string>();
 
