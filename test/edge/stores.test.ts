@@ -484,7 +484,7 @@ describe("deletion", () => {
       },
     };
     await client("sse").put("a", "old");
-    const store = client("sse", { platform } as Partial<ConnectOptions>);
+    const store = client("sse", { platform });
     const watch = store.watch({ prefix: "" });
     await watch.ready;
     outage.abort();

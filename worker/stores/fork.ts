@@ -64,7 +64,8 @@ export async function copySlice(
   const ring = new VoterRing(new StoreObjects(env, progress.source));
   const { source } = progress;
   let { revision } = progress;
-  let { session, cursor, pieces, bytes } = progress.upload ?? (await beginUpload(target));
+  const { session, ...staged } = progress.upload ?? (await beginUpload(target));
+  let { cursor, pieces, bytes } = staged;
   for (let step = 0; step < SLICE_STEPS; step += 1) {
     const exported = await readPiece(ring, { revision: revision ?? 0, cursor });
     ({ revision } = exported);
