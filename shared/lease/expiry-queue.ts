@@ -7,17 +7,24 @@
  * lease costs O(log n) once per TTL, however often it is renewed, and finding the expired ones
  * doesn't depend on how many leases there are. Revoked leases are dropped when they come up, or all
  * at once when they outnumber the live ones.
+ *
+ * Only so many leases are revoked at a time. The expired ones wait in a second queue, in which
+ * callers take turns, so that one caller's backlog delays nobody else's locks. Above that, TTLs of
+ * different magnitude take turns, which also helps where callers can't be told apart.
  */
 import { assert } from "../base/assert.ts";
 import { Heap } from "../base/heap.ts";
 import { LIMITS } from "../base/limits.ts";
+import { type Lease, tenantTag } from "./lease-layout.ts";
+import { type Queue, RoundRobin } from "./round-robin.ts";
 
 /** A queue below this isn't worth sweeping. */
 const SWEPT_FROM = 1024;
 
-export interface Expiring {
-  readonly id: bigint;
-  readonly ttlSeconds: number;
+/** A shared lease's id has this many random bits. Those above name its group (`shared-leases.ts`). */
+export const SHARED_RANDOM_BITS = 47n;
+
+export interface Expiring extends Lease {
   readonly deadline: number;
   readonly revoked: boolean;
 }
@@ -35,7 +42,8 @@ export interface ExpiredOptions {
 
 export class ExpiryQueue<Item extends Expiring> {
   readonly #heap = new Heap<Item>();
-  /** Items in the heap that were revoked. */
+  #overdue = fairQueue<Item>();
+  /** A lower bound of the queued items that were revoked. */
   #revokedCount = 0;
 
   add(item: Item, now: number): void {
@@ -44,13 +52,14 @@ export class ExpiryQueue<Item extends Expiring> {
 
   clear(): void {
     this.#heap.clear();
+    this.#overdue = fairQueue();
     this.#revokedCount = 0;
   }
 
   /** Notes that a queued item was revoked. */
   noteRevoked(): void {
     this.#revokedCount += 1;
-    const { size } = this.#heap;
+    const size = this.#heap.size + this.#overdue.size;
     assert(this.#revokedCount <= size, "each revoked lease of a leader is queued");
     if (size < SWEPT_FROM || this.#revokedCount * 2 < size) return;
     this.#heap.retain((item) => !item.revoked);
@@ -59,6 +68,7 @@ export class ExpiryQueue<Item extends Expiring> {
 
   /** No lease is reported as expired before this time. Infinity if the queue is empty. */
   nextDue(now: number): number {
+    if (this.#overdue.size > 0) return now;
     // A revoked or renewed lease at the head would wake a sleeping store for nothing.
     for (let looks = LIMITS.leaseLooksPerPassMax; looks > 0; looks -= 1) {
       const item = this.#heap.peek();
@@ -73,7 +83,30 @@ export class ExpiryQueue<Item extends Expiring> {
 
   #dropFirst(): void {
     this.#heap.pop();
-    this.#revokedCount -= 1;
+    this.#noteDropped();
+  }
+
+  #noteDropped(): void {
+    this.#revokedCount = Math.max(0, this.#revokedCount - 1);
+  }
+
+  /** Lines up a bounded number of the leases that have expired. */
+  collect(now: number): void {
+    for (
+      let looks = LIMITS.leaseLooksPerPassMax;
+      looks > 0 && this.#heap.first <= now;
+      looks -= 1
+    ) {
+      const item = this.#heap.peek() as Item;
+      if (item.revoked) {
+        this.#dropFirst();
+      } else if (item.deadline > now) {
+        this.#heap.replaceFirst(Math.min(item.deadline, now + item.ttlSeconds * 1000));
+      } else {
+        this.#heap.pop();
+        this.#overdue.push(item);
+      }
+    }
   }
 
   /**
@@ -86,23 +119,33 @@ export class ExpiryQueue<Item extends Expiring> {
   ): readonly bigint[] {
     const { now, countMax, keysMax = Infinity, retryMilliseconds } = options;
     assert(retryMilliseconds > 0, "a lease isn't reported twice at once");
+    this.collect(now);
     const ids: bigint[] = [];
-    let looks = LIMITS.leaseLooksPerPassMax;
     let keys = 0;
-    while (ids.length < countMax && this.#heap.first <= now && looks > 0) {
-      looks -= 1;
-      const item = this.#heap.peek() as Item;
+    for (let looks = LIMITS.leaseLooksPerPassMax; looks > 0 && ids.length < countMax; looks -= 1) {
+      const item = this.#overdue.peek();
+      if (item === undefined) break;
       if (item.revoked) {
-        this.#dropFirst();
+        this.#noteDropped();
       } else if (item.deadline > now) {
-        this.#heap.replaceFirst(Math.min(item.deadline, now + item.ttlSeconds * 1000));
+        this.add(item, now);
       } else {
         if (keysMax < Infinity) keys += keysOf(item.id, Math.max(keysMax - keys, 0) + 1);
         if (keys > keysMax && ids.length > 0) break;
-        this.#heap.replaceFirst(now + retryMilliseconds);
+        this.#heap.push(now + retryMilliseconds, item);
         ids.push(item.id);
       }
+      this.#overdue.shift();
     }
     return ids;
   }
+}
+
+function fairQueue<Item extends Lease>(): Queue<Item> {
+  const magnitude = ({ ttlSeconds }: Item): number => Math.clz32(Math.min(ttlSeconds, 2 ** 31));
+  return new RoundRobin(magnitude, () => new RoundRobin<Item>(callerOf));
+}
+
+function callerOf({ id, isShared, owner }: Lease): number {
+  return isShared === true ? Number(id >> SHARED_RANDOM_BITS) : (owner ?? tenantTag(id));
 }

@@ -1,16 +1,19 @@
 /**
  * The byte layout of the table `lease`:
  *
- *     01 | id                ->  TTL in seconds; a shared lease has one more byte, a 1
+ *     01 | id                ->  TTL in seconds; a shared lease has one more byte, a 1,
+ *                                and a user's lease 4 more, its owner
  *     02 | id | key          ->  nothing: the key is attached to the lease;
  *                                for a shared lease, the revision at which the key joined
  *     03 | id                ->  TTL in seconds | expiresAt: a shared lease with a stored expiry
  *     04 | expiresAt | id    ->  nothing: the index of the rows 03 by expiry
  *     05                     ->  (expiresAt | id)...: the checkpoint of rows 01, soonest first
+ *     06 | owner | id        ->  nothing: the index of users' leases
  *     ff                     ->  nothing: see `unfinished-entry.ts` in peer/state
  *
- * Every number has 8 bytes, big-endian. `expiresAt` is in milliseconds since 1970. Ids are signed
- * and have their sign bit flipped, so that rows sort by id. Rows 03 to 05 need cluster version 5.
+ * An owner has 4 bytes and every other number 8, big-endian. `expiresAt` is in milliseconds since
+ * 1970. Ids are signed and have their sign bit flipped, so that rows sort by id. Rows 03 to 05 need
+ * cluster version 5, and owners version 7.
  *
  * Leases with a stored expiry have rows of their own so that a new leader doesn't have to read
  * them: it finds the next ones through the index.
@@ -18,9 +21,9 @@
 import { assert } from "../base/assert.ts";
 import {
   type Bytes,
+  concatBytes,
   EMPTY,
   eightBytes,
-  keyAfter,
   readUint64,
   startsWith,
   writeUint64,
@@ -36,6 +39,14 @@ export interface Lease {
   readonly isShared?: boolean;
   /** The wall-clock expiry of a shared lease. Absent if it was created before cluster version 5. */
   readonly expiresAt?: number | undefined;
+  /** The tag of the user that granted it, unless that user had the role root. */
+  readonly owner?: number | undefined;
+}
+
+/** Whose leases are counted: a user's by their owner, and an edge's tenant's by their ids. */
+export interface LeaseHolder {
+  readonly kind: "user" | "tenant";
+  readonly tag: number;
 }
 
 /** A lease's expiry in milliseconds since 1970. */
@@ -49,11 +60,15 @@ const TAG_ATTACHMENT = 2;
 const TAG_DATED_LEASE = 3;
 const TAG_EXPIRY = 4;
 const TAG_CHECKPOINT = 5;
+const TAG_OWNER = 6;
 /** The first tag that this version doesn't know. */
-const TAG_END = 6;
+const TAG_END = 7;
 export const UNFINISHED_ROW: Bytes = Uint8Array.of(0xff);
 const ID_BYTES = 8;
 const ROW_HEAD_BYTES = 1 + ID_BYTES;
+const OWNER_BYTES = 4;
+/** The length of a `holderPrefix`. */
+export const HOLDER_BYTES = 1 + OWNER_BYTES;
 const EXPIRY_BYTES = 8 + ID_BYTES;
 const SIGN_BIT = 1n << 63n;
 /** Leases that one step reads. */
@@ -95,15 +110,21 @@ export function hasUndatedLease(reader: BackendReader): boolean {
   return readLeases(reader, TAG_LEASE, { from: -SIGN_BIT, count: 1 }).length > 0;
 }
 
-/** Counts the leases without a stored expiry whose ids are in a closed range, up to `most`. */
-export function countLeases(
-  reader: BackendReader,
-  { first, last, most }: { readonly first: bigint; readonly last: bigint; readonly most: number },
-): number {
-  let count = 0;
-  const range = { start: leaseRow(TAG_LEASE, first), end: keyAfter(leaseRow(TAG_LEASE, last)) };
-  reader.scan("lease", range, () => (count += 1) < most);
-  return count;
+/** Returns the tenant's tag that an edge puts into the upper half of an id, or 0 for a small id. */
+export function tenantTag(id: bigint): number {
+  return Number(id >> 32n);
+}
+
+/** Returns the prefix of the rows that stand for a holder's leases, one row for each. */
+export function holderPrefix({ kind, tag }: LeaseHolder): Bytes {
+  if (kind === "user") return concatBytes(Uint8Array.of(TAG_OWNER), ownerBytes(tag));
+  return leaseRow(TAG_LEASE, BigInt(tag) << 32n).slice(0, HOLDER_BYTES);
+}
+
+/** Returns a lease's rows that have a `holderPrefix`. */
+export function holderRows({ id, expiresAt, owner }: Lease): Bytes[] {
+  if (expiresAt !== undefined) return [];
+  return [leaseRow(TAG_LEASE, id), ...(owner === undefined ? [] : [ownerRow(owner, id)])];
 }
 
 function* leasesInSteps(
@@ -139,20 +160,22 @@ function readLeases(
 }
 
 export function writeLease(lease: Lease, writer: BatchWriter): void {
-  const { id, ttlSeconds, isShared = false, expiresAt } = lease;
-  const value = new Uint8Array(expiresAt === undefined ? (isShared ? 9 : 8) : 16);
-  writeUint64(value, 0, ttlSeconds);
-  if (expiresAt === undefined) {
-    if (isShared) value[8] = 1;
-    writer.put("lease", leaseRow(TAG_LEASE, id), value);
+  const { id, ttlSeconds, isShared = false, expiresAt, owner } = lease;
+  if (expiresAt !== undefined) {
+    writer.put("lease", leaseRow(TAG_DATED_LEASE, id), eightBytes(ttlSeconds, expiresAt));
+    writer.put("lease", expiryRow({ id, expiresAt }), EMPTY);
     return;
   }
-  writeUint64(value, 8, expiresAt);
-  writer.put("lease", leaseRow(TAG_DATED_LEASE, id), value);
-  writer.put("lease", expiryRow({ id, expiresAt }), EMPTY);
+  let rest = isShared ? Uint8Array.of(1) : EMPTY;
+  if (owner !== undefined) {
+    rest = ownerBytes(owner);
+    writer.put("lease", ownerRow(owner, id), EMPTY);
+  }
+  writer.put("lease", leaseRow(TAG_LEASE, id), concatBytes(eightBytes(ttlSeconds), rest));
 }
 
-export function removeLease({ id, expiresAt }: Lease, writer: BatchWriter): void {
+export function removeLease({ id, expiresAt, owner }: Lease, writer: BatchWriter): void {
+  if (owner !== undefined) writer.delete("lease", ownerRow(owner, id));
   writer.delete("lease", leaseRow(expiresAt === undefined ? TAG_LEASE : TAG_DATED_LEASE, id));
   if (expiresAt !== undefined) writer.delete("lease", expiryRow({ id, expiresAt }));
 }
@@ -219,9 +242,12 @@ export function removeAttachment(id: bigint, key: Bytes, writer: BatchWriter): v
 function readLease(row: Bytes, value: Bytes): Lease {
   const isDated = row[0] === TAG_DATED_LEASE;
   const isShared = isDated ? value.length === 16 : value.length === 9 && value[8] === 1;
-  const isWhole = row.length === ROW_HEAD_BYTES && (isShared || (!isDated && value.length === 8));
-  assert(isWhole, "a lease's row is whole");
+  const isOwned = value.length === 8 + OWNER_BYTES;
+  const isGranted = !isDated && (isOwned || value.length === 8);
+  assert(row.length === ROW_HEAD_BYTES && (isShared || isGranted), "a lease's row is whole");
   const lease = { id: readId(row, 1), ttlSeconds: readUint64(value, 0), isShared };
+  if (isOwned)
+    return { ...lease, owner: new DataView(value.buffer, value.byteOffset).getUint32(8) };
   return isDated ? { ...lease, expiresAt: readUint64(value, 8) } : lease;
 }
 
@@ -246,6 +272,16 @@ function leaseRow(tag: number, id: bigint): Bytes {
   const row = new Uint8Array(ROW_HEAD_BYTES);
   row[0] = tag;
   writeId(row, 1, id);
+  return row;
+}
+
+function ownerBytes(owner: number): Bytes {
+  return eightBytes(owner).subarray(-OWNER_BYTES);
+}
+
+function ownerRow(owner: number, id: bigint): Bytes {
+  const row = concatBytes(holderPrefix({ kind: "user", tag: owner }), new Uint8Array(ID_BYTES));
+  writeId(row, HOLDER_BYTES, id);
   return row;
 }
 

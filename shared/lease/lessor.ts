@@ -18,6 +18,7 @@ import type { Backend, BatchWriter } from "../backend/backend.ts";
 import { ExpiryQueue } from "./expiry-queue.ts";
 import type { ExpiredOptions } from "./expiry-queue.ts";
 import { LeaseCheckpoint } from "./lease-checkpoint.ts";
+import { LeaseCounts } from "./lease-counts.ts";
 import {
   checkLeases,
   findLease,
@@ -33,7 +34,7 @@ import {
 } from "./lease-layout.ts";
 import type { Lease, LeaseExpiry } from "./lease-layout.ts";
 import { LeaseList } from "./lease-list.ts";
-import { SpreadDeadlines } from "./spread-deadlines.ts";
+import { CallerSpreads } from "./spread-deadlines.ts";
 
 /**
  * How far two members' wall clocks may differ. An expiry that is read back from storage is put off
@@ -43,6 +44,12 @@ export const WALL_CLOCK_SKEW_MILLISECONDS = 250;
 
 /** A lease up to this TTL is never checkpointed: it keeps a store awake instead. */
 export const SHORT_LEASE_SECONDS = 10;
+
+/**
+ * The stored expiries that a leader reads in one pass. That is several times as many as it revokes,
+ * so that the leases behind one caller's backlog soon get their turn.
+ */
+const LOADED_PER_PASS = 2000;
 
 /** A key that was put with a TTL, and the shared lease that it joins. */
 export interface Joining {
@@ -66,23 +73,26 @@ class LeaseRecord implements Lease {
   readonly ttlSeconds: number;
   readonly isShared: boolean;
   readonly expiresAt: number | undefined;
+  readonly owner: number | undefined;
   /** When the leader lets it expire. */
   deadline: number;
   /** The deadline as a checkpoint has it. Reusing it keeps the skew margin from adding up. */
   checkpointed: number | undefined = undefined;
   revoked = false;
 
-  constructor({ id, ttlSeconds, isShared = false, expiresAt }: Lease, deadline: number) {
+  constructor({ id, ttlSeconds, isShared = false, expiresAt, owner }: Lease, deadline: number) {
     this.id = id;
     this.ttlSeconds = ttlSeconds;
     this.isShared = isShared;
     this.expiresAt = expiresAt;
+    this.owner = owner;
     this.deadline = deadline;
   }
 }
 
 export class Lessor {
   readonly checkpoint = new LeaseCheckpoint();
+  readonly counts: LeaseCounts;
   /** Grows whenever a lease that belongs in a checkpoint gets a deadline that isn't in it. */
   deadlineChanges = 0;
   /**
@@ -106,6 +116,7 @@ export class Lessor {
   /** `wallOffset` returns the wall clock less the monotonic clock. By default they are one clock. */
   constructor(backend: Backend, now: number, wallOffset: () => number = () => 0) {
     this.#backend = backend;
+    this.counts = new LeaseCounts(backend);
     this.#wallOffset = wallOffset;
     this.#open(now);
   }
@@ -121,6 +132,7 @@ export class Lessor {
     assert(lease.id !== 0n && lease.ttlSeconds > 0, "the caller has checked id and ttl");
     if (this.lookup(lease.id) !== undefined) return { code: "leaseExist" };
     writeLease(lease, writer);
+    this.counts.changed(lease, 1);
     this.#restarted(lease, writer);
     if (this.#lead !== undefined) this.#follow(lease, now + lease.ttlSeconds * 1000, now);
     return undefined;
@@ -134,6 +146,7 @@ export class Lessor {
     if (stored === undefined) {
       stored = { ...lease, isShared: true };
       writeLease(stored, writer);
+      this.counts.changed(stored, 1);
     }
     assert(stored.isShared === true, "a key with a TTL joins a shared lease");
     this.#restarted(stored, writer);
@@ -178,6 +191,7 @@ export class Lessor {
     const lease = this.lookup(id);
     assert(lease !== undefined, "the caller has looked the lease up");
     removeLease(lease, writer);
+    this.counts.changed(lease, -1);
     const record = this.#record(id);
     if (record === undefined) return;
     (record.isShared ? this.#shared : this.#renewed).delete(id);
@@ -297,7 +311,7 @@ export class Lessor {
     this.#lead = {
       restartAt: now + extendMilliseconds,
       unread: undatedLeases(this.#backend, STEP_LEASES),
-      spread: new SpreadDeadlines(),
+      spreads: new CallerSpreads(),
       inherited,
       lastLoaded: undefined,
       firstUnloaded: undefined,
@@ -322,13 +336,16 @@ export class Lessor {
 
   #takeOver(lease: Lease, now: number): LeaseRecord | undefined {
     if (this.#lead === undefined) return undefined;
-    const { restartAt, spread, inherited } = this.#lead;
+    const { restartAt, spreads, inherited } = this.#lead;
     const milliseconds = lease.ttlSeconds * 1000;
     const checkpointed = inherited.get(lease.id);
     const stored = lease.expiresAt ?? checkpointed;
     let deadline = (lease.isShared ? this.#openedAt : restartAt) + milliseconds;
     if (stored !== undefined) deadline = Math.min(deadline, this.#deadlineOf(stored));
-    else if (!lease.isShared) deadline = spread.next(restartAt + milliseconds);
+    else if (!lease.isShared) {
+      const spread = spreads.for(lease);
+      deadline = spread.next(restartAt + milliseconds);
+    }
     if (stored === undefined && belongsInCheckpoint(lease)) this.deadlineChanges += 1;
     const record = this.#follow(lease, deadline, now);
     record.checkpointed = checkpointed;
@@ -372,6 +389,11 @@ export class Lessor {
     return record && record.deadline - now;
   }
 
+  /** Lines up more of the expired leases that clients renew; see `ExpiryQueue.collect`. */
+  collectExpired(now: number): void {
+    this.#queue.collect(now);
+  }
+
   /** Expired leases that clients renew; see `ExpiryQueue.expired`. */
   expired(options: ExpiredOptions): readonly bigint[] {
     return this.#queue.expired(options, (id, most) => this.#countAttached(id, most));
@@ -379,16 +401,14 @@ export class Lessor {
 
   /** Expired shared leases; see `ExpiryQueue.expired`. */
   expiredShared(options: ExpiredOptions): readonly bigint[] {
-    const { now, countMax } = options;
+    const { now } = options;
     const lead = this.#lead;
     if (lead === undefined) return [];
     lead.firstUnloaded ??= this.#expiryAfter(lead.lastLoaded);
     if (this.#deadlineOf(lead.firstUnloaded) <= now) {
       lead.firstUnloaded = undefined;
-      for (const due of storedExpiries(this.#backend, {
-        after: lead.lastLoaded,
-        count: countMax,
-      })) {
+      const unread = { after: lead.lastLoaded, count: LOADED_PER_PASS };
+      for (const due of storedExpiries(this.#backend, unread)) {
         if (this.#deadlineOf(due.expiresAt) > now) break;
         this.#counted(due.id, now);
         lead.lastLoaded = due;
@@ -433,6 +453,7 @@ export class Lessor {
 
   #open(now: number): void {
     this.#shared.clear();
+    this.counts.clear();
     this.#openedAt = now;
     checkLeases(this.#backend);
     this.checkpoint.load(this.#backend);
@@ -458,7 +479,7 @@ interface Lead {
   /** When the TTL restarts for leases that the checkpoint doesn't cover. */
   readonly restartAt: number;
   readonly unread: ReturnType<typeof undatedLeases>;
-  readonly spread: SpreadDeadlines;
+  readonly spreads: CallerSpreads;
   /** The checkpoint at the promotion. A renewal may clear the stored one before all is taken over. */
   readonly inherited: Map<bigint, number>;
   /** The index of stored expiries is queued up to this row. */

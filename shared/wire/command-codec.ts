@@ -13,9 +13,11 @@
  *             16 leaseRevoke with a revision, 17 leaseCheckpoint, 18 leaseCheckpointDrop,
  *             20 quotaCount, 29 backupPosition
  *             26 dedupTrim
- *   byte      flags: 1 a request id follows, 2 an idempotency key follows, 4 an author follows
+ *   byte      flags: 1 a request id follows, 2 an idempotency key follows, 4 an author follows,
+ *             8 the idempotency key names a tenant
  *   [request  24 bytes: member, incarnation, sequence, 8 bytes each, big-endian]
- *   [identity the idempotency key: bytes client, number sequence, number floor]
+ *   [identity the idempotency key: bytes client, number sequence, number floor,
+ *             [number tenant, byte whether the client id is pooled]]
  *   [author   text user, number revision]
  *   body      by kind, as `writeCommand` below lists the fields
  *
@@ -57,6 +59,8 @@ export const STORED_EXPIRY_SINCE = 5;
 export const QUOTAS_SINCE = 6;
 /** The cluster version that introduced continuous backup. */
 export const BACKUP_SINCE = 6;
+/** The cluster version that charges idempotency keys and leases to their callers. */
+export const SHARES_SINCE = 7;
 
 /**
  * The cluster version (`PEER_VERSION`) from which each kind may be proposed, since all members must
@@ -91,6 +95,7 @@ const TTL_SINCE = 4;
 const HAS_REQUEST = 1;
 const HAS_IDENTITY = 2;
 const HAS_AUTHOR = 4;
+const HAS_TENANT = 8;
 const REQUEST_OFFSET = 3;
 const REQUEST_END = REQUEST_OFFSET + 24;
 /** The length of a request id without its sequence. */
@@ -146,6 +151,7 @@ export function encodeCommand(entry: LogCommand): Bytes {
   writer.byte(
     (request === undefined ? 0 : HAS_REQUEST) |
       (identity === undefined ? 0 : HAS_IDENTITY) |
+      (identity?.tenant === undefined ? 0 : HAS_TENANT) |
       (author === undefined ? 0 : HAS_AUTHOR),
   );
   if (request !== undefined) {
@@ -157,6 +163,10 @@ export function encodeCommand(entry: LogCommand): Bytes {
     writer.bytes(identity.client);
     writer.varint(identity.sequence);
     writer.varint(identity.floor);
+  }
+  if (identity?.tenant !== undefined) {
+    writer.varint(identity.tenant);
+    writer.byte(identity.isPooled === true ? 1 : 0);
   }
   if (author !== undefined) {
     writer.text(author.user);
@@ -198,9 +208,9 @@ function newestOf(version: number, op: Op): number {
 /** Throws `CommandError` for an entry that a member of this version must not apply. */
 export function assertSpoken(data: Bytes, command: Command, version: number): void {
   const flags = data[2] as number;
-  const least = (flags & HAS_AUTHOR) === 0 ? 0 : AUTH_SINCE;
   const needed = Math.max(
-    least,
+    (flags & HAS_AUTHOR) === 0 ? 0 : AUTH_SINCE,
+    (flags & HAS_TENANT) === 0 ? 0 : SHARES_SINCE,
     versionNeeded(command.kind, (flags & HAS_IDENTITY) !== 0),
     versionOfOptions(command),
   );
@@ -219,7 +229,7 @@ export function assertSpoken(data: Bytes, command: Command, version: number): vo
 export function decodeCommand(data: Bytes): LogCommand {
   return readEntry(data, (reader, kind, flags) => ({
     request: (flags & HAS_REQUEST) === 0 ? undefined : readRequest(reader),
-    identity: (flags & HAS_IDENTITY) === 0 ? undefined : readIdentity(reader),
+    identity: (flags & HAS_IDENTITY) === 0 ? undefined : readIdentity(reader, flags),
     ...((flags & HAS_AUTHOR) === 0 ? {} : { author: readAuthor(reader) }),
     command: readCommand(reader, kind),
   }));
@@ -231,6 +241,7 @@ export function writeIdentityOf(data: Bytes): WriteIdentity | undefined {
   if ((flags & HAS_IDENTITY) === 0) return undefined;
   return readIdentity(
     new ByteReader(data, (flags & HAS_REQUEST) === 0 ? REQUEST_OFFSET : REQUEST_END),
+    flags,
   );
 }
 
@@ -247,8 +258,12 @@ function readAuthor(reader: ByteReader): Author {
   return { user: reader.text(), revision: reader.varint() };
 }
 
-function readIdentity(reader: ByteReader): WriteIdentity {
-  return { client: reader.bytes(), sequence: reader.varint(), floor: reader.varint() };
+function readIdentity(reader: ByteReader, flags: number): WriteIdentity {
+  const identity = { client: reader.bytes(), sequence: reader.varint(), floor: reader.varint() };
+  if ((flags & HAS_TENANT) === 0) return identity;
+  const [tenant, pooled] = [reader.varint(), reader.byte()];
+  if (pooled > 1) throw new CommandError(`a log entry with an unknown kind of client id ${pooled}`);
+  return { ...identity, tenant, isPooled: pooled === 1 };
 }
 
 /** Like `decodeCommand`, but returns only the command, which is all that apply needs. */
@@ -264,11 +279,7 @@ function readCommandAlone(reader: ByteReader, kind: number, flags: number): Comm
 /** Skips the optional fields between the flags and the command. */
 function skipCaller(reader: ByteReader, flags: number): void {
   if ((flags & HAS_REQUEST) !== 0) reader.skip(REQUEST_END - REQUEST_OFFSET);
-  if ((flags & HAS_IDENTITY) !== 0) {
-    reader.bytes();
-    reader.varint();
-    reader.varint();
-  }
+  if ((flags & HAS_IDENTITY) !== 0) readIdentity(reader, flags);
   if ((flags & HAS_AUTHOR) !== 0) {
     reader.bytes();
     reader.varint();
@@ -287,7 +298,8 @@ function readEntry<Result>(
     }
     const kind = reader.byte();
     const flags = reader.byte();
-    if ((flags & ~(HAS_REQUEST | HAS_IDENTITY | HAS_AUTHOR)) !== 0) {
+    const optional = (flags & HAS_IDENTITY) === 0 ? 0 : HAS_TENANT;
+    if ((flags & ~(HAS_REQUEST | HAS_IDENTITY | HAS_AUTHOR | optional)) !== 0) {
       throw new CommandError(`a log entry with unknown flags ${flags}`);
     }
     const result = readBody(reader, kind, flags);

@@ -220,6 +220,10 @@ export interface WriteIdentity {
   readonly sequence: number;
   /** A log index that was applied somewhere before the write was first sent. */
   readonly floor: number;
+  /** The tag of the tenant for which an edge sends the write (`caller-tag.ts`). */
+  readonly tenant?: number;
+  /** Whether that edge uses the client id for other tenants too. */
+  readonly isPooled?: boolean;
 }
 
 /** The data of a log entry. */

@@ -23,7 +23,8 @@
  * Flags of a call: 1 requireLeader, 2 serializable (range, txn), linearizable (memberList),
  * physical (compact) or keys (leaseTimeToLive), 8 the operation is followed by the freshness that a
  * serializable range demands [revision, milliseconds|null], 4 the last item is an idempotency key
- * [client, sequence, floor], 16 the last item, or the one before that key, is a `traceparent`.
+ * [client, sequence, floor, tenant?, isPooled?], 16 the last item, or the one before that key, is a
+ * `traceparent`.
  * For watchCreate: 1 progressNotify, 2 noPut, 4 noDelete, 8 previousKv, 16 fragment, 32 resumable.
  * For watchResponse: 1 created, 2 canceled, 4 fragment.
  */
@@ -46,6 +47,7 @@ import {
 } from "./cbor-fields.ts";
 import type { Fields } from "./cbor-fields.ts";
 import { HEADER, LINK_METHODS, answerOf, encodeAnswer } from "./link-answers.ts";
+import { TAG_MAX } from "./caller-tag.ts";
 import type { Op, WriteIdentity } from "./command.ts";
 import { encodeEvent, encodeFailure, encodeOp, eventOf, failureOf, opOf } from "./link-values.ts";
 import type {
@@ -146,7 +148,7 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
     request.ttlSeconds,
     fresh && [fresh.atLeastRevision ?? 0, fresh.maxAgeMilliseconds ?? null],
     traceparent || undefined,
-    identity && [identity.client, identity.sequence, identity.floor],
+    identity && identityItems(identity),
   ];
   return [
     bitsOf(requireLeader, flag, identity, fresh, traceparent),
@@ -162,6 +164,12 @@ function freshOf(value: unknown): Freshness {
   return { atLeastRevision, maxAgeMilliseconds: countOf(age, "freshness' age") };
 }
 
+/** Members before cluster version 7 ignore the items after the floor. */
+function identityItems({ client, sequence, floor, tenant, isPooled }: WriteIdentity): unknown[] {
+  if (tenant === undefined) return [client, sequence, floor];
+  return [client, sequence, floor, tenant, bitsOf(isPooled)];
+}
+
 function identityOf(fields: Fields): WriteIdentity {
   const items = listOf(fields.at(-1), "identity");
   const client = bytesOf(items[0], "identity's client");
@@ -169,7 +177,11 @@ function identityOf(fields: Fields): WriteIdentity {
     throw new WireError(`a client's id has 1 to ${LIMITS.dedupClientBytesMax} bytes`);
   }
   const sequence = countOf(items[1], "identity's sequence");
-  return { client, sequence, floor: countOf(items[2], "identity's floor") };
+  const identity = { client, sequence, floor: countOf(items[2], "identity's floor") };
+  if (items[3] === undefined) return identity;
+  const tenant = countOf(items[3], "identity's tenant");
+  if (tenant > TAG_MAX) throw new WireError(`a tenant's tag is at most ${TAG_MAX}`);
+  return { ...identity, tenant, isPooled: countOf(items[4], "identity's flags") === 1 };
 }
 
 /** A `traceparent` that isn't a string is ignored. */

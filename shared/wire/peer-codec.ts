@@ -44,7 +44,7 @@ import { membershipToCbor, messageFromCbor, messageToCbor, readMembership } from
  * says what each added). Members of two versions use what the older one reads: a connection
  * negotiates that in its hello, and the log follows the cluster's replicated version.
  */
-export const PEER_VERSION = 6;
+export const PEER_VERSION = 7;
 export const PEER_VERSION_MIN = 1;
 
 /** The values in the order of their numbers on the wire. */

@@ -73,7 +73,7 @@ export class JwtVerifier {
     // RFC 7519 (4.1.3): a token that names an audience is not for a service that has none.
     const hasAudience = this.#settings.audience !== undefined;
     if (!hasAudience && claims.aud !== undefined) throw invalidToken(WRONG_AUDIENCE);
-    const grant = await grantOf(claims);
+    const grant = grantOf(claims);
     // `jose` compares whole seconds, and `exp` may have a fraction.
     checkExpiry(grant, nowMilliseconds);
     if (this.#cache.size >= LIMITS.jwtKnownMax) {
@@ -130,7 +130,7 @@ function refusalOf(error: unknown): unknown {
   return error instanceof JOSEError ? invalidToken("the token is malformed") : error;
 }
 
-async function grantOf({ exp = 0, sub, quorate }: JWTPayload): Promise<Grant> {
+function grantOf({ exp = 0, sub, quorate }: JWTPayload): Grant {
   if (sub !== undefined && typeof sub !== "string") throw invalidToken("sub must be a string");
   const permissions = quorate ?? {};
   if (typeof permissions !== "object" || Array.isArray(permissions)) {
@@ -154,7 +154,7 @@ async function grantOf({ exp = 0, sub, quorate }: JWTPayload): Promise<Grant> {
     admin,
     read: parsePrefixes(read),
     write: writable,
-    tenant: tenant === undefined || tenant === "" ? undefined : await tenantOf(tenant, writable),
+    tenant: tenant === undefined || tenant === "" ? undefined : tenantOf(tenant, writable),
     stores: stores === undefined ? undefined : parseStores(stores),
     expiresAt: exp * 1000 + LIMITS.jwtLeewayMilliseconds,
   };

@@ -1,18 +1,42 @@
 /**
  * Scopes idempotency keys by caller. The members see all callers of an edge as one, and would give a
- * caller that names another's key the stored response, or make its next write fail.
+ * caller that names another's key the stored response, or make its next write fail. A key also
+ * names its tenant, to which the members then give a fair share of what all callers use.
  */
 import { concatBytes, hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { clientIdBytes } from "../../shared/base/link-limits.ts";
 import { Sha256 } from "../../shared/base/sha256.ts";
+import type { Lanes } from "../../shared/sdk/client/write-lanes.ts";
+import { callerTag } from "../../shared/wire/caller-tag.ts";
 import type { WriteIdentity } from "../../shared/wire/command.ts";
 import type { Grant } from "./grant.ts";
 
 /** The result is the same at every edge, and with the caller's next token. */
 export function scopedIdentity(grant: Grant, identity: WriteIdentity): WriteIdentity {
-  // Tokens that name nobody are one caller if they have the same permissions.
-  const scope = grant.caller || [grant.read, grant.write].map((prefixes) => prefixes.map(hexOf));
   const hash = new Sha256();
-  hash.update(concatBytes(utf8(JSON.stringify(scope)), identity.client));
-  return { ...identity, client: hash.digest().slice(0, clientIdBytes) };
+  hash.update(concatBytes(utf8(scope(grant)), identity.client));
+  const client = hash.digest().slice(0, clientIdBytes);
+  return { ...identity, client, tenant: shareTag(grant), isPooled: false };
+}
+
+/** Returns the edge's own lanes as one caller's requests use them. */
+export function lanesFor(grant: Grant | undefined, lanes: Lanes): Lanes {
+  if (grant === undefined || grant.admin) return lanes;
+  return {
+    heard: (index) => lanes.heard(index),
+    end: (identity) => lanes.end(identity),
+    begin: () => {
+      const identity = lanes.begin();
+      return identity && { ...identity, tenant: shareTag(grant), isPooled: true };
+    },
+  };
+}
+
+/** Tokens that name nobody are one caller if they have the same permissions. */
+function scope({ caller, read, write }: Grant): string {
+  return JSON.stringify(caller || [read, write].map((prefixes) => prefixes.map(hexOf)));
+}
+
+function shareTag(grant: Grant): number {
+  return callerTag("tenant", grant.tenant?.name ?? scope(grant));
 }

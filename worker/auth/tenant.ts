@@ -10,8 +10,9 @@
  * Among n tenants, two share a tag with a probability of about n * n / 2^32. The operator, who
  * assigns the names, decides whether that is acceptable.
  */
-import { readUint64, utf8 } from "../../shared/base/bytes.ts";
+import { utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { callerTag } from "../../shared/wire/caller-tag.ts";
 import type { WriteIdentity } from "../../shared/wire/command.ts";
 import { isReadLeaseKey } from "../../shared/wire/read-lease.ts";
 
@@ -27,12 +28,9 @@ const RANDOM_BITS = 32n;
  * `write` are the caller's writable prefixes. A reader that may write nothing but read leases gets
  * another tag, so that it can't revoke the leases of its tenant's writers.
  */
-export async function tenantOf(name: string, write: readonly Bytes[] = []): Promise<Tenant> {
+export function tenantOf(name: string, write: readonly Bytes[] = []): Tenant {
   const kind = write.length > 0 && write.every(isReadLeaseKey) ? "reader" : "tenant";
-  const text = Uint8Array.from(utf8(`quorate ${kind}:${name}`));
-  const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", text));
-  const first = readUint64(Uint8Array.of(0, 0, 0, 0, ...digest.subarray(0, 4)), 0);
-  return { name, tag: BigInt(first) >> 1n };
+  return { name, tag: BigInt(callerTag(kind, name)) };
 }
 
 /** Returns the tag in a lease's id. It is undefined for a small id, which only an administrator picks. */

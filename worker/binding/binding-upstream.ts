@@ -13,7 +13,7 @@ export async function bindingUpstream(
   name: string | undefined,
   config: EdgeConfig = storeConfig(env, name),
 ): Promise<Upstream> {
-  const grant = await grantOfProps(props);
+  const grant = grantOfProps(props);
   checkStore(grant, name);
   // Only a binding that names a tenant has a limit of stores.
   if (grant.tenant !== undefined) config.store?.actAs(grant);

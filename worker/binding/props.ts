@@ -24,7 +24,7 @@ export interface StoreProps {
 
 const NAMES = ["read", "write", "tenant", "store", "stores"];
 
-export async function grantOfProps(props: StoreProps = {}): Promise<Grant> {
+export function grantOfProps(props: StoreProps = {}): Grant {
   if (typeof props !== "object" || props === null || Array.isArray(props)) {
     throw invalidProps("they must be an object");
   }
@@ -48,7 +48,7 @@ export async function grantOfProps(props: StoreProps = {}): Promise<Grant> {
     admin: false,
     read: prefixesOf("read", read),
     write: writable,
-    tenant: tenant === undefined ? undefined : await tenantOf(tenant, writable),
+    tenant: tenant === undefined ? undefined : tenantOf(tenant, writable),
     expiresAt: Number.POSITIVE_INFINITY,
   };
 }

@@ -48,6 +48,7 @@ import type { Grant } from "../auth/grant.ts";
 import { CallerMeter } from "../auth/caller-limits.ts";
 import type { Arrival } from "../auth/caller-limits.ts";
 import { foreignLeaseQuery, visibleTtl } from "../auth/lease-query.ts";
+import { lanesFor } from "../auth/scoped-identity.ts";
 import type { WatchHold } from "../auth/watch-counts.ts";
 import { ReplicaRouter } from "../replica/replica-router.ts";
 import { servedBy } from "../http/served.ts";
@@ -86,7 +87,7 @@ export class Upstream implements Caller {
     this.platform = config.platform;
     this.#options = {
       endpoints: config.endpoints,
-      lanes: config.lanes,
+      lanes: lanesFor(grant, config.lanes),
       platform: config.platform,
       role: "edge",
       token: config.credentials,
@@ -110,7 +111,7 @@ export class Upstream implements Caller {
     checkExpiry(this.#grant, Date.now());
     const query = foreignLeaseQuery(this.#grant, request as LinkRequest);
     const authorized = query ?? authorize(this.#grant, request as LinkRequest);
-    if (this.#config.limits.writes !== undefined) this.meter.write(authorized);
+    if (!this.#grant.admin) this.meter.write(authorized);
     options = { ...options, traceparent: options.traceparent ?? this.traceparent };
     if (isRange(authorized) && this.#replicas !== undefined) {
       const { timeoutMilliseconds = this.#options.timeoutMilliseconds } = options;

@@ -10,13 +10,16 @@ import type { Host } from "../host.ts";
 import type { PeerConfig } from "../peer.ts";
 import type { CallContext, Header, OpResult, ReadLevel } from "../services.ts";
 import type { Outcome, StateMachine } from "../state/state-machine.ts";
+import { SHARES_SINCE, STORED_EXPIRY_SINCE } from "../../wire/command-codec.ts";
 import type { Author, Command } from "../../wire/command.ts";
 import type { Freshness } from "../../wire/link.ts";
 import type { Access, Need } from "./auth/access.ts";
 import { CallerLimits } from "./auth/caller-limits.ts";
 import type { Passwords } from "./auth/passwords.ts";
 import { ReadScheduler } from "./kv/read-scheduler.ts";
+import { freeLeaseId } from "./lease/lease-ids.ts";
 import { checkReadLeaseRequest } from "./lease/read-lease-requests.ts";
+import { SharedLeases } from "./lease/shared-leases.ts";
 
 export interface Written {
   readonly header: Header;
@@ -38,6 +41,7 @@ export class ServiceContext {
   readonly callerLimits: CallerLimits;
   /** Schedules long reads, one step per event-loop iteration. */
   readonly turns: ReadScheduler;
+  readonly #sharedLeases: SharedLeases;
 
   constructor(parts: {
     readonly host: Host;
@@ -55,6 +59,12 @@ export class ServiceContext {
     this.passwords = parts.passwords;
     this.callerLimits = new CallerLimits(parts.host, parts.state, parts.config.callerLimits ?? {});
     this.turns = new ReadScheduler(parts.host);
+    const { host, state } = parts;
+    this.#sharedLeases = new SharedLeases({
+      now: () => host.now(),
+      wallClock: () => (state.members.version < STORED_EXPIRY_SINCE ? undefined : host.wallClock()),
+      newId: (group) => freeLeaseId(parts, group),
+    });
   }
 
   /**
@@ -108,17 +118,31 @@ export class ServiceContext {
 
   /** `author` is the authenticated user, while authentication is enabled. */
   #propose<Answer>(
-    command: Command,
+    requested: Command,
     owner: PendingWrite<Answer>,
     call: CallContext,
     author?: Author,
   ): void {
+    const user = this.state.userTag(author);
+    const caller = user ?? call.identity?.tenant;
+    const mayPut = requested.kind === "put" || requested.kind === "txn";
+    const command = mayPut ? this.#sharedLeases.place(requested, caller) : requested;
     checkReadLeaseRequest(command, this);
-    if (author !== undefined) owner.release = this.callerLimits.beginWrite(command, author);
+    if (caller !== undefined) {
+      owner.release = this.callerLimits.beginWrite(command, caller, user !== undefined);
+    }
     owner.audit = this.host.auditor?.begins(command, { user: author?.user, from: call.from });
     owner.note = call.note;
     call.note?.(PROPOSED);
-    this.consensus.propose(command, owner, call, author);
+    this.consensus.propose(command, owner, this.#readableByAll(call), author);
+  }
+
+  /** Leaves out an edge's tenant while the cluster has members that can't read it in the log. */
+  #readableByAll(call: CallContext): Pick<CallContext, "identity" | "timeoutMilliseconds"> {
+    const { identity } = call;
+    if (identity?.tenant === undefined || this.state.members.version >= SHARES_SINCE) return call;
+    const { client, sequence, floor } = identity;
+    return { identity: { client, sequence, floor }, timeoutMilliseconds: call.timeoutMilliseconds };
   }
 
   /**
@@ -244,7 +268,7 @@ class PendingWrite<Answer> implements ProposalOwner {
   /** Records the outcome in the audit log. */
   audit: ReturnType<Auditor["begins"]>;
   note: CallContext["note"];
-  /** Stops counting the write against its user's share. */
+  /** Stops counting the write against its caller's share. */
   release: (() => void) | undefined;
   readonly #kind: Command["kind"];
   readonly #startedAt: number;

@@ -20,6 +20,9 @@
  * client id gets a row of its own, under that id and the user's tag. A row without an owner is
  * anybody's, so a retry is still recognized after an upgrade, or after authentication was switched.
  *
+ * From cluster version 7 on, one caller's rows take at most a quarter of the table, counted in slots:
+ * a row takes one for each `bytesMax / rowsMax` bytes. See `dedup-shares.ts`.
+ *
  * Eviction depends only on the entries and on the bounds in `LIMITS`. Every member must use the same
  * bounds, so changing them needs a new cluster version.
  *
@@ -27,8 +30,8 @@
  * backend can measure the table, rows are read on demand and evicted by a hint (`dedup-hint.ts`).
  * They are loaded only when the hint is used up, or when the table nears its bound in bytes.
  *
- * dedup   client id -> byte layout version, numbers sequence and log index, in version 2 the
- *                      owner's tag (16 bytes), outcome (to the end)
+ * dedup   client id -> byte layout, numbers sequence and log index, in layouts 3 and 4 the number
+ *                      of its share, in 2 and 4 the owner's tag (16 bytes), outcome (to the end)
  * meta    "peer.writes" -> 8-byte floor
  */
 import { assert } from "../../base/assert.ts";
@@ -36,14 +39,22 @@ import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { EMPTY, concatBytes, equalBytes, hexOf, readUint64, utf8 } from "../../base/bytes.ts";
+import { Tally } from "../../base/fair-share.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
 import { Sha256 } from "../../base/sha256.ts";
 import type { BackendReader, BatchWriter, TableSize } from "../../backend/backend.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
 import { decodeHint, encodeHint, type HintedRow } from "./dedup-hint.ts";
+import { DedupShares, POOL } from "./dedup-shares.ts";
 
-const LAYOUT = { plain: 1, owned: 2 } as const;
+/** A row's layout is 1 plus these bits. */
+const HAS_OWNER = 1;
+const HAS_SHARE = 2;
+/** One caller's part of the table. */
+const SHARE = 1 / 4;
+/** The part of a full share that is evicted at once, since that takes a pass over all rows. */
+const EVICTED_PART = 1 / 16;
 /** The cluster version from which rows have owners. */
 export const OWNED_WRITES_SINCE = 6;
 const TAG_BYTES = 16;
@@ -67,12 +78,15 @@ interface Row {
   readonly index: number;
   /** The tag of the user who wrote it; empty if there is none. */
   readonly owner: Bytes;
+  readonly share: number | undefined;
   readonly outcome: Bytes;
 }
 
 /** An idempotency key with the client id under which its user's row is stored. */
 export interface ScopedIdentity extends WriteIdentity {
   readonly owner?: Bytes;
+  /** The tag of the caller to which the row is charged, or `POOL`. */
+  readonly share?: number | undefined;
 }
 
 /** What the table knows about a write: never applied, applied with this outcome, or evicted. */
@@ -86,6 +100,7 @@ const writer = new ByteWriter();
 export class DedupTable {
   readonly #bounds: DedupTableBounds;
   #backend: BackendReader;
+  #shares: DedupShares | undefined;
   /** Rows by client id in hex: all of them once `#isLoaded`, and until then those used since the start. */
   #rows = new Map<string, Row>();
   /** The same rows by log index. Finding a `Map`'s first entry would step over all deleted slots. */
@@ -111,6 +126,7 @@ export class DedupTable {
   /** Discards what is in memory and starts again from the backend. */
   load(backend: BackendReader): void {
     this.#backend = backend;
+    this.#shares = undefined;
     this.#rows = new Map();
     this.#isLoaded = false;
     this.#size = undefined;
@@ -120,7 +136,11 @@ export class DedupTable {
     if (backend.sizeOf === undefined) this.#loadRows();
   }
 
-  /** The highest log index of an evicted row, or 0. */
+  get shares(): DedupShares {
+    return (this.#shares ??= new DedupShares(this.#backend));
+  }
+
+  /** The highest log index of a row that was evicted as the table's oldest, or 0. */
   get floor(): number {
     return this.#floor;
   }
@@ -160,9 +180,12 @@ export class DedupTable {
     return tag;
   }
 
-  recall(identity: WriteIdentity): WriteMemory {
+  recall(identity: ScopedIdentity): WriteMemory {
     const row = this.#find(identity.client);
-    if (row === undefined) return { kind: identity.floor < this.#floor ? "forgotten" : "new" };
+    if (row === undefined) {
+      const floor = Math.max(this.#floor, this.shares.floorFor(identity.share, identity.floor));
+      return { kind: identity.floor < floor ? "forgotten" : "new" };
+    }
     if (identity.sequence > row.sequence) return { kind: "new" };
     if (identity.sequence === row.sequence) return { kind: "known", outcome: row.outcome };
     // The client has moved on to a later write, so nobody waits for this one.
@@ -175,9 +198,10 @@ export class DedupTable {
     applied: { readonly index: number; readonly outcome: Bytes },
     to: BatchWriter,
   ): void {
-    const { client, sequence, owner = EMPTY } = identity;
+    const { client, sequence, owner = EMPTY, share } = identity;
     // The client id is copied, because it is a view of the entry's bytes.
-    const row: Row = { client: client.slice(), sequence, owner, ...applied };
+    const row: Row = { client: client.slice(), sequence, owner, share, ...applied };
+    this.#charge(row, to);
     if (!this.#isLoaded && this.#addUnloaded(row, to)) return;
     this.#loadRows();
     const name = hexOf(client);
@@ -189,10 +213,65 @@ export class DedupTable {
     this.#evict(to, this.#bounds);
   }
 
-  /** Evicts the oldest rows, one step towards `bytesMax`. Must be called inside `Backend.apply`. */
+  /**
+   * Evicts rows, one step towards `bytesMax`: first those of a caller that has more than its share of
+   * that, then the oldest. Must be called inside `Backend.apply`.
+   */
   trim(bytesMax: number, to: BatchWriter): void {
     this.#loadRows();
-    this.#evict(to, { rowsMax: this.#bounds.rowsMax, bytesMax }, TRIMMED_ROWS_MAX);
+    const bytes = new Tally<number | undefined>();
+    let largest: number | undefined;
+    for (const row of this.#order.values()) {
+      if (row.share === undefined || row.share === POOL) continue;
+      bytes.add(row.share, sizeOf(row));
+      if (bytes.of(row.share) > bytes.of(largest)) largest = row.share;
+    }
+    const excess = Math.min(bytes.of(largest) - bytesMax * SHARE, this.#bytes - bytesMax);
+    if (largest === undefined || excess <= 0) {
+      return this.#evict(to, { rowsMax: this.#bounds.rowsMax, bytesMax }, TRIMMED_ROWS_MAX);
+    }
+    const goal = this.#bytes - excess;
+    const rowsMin = this.#rows.size - TRIMMED_ROWS_MAX;
+    this.#evictFrom(largest, to, () => this.#bytes > goal && this.#rows.size > rowsMin);
+  }
+
+  /** Charges a row to its share in place of the row that it replaces, and makes room there. */
+  #charge(row: Row, to: BatchWriter): void {
+    const replaced = this.#find(row.client);
+    const { share } = row;
+    let slots = this.#slotsOf(row);
+    if (replaced !== undefined && replaced.share === share) slots -= this.#slotsOf(replaced);
+    else if (replaced?.share !== undefined) {
+      this.shares.charge(replaced.share, -this.#slotsOf(replaced), to);
+      // A delayed copy of the replaced write must still notice when this row is evicted.
+      this.shares.regroup(replaced.index, to);
+    }
+    if (share === undefined || slots === 0) return;
+    const slotsMax = this.#bounds.rowsMax * SHARE;
+    const held = this.shares.charge(share, slots, to);
+    if (held <= slotsMax) return;
+    this.#loadRows();
+    // The replaced row is no longer charged, so it must not be evicted.
+    this.#drop(hexOf(row.client));
+    this.#evictFrom(share, to, (freed) => held - freed > slotsMax * (1 - EVICTED_PART));
+  }
+
+  /** Evicts a share's oldest rows while `isOver` holds, which gets the slots freed so far. */
+  #evictFrom(share: number, to: BatchWriter, isOver: (freed: number) => boolean): void {
+    let [freed, index] = [0, 0];
+    for (const row of this.#order.values()) {
+      if (row.share !== share) continue;
+      if (!isOver(freed)) break;
+      freed += this.#slotsOf(row);
+      ({ index } = row);
+      this.#drop(hexOf(row.client));
+      to.delete("dedup", row.client);
+    }
+    this.shares.charge(share, -freed, to, index);
+  }
+
+  #slotsOf(row: Row): number {
+    return Math.ceil((sizeOf(row) * this.#bounds.rowsMax) / this.#bounds.bytesMax);
   }
 
   #find(client: Bytes): Row | undefined {
@@ -218,6 +297,7 @@ export class DedupTable {
       if (oldest === undefined) return false;
       this.#rows.delete(hexOf(oldest.client));
       to.delete("dedup", oldest.client);
+      this.shares.charge(oldest.share, -this.#slotsOf(oldest), to);
       this.#floor = oldest.index;
       this.#storeFloor(to);
       rows -= 1;
@@ -270,6 +350,7 @@ export class DedupTable {
       this.#floor = row.index;
       this.#drop(hexOf(row.client));
       to.delete("dedup", row.client);
+      this.shares.charge(row.share, -this.#slotsOf(row), to);
     }
     if (this.#floor !== before) this.#storeFloor(to);
   }
@@ -294,9 +375,12 @@ function sizeOf(row: Row): number {
 }
 
 function encodeRow(row: Row): Bytes {
-  writer.byte(row.owner.length === 0 ? LAYOUT.plain : LAYOUT.owned);
+  writer.byte(
+    1 + (row.owner.length === 0 ? 0 : HAS_OWNER) + (row.share === undefined ? 0 : HAS_SHARE),
+  );
   writer.varint(row.sequence);
   writer.varint(row.index);
+  if (row.share !== undefined) writer.varint(row.share);
   writer.raw(row.owner);
   writer.raw(row.outcome);
   return writer.finish();
@@ -304,14 +388,12 @@ function encodeRow(row: Row): Bytes {
 
 function decodeRow(client: Bytes, value: Bytes): Row {
   const reader = new ByteReader(value);
-  const layout = reader.byte();
-  assert(
-    layout === LAYOUT.plain || layout === LAYOUT.owned,
-    "a deduplication row has a newer layout",
-  );
+  const bits = reader.byte() - 1;
+  assert((bits & ~(HAS_OWNER | HAS_SHARE)) === 0, "a deduplication row has a newer layout");
   const sequence = reader.varint();
   const index = reader.varint();
-  const ownerEnd = reader.offset + (layout === LAYOUT.owned ? TAG_BYTES : 0);
-  const owner = layout === LAYOUT.owned ? value.slice(reader.offset, ownerEnd) : EMPTY;
-  return { client: client.slice(), sequence, index, owner, outcome: value.slice(ownerEnd) };
+  const share = (bits & HAS_SHARE) === 0 ? undefined : reader.varint();
+  const ownerEnd = reader.offset + ((bits & HAS_OWNER) === 0 ? 0 : TAG_BYTES);
+  const owner = (bits & HAS_OWNER) === 0 ? EMPTY : value.slice(reader.offset, ownerEnd);
+  return { client: client.slice(), sequence, index, owner, share, outcome: value.slice(ownerEnd) };
 }

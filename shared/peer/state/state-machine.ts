@@ -20,8 +20,9 @@ import { StepMeter, type Steps } from "../../mvcc/step-meter.ts";
 import type { MvccStore, StepBudget, WriteTransaction } from "../../mvcc/store.ts";
 import type { RevisionEvents } from "../../mvcc/types.ts";
 import type { Entry, SnapshotMark } from "../../raft/types.ts";
-import { authorOf, writeIdentityOf } from "../../wire/command-codec.ts";
-import type { AuthChange, Command, Op, TxnOp } from "../../wire/command.ts";
+import { callerTag } from "../../wire/caller-tag.ts";
+import { SHARES_SINCE, authorOf, writeIdentityOf } from "../../wire/command-codec.ts";
+import type { AuthChange, Author, Command, Op, TxnOp } from "../../wire/command.ts";
 import type { PeerObserver } from "../observer.ts";
 import type { OpResult } from "../services.ts";
 import { applyDeleteRange, applyPut, applyTxn, refused } from "./apply-operations.ts";
@@ -33,6 +34,7 @@ import { OperationCounts } from "./operation-counts.ts";
 import { decodeOutcome, encodeOutcome } from "./outcome-codec.ts";
 import { PrefixQuotas } from "./prefix-quotas.ts";
 import { ReadLeases } from "./read-leases.ts";
+import { POOL } from "./dedup-shares.ts";
 import { DedupTable, OWNED_WRITES_SINCE } from "./dedup-table.ts";
 import type { DedupTableBounds, ScopedIdentity } from "./dedup-table.ts";
 import type { ResultSize } from "./results.ts";
@@ -75,6 +77,16 @@ const STEP_ROWS = 1000;
 /** An event-loop iteration's `stepRowsMax` rows then hold at most 16 MB of results. */
 const BYTES_PER_ROW = 1600;
 const UNLIMITED: ResultSize = { keys: Infinity, bytes: Infinity };
+/** The changes after which a user's writes may be charged to another share. */
+const REGROUPING: ReadonlySet<AuthChange["kind"]> = new Set([
+  "enable",
+  "disable",
+  "userAdd",
+  "userDelete",
+  "userGrant",
+  "userRevoke",
+  "roleDelete",
+]);
 
 /** A command between two of its steps. */
 interface Running {
@@ -282,8 +294,22 @@ export class StateMachine {
   #identityOf({ data }: Entry): ScopedIdentity | undefined {
     const identity = writeIdentityOf(data);
     if (identity === undefined || this.members.version < OWNED_WRITES_SINCE) return identity;
-    const user = authorOf(data)?.user ?? "";
-    return user === "" ? identity : this.writes.scope(identity, user);
+    const author = authorOf(data);
+    const user = author?.user ?? "";
+    const scoped = user === "" ? identity : this.writes.scope(identity, user);
+    if (!this.#hasShares) return scoped;
+    const share = this.userTag(author) ?? (identity.isPooled === true ? POOL : identity.tenant);
+    return share === undefined ? scoped : { ...scoped, share };
+  }
+
+  get #hasShares(): boolean {
+    return this.members.version >= SHARES_SINCE;
+  }
+
+  /** Returns the author's tag if it is a user without the role root, who has limits and shares. */
+  userTag(author: Author | undefined): number | undefined {
+    if (author === undefined || this.users.rootRefusal(author) === undefined) return undefined;
+    return callerTag("user", author.user);
   }
 
   #applyCommand(command: Command, entry: Entry, batch: BatchContext): ApplyResult | undefined {
@@ -309,7 +335,8 @@ export class StateMachine {
       }
       case "leaseGrant": {
         const { id, ttlSeconds } = command;
-        const refusal = this.lessor.grant({ id, ttlSeconds }, writer, batch.now);
+        const owner = this.#hasShares ? this.userTag(authorOf(entry.data)) : undefined;
+        const refusal = this.lessor.grant({ id, ttlSeconds, owner }, writer, batch.now);
         if (refusal === undefined) this.counts.grants += 1;
         return refusal === undefined ? this.#done() : refused(refusal.code);
       }
@@ -345,8 +372,12 @@ export class StateMachine {
       case "auth": {
         const { change } = command;
         const refusal = this.users.change(change, writer);
-        if (refusal === undefined) batch.authChanges.push({ change, index: entry.index });
-        return refusal === undefined ? this.#done() : refused(refusal);
+        if (refusal !== undefined) return refused(refusal);
+        batch.authChanges.push({ change, index: entry.index });
+        if (this.#hasShares && REGROUPING.has(change.kind)) {
+          this.writes.shares.regroup(entry.index, writer);
+        }
+        return this.#done();
       }
       default:
         this.members.setVersion(Number(command.version), writer);

@@ -13,7 +13,7 @@ import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
 import { pause } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
-import type { WriteLanes } from "./write-lanes.ts";
+import type { Lanes } from "./write-lanes.ts";
 
 /** The settings that apply to an attempt. */
 export interface Bounds extends Pick<CallOptions, "signal" | "traceparent"> {
@@ -40,7 +40,7 @@ export async function callWithRetries(
   request: LinkRequest,
   options: CallOptions,
   parts: {
-    readonly lanes: WriteLanes;
+    readonly lanes: Lanes;
     readonly platform: ClientPlatform;
     readonly timeoutMilliseconds: number;
   },
@@ -104,12 +104,12 @@ const DECISIVE: readonly ErrorCode[] = [
 export class Attempts {
   readonly write: boolean;
   readonly request: LinkRequest;
-  readonly #lanes: WriteLanes;
+  readonly #lanes: Lanes;
   #identity: WriteIdentity | undefined;
   /** Whether an earlier attempt may have been applied. */
   #uncertain = false;
 
-  constructor(request: LinkRequest, parts: { readonly lanes: WriteLanes }) {
+  constructor(request: LinkRequest, parts: { readonly lanes: Lanes }) {
     this.write = isLinkWrite(request);
     this.#lanes = parts.lanes;
     this.request = request;

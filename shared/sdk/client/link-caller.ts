@@ -26,7 +26,7 @@ import type { Greeting, Schedule } from "./link-connection.ts";
 import { withToken } from "./token.ts";
 import type { Token } from "./token.ts";
 import { within } from "./platform.ts";
-import type { WriteLanes } from "./write-lanes.ts";
+import type { Lanes } from "./write-lanes.ts";
 import type { ClientPlatform } from "./platform.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
@@ -35,7 +35,7 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly platform: ClientPlatform;
   /** The default timeout of a call. */
   readonly timeoutMilliseconds: number;
-  readonly lanes: WriteLanes;
+  readonly lanes: Lanes;
   /** Sets a link's recurring timer, for a host that must know of all timers. */
   readonly schedule?: Schedule;
   /** Absent if the transport must not fall back from WebSockets. */

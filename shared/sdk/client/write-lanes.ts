@@ -8,6 +8,8 @@ import type { Bytes } from "../../base/bytes.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
 
+export type Lanes = Pick<WriteLanes, "heard" | "begin" | "end">;
+
 export class WriteLanes {
   readonly #randomBytes: (count: number) => Bytes;
   /** The idle lanes, each with its last sequence number. */

@@ -69,7 +69,7 @@ export const SLEEP_MUTANTS: readonly Mutant[] = [
   }),
   mutant("wakesWithoutExpiry", "a leader that wakes in memory ignores overdue leases", {
     file: CLOCK,
-    find: "this.#backlog = { dueBy: this.#context.host.now(), index: 0 };",
+    find: "this.#backlog = backlogAt(this.#context.host.now());",
     replace: "",
   }),
   mutant("serializableReadOfExpired", "a serializable read sees a key that expired in the sleep", {

@@ -304,6 +304,38 @@ describe("the leader's clock", () => {
     expect(leases.expired(10, 5000)).toEqual([]);
   });
 
+  test("a promotion puts off no lease because another caller has many", () => {
+    const leases = new Fixture();
+    const [busy, modest] = [7n << 32n, 9n << 32n];
+    leases.apply((writer) => {
+      for (let low = 1n; low <= 2000n; low += 1n) {
+        leases.lessor.grant({ id: busy + low, ttlSeconds: 10 }, writer, 0);
+        leases.lessor.grant({ id: low, ttlSeconds: 10, owner: 5 }, writer, 0);
+      }
+    });
+    leases.grant(modest, 10);
+    leases.promote();
+    const left = [busy + 2000n, 2000n, modest].map((id) => leases.lessor.remaining(id, leases.now));
+    expect(left).toEqual([12_000, 12_000, 10_000]);
+  });
+
+  test("a caller's leases are counted in steps, and exactly while they change", () => {
+    const leases = new Fixture();
+    const { lessor } = leases;
+    const total = LIMITS.stepRowsMax + 50;
+    const grant = (id: number, writer: BatchWriter) =>
+      lessor.grant({ id: BigInt(id), ttlSeconds: 10, owner: 5 }, writer, 0);
+    leases.apply((writer) => {
+      for (let id = 2; id < total + 2; id += 1) grant(id, writer);
+    });
+    const count = (): number => lessor.counts.count({ kind: "user", tag: 5 });
+    expect(count()).toBe(LIMITS.stepRowsMax);
+    leases.apply((writer) => [1, total + 2].map((id) => grant(id, writer)));
+    for (const id of [2, 3, total]) leases.revoke(BigInt(id));
+    expect([count(), count()]).toEqual([total - 1, total - 1]);
+    expect(lessor.counts.count({ kind: "user", tag: 6 })).toBe(0);
+  });
+
   test("no more leases than asked for are reported, the others next", () => {
     const leases = new Fixture();
     leases.promote();

@@ -207,11 +207,13 @@ describe("limits per caller", () => {
       callerLimits: { leases: limit(2) },
     });
     const tenant = 9n << 32n;
-    const first = await grant(ann, 600);
+    const first = await grant(ann, 600, 1234567n << 32n);
     await grant(ann, 10);
     for (const low of [1n, 2n]) await grant(root, 600, tenant + low);
     await restart();
-    await expect(grant(ann, 600)).rejects.toThrow("--the-setting");
+    for (const id of [0n, 5n, 7654321n << 32n]) {
+      await expect(grant(ann, 600, id)).rejects.toThrow("--the-setting");
+    }
     await expect(grant(root, 600, tenant + 3n)).rejects.toThrow("--the-setting");
     const atOnce = await Promise.allSettled([1, 2, 3].map(() => grant(bob, 600)));
     expect(atOnce.map(({ status }) => status)).toEqual(["fulfilled", "fulfilled", "rejected"]);
@@ -237,6 +239,77 @@ describe("limits per caller", () => {
     first.close();
     watch(ann, "a/3");
     expect(reasons).toEqual(["", "", expect.stringContaining("--the-setting"), "", ""]);
+  });
+});
+
+describe("a backlog of expiries", () => {
+  const viaEdge = (tenant: number): CallContext => ({
+    ...root,
+    identity: { client: utf8(`${tenant}`), sequence: 1, floor: 0, tenant },
+  });
+  const [TENANT_A, TENANT_B] = [7n << 32n, 9n << 32n];
+  const FLOOD = 4000;
+  const scattered = (place: number): bigint => BigInt(place + 10) << 32n;
+
+  test.each([
+    ["users", ann, scattered, bob, 0n, 3],
+    ["an edge's tenants", root, (place: number) => TENANT_A + BigInt(place), root, TENANT_B, 3],
+    ["unknown callers with other TTLs", root, () => 0n, root, 0n, 4],
+  ])("delays no other lock, among %s", async (_, flooder, idAt, modest, lockId, seconds) => {
+    const { clock, settled, services, grant, has } = await start();
+    const { kv, lease: leases } = services();
+    const grants = Array.from({ length: FLOOD }, (_each, place) =>
+      leases.grant({ id: idAt(place), ttlSeconds: 2n }, flooder),
+    );
+    await settled(Promise.all(grants));
+    const lease = await grant(modest, seconds, lockId);
+    await settled(kv.put(putOp("b/lock", "", { lease }), modest));
+    await clock.advance(seconds * 1000 + 700);
+    expect(await has("b/lock")).toBe(false);
+    expect((await settled(leases.leases(root))).ids.length).toBeGreaterThan(0);
+    await clock.advance(3000);
+    expect((await settled(leases.leases(root))).ids.length).toBe(0);
+  });
+
+  test.each([
+    ["users", () => ann, bob],
+    ["an edge's tenants", (at: number) => ({ ...root, identity: lane(at) }), viaEdge(2)],
+  ])("delays no other key with the same TTL, among %s", async (_, flooder, modest) => {
+    const { clock, settled, services, has } = await start();
+    const { kv } = services();
+    const writes = Array.from({ length: 120 }, (_txn, at) => {
+      const puts = Array.from({ length: 100 }, (_put, place) =>
+        putOp(`a/${at}/${place}`, "", { ttlSeconds: 2 }),
+      );
+      return kv.txn(txnOp([], puts), READ, flooder(at));
+    });
+    await settled(Promise.all([...writes, kv.put(putOp("b/k", "", { ttlSeconds: 2 }), modest)]));
+    await clock.advance(2300);
+    expect(await has("b/k")).toBe(false);
+    const rest = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
+    expect((await settled(kv.range(rest, READ, root))).count).toBeGreaterThan(5000);
+  });
+
+  function lane(at: number) {
+    return { client: utf8(`lane ${at}`), sequence: 1, floor: 0, tenant: 1 };
+  }
+
+  test("holds a new leader's requests back only for its start", async () => {
+    const { member, clock, settled, services, has } = await start();
+    const writes = Array.from({ length: 110 }, (_txn, at) => {
+      const puts = Array.from({ length: 100 }, (_put, place) =>
+        putOp(`a/${at}/${place}`, "", { ttlSeconds: 1000 + 100 * at + place }),
+      );
+      return services().kv.txn(txnOp([], puts), READ, ann);
+    });
+    await settled(Promise.all(writes));
+    await settled(services().kv.put(putOp("b/k", "", { ttlSeconds: 13_000 }), bob));
+    member.crash();
+    await clock.advance(14_000_000);
+    member.start();
+    expect(await has("b/k")).toBe(false);
+    const rest = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
+    expect((await settled(services().kv.range(rest, READ, root))).count).toBeGreaterThan(0);
   });
 });
 

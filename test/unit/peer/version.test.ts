@@ -6,10 +6,12 @@ import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import { MemoryLogStore } from "../../../shared/raft/memory-log-store.ts";
 import {
+  SHARES_SINCE,
   assertSpoken,
   commandOf,
   encodeCommand,
   versionNeeded,
+  writeIdentityOf,
 } from "../../../shared/wire/command-codec.ts";
 import { PEER_VERSION, PEER_VERSION_MIN } from "../../../shared/wire/peer-codec.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
@@ -64,6 +66,23 @@ test("a new cluster begins with the newest version", async () => {
   const driven = await startDriven({ members: 3 });
   await driven.settled(putOnce(driven.cluster.member(0), "a"));
   await driven.settled(driven.cluster.stop());
+});
+
+test("an edge's tenant stays out of the log until every member can read it", async () => {
+  const driven = await startDriven({ members: 1, config: { version: SHARES_SINCE - 1 } });
+  const member = driven.cluster.member(0);
+  const identity = { client: utf8("c"), sequence: 1, floor: 0, tenant: 5, isPooled: false };
+  const write = async (): Promise<[number, number | undefined]> => {
+    const put = member.peer.services.kv.put(putOp("k", "v"), { ...OWN_CALL, identity });
+    const { header } = await driven.settled(put);
+    const { log } = member;
+    const [last] = log.slice(log.lastIndex, log.lastIndex + 1, Infinity);
+    return [header.revision, last && writeIdentityOf(last.data)?.tenant];
+  };
+  expect(await write()).toEqual([2, undefined]);
+  await restart(driven, member, NEW);
+  await driven.clock.advance(5000);
+  expect(await write()).toEqual([2, 5]);
 });
 
 test("an upgrade, one by one: the new entries wait for the last member", async () => {

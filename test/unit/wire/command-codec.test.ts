@@ -90,6 +90,14 @@ describe("golden bytes (a change here breaks every log that was ever written)", 
     ],
     ["backupPosition", entry({ kind: "backupPosition", position: utf8("p") }, false), "011d000170"],
     ["dedupTrim", entry({ kind: "dedupTrim", bytesMax: 1000 }, false), "011a00e807"],
+    [
+      "put for an edge's tenant",
+      {
+        ...entry(put("k", ""), false),
+        identity: { client: utf8("c"), sequence: 1, floor: 2, tenant: 300, isPooled: true },
+      },
+      "01010a01630102ac020100016b00",
+    ],
     ["put that adds", entry({ ...put("k", "7"), adds: true }, false), "01010020016b0137"],
     [
       "deleteRange",

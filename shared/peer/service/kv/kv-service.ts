@@ -5,7 +5,6 @@ import { operationRefusal } from "../../../auth/command-rules.ts";
 import { assert } from "../../../base/assert.ts";
 import type { KeyValueTaker } from "../../../mvcc/store.ts";
 import type { RangeQuery } from "../../../mvcc/types.ts";
-import { STORED_EXPIRY_SINCE } from "../../../wire/command-codec.ts";
 import type { DeleteRangeOp, Op, PutOp, TxnOp } from "../../../wire/command.ts";
 import type {
   CallContext,
@@ -33,8 +32,6 @@ import { openReadTxn } from "./read-txn.ts";
 import { checkDeleteRange, checkKey, checkPut, checkTxn } from "./request-checks.ts";
 import { putCost, requestBytes, txnCost } from "./request-size.ts";
 import { checkWriteBounds, mayExceedBounds } from "./write-bounds.ts";
-import { freeLeaseId } from "../lease/lease-ids.ts";
-import { SharedLeases } from "../lease/shared-leases.ts";
 
 type Read<Answer> = (ageMilliseconds: number | undefined) => Answer | Promise<Answer>;
 
@@ -42,18 +39,11 @@ export class ReplicatedKv implements KvService {
   readonly #context: ServiceContext;
   readonly #quota: Quota;
   readonly #compactor: Compactor;
-  readonly #sharedLeases: SharedLeases;
 
   constructor(context: ServiceContext, parts: { quota: Quota; compactor: Compactor }) {
     this.#context = context;
     this.#quota = parts.quota;
     this.#compactor = parts.compactor;
-    this.#sharedLeases = new SharedLeases({
-      now: () => context.host.now(),
-      wallClock: () =>
-        context.state.members.version < STORED_EXPIRY_SINCE ? undefined : context.host.wallClock(),
-      newId: () => freeLeaseId(context),
-    });
   }
 
   range(
@@ -149,10 +139,9 @@ export class ReplicatedKv implements KvService {
       // The method isn't `async`, because that would add promises to the hot path.
       return Promise.reject(error);
     }
-    return this.#quota.within(putCost(op), call, () => {
-      const placed = op.ttlSeconds === undefined ? op : this.#sharedLeases.place(op);
-      return this.#explained(op, this.#context.write(placed, call, putAnswer));
-    });
+    return this.#quota.within(putCost(op), call, () =>
+      this.#explained(op, this.#context.write(op, call, putAnswer)),
+    );
   }
 
   async deleteRange(
@@ -184,7 +173,7 @@ export class ReplicatedKv implements KvService {
     if (mayExceedBounds(op, this.#context.config)) await checkWriteBounds(op, this.#context, call);
     const cost = txnCost(op);
     const write = (): Promise<TxnAnswer> =>
-      this.#context.write(this.#sharedLeases.place(op), call, ({ header, result }) => {
+      this.#context.write(op, call, ({ header, result }) => {
         if (result === undefined) return resultDropped(header);
         assert(result.kind === "txn", "a transaction has a transaction's result");
         return { header, succeeded: result.succeeded, results: result.results };

@@ -87,7 +87,10 @@ export class AlarmQuota implements Quota {
       return;
     this.#reviewedWrites = writes;
     if (this.#usedBytes >= limit) this.#raiseAlarm();
-    else if (this.#usedBytes >= limit / 2) this.#warnOfHistory();
+    else if (this.#usedBytes >= limit / 2) {
+      this.#trimDedupTable();
+      this.#warnOfHistory();
+    }
   }
 
   /** Without compaction, the default, even a few keys fill any quota in the end. */

@@ -10,7 +10,8 @@
  * while. It acknowledges renewals all the same: when its clock starts, so does every TTL.
  *
  * Leases may have expired while nobody was running their clock: during a restart, or while the
- * store slept. The leader then holds back all requests until it has revoked them.
+ * store slept. The leader then holds back all requests until it has revoked them. Of a
+ * very large backlog it revokes only the start that way, in which every caller gets its turn.
  */
 import { LIMITS } from "../../../base/limits.ts";
 import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../lease/lessor.ts";
@@ -23,6 +24,11 @@ import { HeldExpiries } from "./held-expiries.ts";
 const SCAN_MILLISECONDS = 500;
 /** When the expiry of a shared lease is proposed again: a key has joined it, or the entry was lost. */
 const SHARED_RETRY_MILLISECONDS = 1000;
+/**
+ * The passes for which a backlog holds requests back: 10 000 leases, or 20 000 keys with a TTL. The
+ * rest expires at the usual rate, or one caller's leases could stop the store for minutes.
+ */
+const BACKLOG_PASSES_MAX = 20;
 
 /** Overdue leases that are being revoked ahead of all requests. */
 interface Backlog {
@@ -30,6 +36,11 @@ interface Backlog {
   readonly dueBy: number;
   /** The log index of the last entry that revokes some of them. */
   index: number;
+  passes: number;
+}
+
+function backlogAt(dueBy: number): Backlog {
+  return { dueBy, index: 0, passes: 0 };
 }
 
 export class LeaseClock {
@@ -109,7 +120,7 @@ export class LeaseClock {
   /** Called when the member wakes, before it handles the input that woke it. */
   woke(): void {
     if (this.#term === undefined) return;
-    this.#backlog = { dueBy: this.#context.host.now(), index: 0 };
+    this.#backlog = backlogAt(this.#context.host.now());
     this.#drain();
   }
 
@@ -123,7 +134,9 @@ export class LeaseClock {
     this.#drain();
     this.#expireShared(now, this.#term);
     if (!this.#isTakingOver) this.checkpointer.ticked(now);
-    if (now - this.#scannedAt < SCAN_MILLISECONDS) return;
+    if (now - this.#scannedAt < SCAN_MILLISECONDS) {
+      return this.#context.state.lessor.collectExpired(now);
+    }
     this.#scannedAt = now;
     this.#expireRenewed(now, this.#term);
   }
@@ -140,7 +153,7 @@ export class LeaseClock {
     const extendMilliseconds = host.sleep === undefined ? electionMillisecondsOf(config) : 0;
     state.lessor.promote({ now, extendMilliseconds });
     this.#scannedAt = now;
-    this.#backlog = { dueBy: now, index: 0 };
+    this.#backlog = backlogAt(now);
     this.#takeOver(term);
   }
 
@@ -158,13 +171,14 @@ export class LeaseClock {
     const [backlog, term] = [this.#backlog, this.#term];
     if (backlog === undefined || term === undefined || state.appliedIndex < backlog.index) return;
     const { dueBy } = backlog;
-    if (state.lessor.nextDeadline(dueBy) > dueBy) {
+    if (backlog.passes === BACKLOG_PASSES_MAX || state.lessor.nextDeadline(dueBy) > dueBy) {
       this.#backlog = undefined;
       return;
     }
     this.#expireShared(dueBy, term);
     this.#expireRenewed(dueBy, term);
     backlog.index = consensus.raft.lastIndex;
+    backlog.passes += 1;
   }
 
   #expireRenewed(now: number, term: number): void {

@@ -1,11 +1,19 @@
 /** Generates ids for leases whose clients choose none: positive 63-bit numbers. */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { ServiceContext } from "../context.ts";
+import { SHARED_RANDOM_BITS } from "../../../lease/expiry-queue.ts";
+import type { Host } from "../../host.ts";
+import type { StateMachine } from "../../state/state-machine.ts";
 
-/** A random id that isn't taken. */
-export function freeLeaseId({ host, state }: Pick<ServiceContext, "host" | "state">): bigint {
+/** A random id that isn't taken. A shared lease's id begins with its `group`. */
+export function freeLeaseId(
+  { host, state }: { readonly host: Host; readonly state: StateMachine },
+  group?: number,
+): bigint {
   for (;;) {
-    const id = positiveId(host.randomBytes(8));
+    let id = positiveId(host.randomBytes(8));
+    if (group !== undefined) {
+      id = (BigInt(group) << SHARED_RANDOM_BITS) | BigInt.asUintN(Number(SHARED_RANDOM_BITS), id);
+    }
     if (id !== 0n && state.lessor.lookup(id) === undefined) return id;
   }
 }

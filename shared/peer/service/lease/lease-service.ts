@@ -65,11 +65,9 @@ export class ReplicatedLeases implements LeaseService {
     const ttlSeconds = options.ttlSeconds < BigInt(least) ? least : Number(options.ttlSeconds);
     const id = options.id === 0n ? this.#newId(call.identity) : options.id;
     const { callerLimits: limits, access } = this.#context;
-    if (!limits.countsLeases) return this.#grant(id, ttlSeconds, call);
     const author = access.isAuthEnabled ? await this.#context.author(call) : undefined;
-    const counted = options.id === 0n ? limits.taggedLeaseId(id, author) : id;
-    if (counted === undefined) return this.#grant(id, ttlSeconds, call);
-    return limits.withinLeases(counted, () => this.#grant(counted, ttlSeconds, call));
+    const lease = { id, isChosen: options.id !== 0n };
+    return limits.withinLeases(lease, author, () => this.#grant(id, ttlSeconds, call));
   }
 
   #grant(
@@ -87,14 +85,8 @@ export class ReplicatedLeases implements LeaseService {
   }
 
   async revoke(id: bigint, call: CallContext): Promise<{ header: Header }> {
-    return this.#context.write(
-      { kind: "leaseRevoke", ids: [id], term: undefined },
-      call,
-      (done) => {
-        this.#context.callerLimits.leaseRevoked(id);
-        return headerOnly(done);
-      },
-    );
+    const command = { kind: "leaseRevoke", ids: [id], term: undefined } as const;
+    return this.#context.write(command, call, headerOnly);
   }
 
   keepAlive(

@@ -2,9 +2,20 @@
  * Assigns shared leases to puts with a TTL. Keys with the same TTL that this member puts within a
  * short window share one, so that a million of them don't need a million leases. The lease's id
  * goes into the log with the put, and the first key creates the lease (`Lessor.join`).
+ *
+ * When leases expire faster than they are revoked, groups take turns (`expiry-queue.ts`). The upper
+ * bits of an id name its group, after the caller that opened the lease. A caller that puts many keys
+ * gets leases and a group to itself, so that nobody else's keys wait in its backlog.
  */
 import { LIMITS } from "../../../base/limits.ts";
+import { TokenBuckets } from "../../../base/token-buckets.ts";
+import { SHARED_RANDOM_BITS } from "../../../lease/expiry-queue.ts";
 import type { Op, PutOp, TxnOp } from "../../../wire/command.ts";
+
+/** The keys per second that one caller may put into leases that others share. */
+const COMMON_KEYS_PER_SECOND = 10;
+/** The groups that fit above an id's random bits. Each caller has two of them. */
+const GROUPS = 2 ** (63 - Number(SHARED_RANDOM_BITS));
 
 interface Open {
   readonly id: bigint;
@@ -18,42 +29,47 @@ export interface SharedLeaseParts {
   now(): number;
   /** Undefined while the cluster has members that can't store an expiry. */
   wallClock(): number | undefined;
-  newId(): bigint;
+  /** Returns an unused id that has these bits above its random ones. */
+  newId(group: number): bigint;
 }
 
 export class SharedLeases {
   readonly #parts: SharedLeaseParts;
-  /** The open leases by TTL, oldest first. */
-  readonly #open = new Map<number, Open>();
+  /** The open leases by TTL and, if it has them to itself, by caller; oldest first. */
+  readonly #open = new Map<number | string, Open>();
+  readonly #commonKeys = new TokenBuckets(COMMON_KEYS_PER_SECOND);
 
   constructor(parts: SharedLeaseParts) {
     this.#parts = parts;
   }
 
-  /** Returns the operation with a lease assigned to each put that has a TTL. */
-  place<Placed extends PutOp | TxnOp>(op: Placed): Placed {
-    return this.#place(op) as Placed;
+  /** Returns the operation with a lease assigned to each put that has a TTL. `caller` is a tag. */
+  place<Placed extends PutOp | TxnOp>(op: Placed, caller?: number): Placed {
+    return this.#place(op, caller) as Placed;
   }
 
-  #place(op: Op): Op {
+  #place(op: Op, caller: number | undefined): Op {
     if (op.kind === "txn") {
       if (!hasTtl(op)) return op;
-      const place = (each: Op): Op => this.#place(each);
+      const place = (each: Op): Op => this.#place(each, caller);
       return { ...op, success: op.success.map(place), failure: op.failure.map(place) };
     }
     if (op.kind !== "put" || op.ttlSeconds === undefined) return op;
-    const { id, expiresAt } = this.#leaseFor(op.ttlSeconds);
+    const { id, expiresAt } = this.#leaseFor(op.ttlSeconds, caller);
     return { ...op, lease: id, expiresAt };
   }
 
-  #leaseFor(ttlSeconds: number): Open {
+  #leaseFor(ttlSeconds: number, caller: number | undefined): Open {
     const now = this.#parts.now();
-    const open = this.#open.get(ttlSeconds);
+    // Callers without a tag can't be told apart, so together they count as one that puts many.
+    const isCommon = caller !== undefined && this.#commonKeys.take(String(caller), now);
+    const name = isCommon ? ttlSeconds : `${ttlSeconds} ${caller}`;
+    const open = this.#open.get(name);
     if (open !== undefined && now < open.until && open.keys < LIMITS.sharedLeaseKeysMax) {
       open.keys += 1;
       return open;
     }
-    this.#open.delete(ttlSeconds);
+    this.#open.delete(name);
     const [longestOpen] = this.#open.keys();
     if (longestOpen !== undefined && this.#open.size >= LIMITS.sharedLeasesOpenMax) {
       this.#open.delete(longestOpen);
@@ -63,8 +79,9 @@ export class SharedLeases {
     const wallClock = this.#parts.wallClock();
     const expiresAt =
       wallClock === undefined ? undefined : Math.ceil(wallClock) + window + ttlSeconds * 1000;
-    const opened = { id: this.#parts.newId(), until: now + window, expiresAt, keys: 1 };
-    this.#open.set(ttlSeconds, opened);
+    const group = (2 * (caller ?? 0) + (isCommon ? 0 : 1)) % GROUPS;
+    const opened = { id: this.#parts.newId(group), until: now + window, expiresAt, keys: 1 };
+    this.#open.set(name, opened);
     return opened;
   }
 }

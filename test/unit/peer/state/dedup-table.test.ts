@@ -1,7 +1,7 @@
 /** The deduplication table: retried writes apply once, across evictions, restarts and snapshots. */
 import { describe, expect, test } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
-import { utf8 } from "../../../../shared/base/bytes.ts";
+import { hexOf, textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { Prng } from "../../../../shared/base/prng.ts";
 import { Lessor } from "../../../../shared/lease/lessor.ts";
@@ -10,7 +10,7 @@ import { decodeChunk, encodeRows } from "../../../../shared/peer/state/snapshot-
 import { StateMachine } from "../../../../shared/peer/state/state-machine.ts";
 import type { ApplyResult } from "../../../../shared/peer/state/state-machine.ts";
 import type { DedupTableBounds } from "../../../../shared/peer/state/dedup-table.ts";
-import { encodeCommand } from "../../../../shared/wire/command-codec.ts";
+import { SHARES_SINCE, encodeCommand } from "../../../../shared/wire/command-codec.ts";
 import type { Command, WriteIdentity } from "../../../../shared/wire/command.ts";
 import { compare, deleteOp, putOp, rangeOp, txnOp } from "../driven-cluster.ts";
 
@@ -133,6 +133,116 @@ describe("bounds", () => {
     }
     expect(state.writes.rowCount).toBeGreaterThan(4);
     expect(state.writes.rowCount).toBeLessThan(11);
+  });
+});
+
+describe("shares", () => {
+  /** A share holds 16 small rows. */
+  const BOUNDS: DedupTableBounds = { rowsMax: 64, bytesMax: 64 * 512 };
+  const [FLOODER, MODEST] = [1, 2];
+  const from = (tenant: number, client: string, floor = 0): WriteIdentity => ({
+    ...identity(client, 1, floor),
+    tenant,
+  });
+  /** Like a Durable Object's backend, it lets the table work without loading its rows. */
+  class MeasuredBackend extends MemoryBackend {
+    #hint: Uint8Array | undefined;
+    readonly hint = { read: () => this.#hint, write: (hint: Uint8Array) => (this.#hint = hint) };
+    sizeOf() {
+      const size = { rows: 0, bytes: 0 };
+      this.scan("dedup", {}, (key, value) => {
+        size.rows += 1;
+        size.bytes += key.length + value.length;
+        return true;
+      });
+      return size;
+    }
+  }
+  function start(backend = new MemoryBackend()): StateMachine {
+    const state = open(backend, BOUNDS);
+    apply(state, { kind: "clusterVersion", version: String(SHARES_SINCE) });
+    return state;
+  }
+  function flood(state: StateMachine, value = "v"): void {
+    for (let client = 0; client < 200; client += 1) {
+      const put = putOp("flood", value, { previousKv: true });
+      apply(state, put, from(FLOODER, `flood ${client}`, state.appliedIndex));
+    }
+  }
+
+  test.each([1, 3000])("a flood with outcomes of %d bytes evicts only its own rows", (bytes) => {
+    const backend = new MemoryBackend();
+    const before = start(backend);
+    const first = apply(before, putOp("k", "v"), from(MODEST, "applied"));
+    flood(before, "x".repeat(bytes));
+    const state = open(backend, BOUNDS);
+    expect(state.writes.rowCount).toBeLessThanOrEqual(17);
+    expect(state.writes.byteCount).toBeLessThan(BOUNDS.bytesMax / 4 + 100);
+    expect(apply(state, putOp("k", "v"), from(MODEST, "applied"))).toEqual(first);
+    expect(apply(state, putOp("k", "v"), from(MODEST, "delayed")).kind).toBe("applied");
+    const pooled = { ...from(FLOODER, "pooled"), isPooled: true };
+    expect(apply(state, putOp("k", "v"), pooled).kind).toBe("applied");
+    // The second is the same write, retried through an edge that names no tenant.
+    for (const retry of [from(FLOODER, "flood 0"), identity("flood 0", 1)]) {
+      expect(apply(state, putOp("flood", "again"), retry)).toEqual(FORGOTTEN);
+    }
+  });
+
+  test("a write from before a change of roles may have been in any share", () => {
+    const state = start();
+    flood(state);
+    apply(state, { kind: "auth", change: { kind: "userAdd", user: "u", passwordHash: undefined } });
+    expect(apply(state, putOp("flood", "again"), from(MODEST, "flood 0"))).toEqual(FORGOTTEN);
+  });
+
+  test("a trim for the space quota takes the flood's rows first", () => {
+    const state = start();
+    const first = apply(state, putOp("k", "v"), from(MODEST, "applied"));
+    flood(state, "x".repeat(300));
+    apply(state, { kind: "dedupTrim", bytesMax: 1000 });
+    expect(state.writes.byteCount).toBeLessThanOrEqual(1000);
+    expect(apply(state, putOp("k", "v"), from(MODEST, "applied"))).toEqual(first);
+  });
+
+  test.each([1, 2])("no write applies twice, and a lazy member agrees (seed %d)", (seed) => {
+    const prng = new Prng(seed);
+    const [eager, lazy] = [new MemoryBackend(), new MeasuredBackend()];
+    const state = start(eager);
+    let other = start(lazy);
+    const sent: WriteIdentity[] = [];
+    for (let step = 0; step < 800; step += 1) {
+      if (prng.below(5) === 0) other = open(lazy, BOUNDS);
+      const old = sent[Math.max(0, sent.length - 1 - prng.below(100))];
+      const choice = old === undefined ? 3 : prng.below(8);
+      const tenant = 1 + prng.below(2) * prng.below(30);
+      let id = from(tenant, `client ${step}`, state.appliedIndex);
+      if (old !== undefined && choice === 0) id = old;
+      else if (old !== undefined && choice === 1) {
+        id = { client: old.client, sequence: old.sequence, floor: old.floor };
+      } else {
+        if (old !== undefined && choice === 2) id = { ...id, client: old.client, sequence: step };
+        sent.push(id);
+      }
+      const key = `${textOf(id.client)} ${id.sequence}`;
+      const padding = putOp("padding", "x".repeat(prng.below(700)), { previousKv: true });
+      const write = txnOp([], [putOp(key, "v"), padding]);
+      expect(apply(other, write, id)).toEqual(apply(state, write, id));
+      expect(versionOf(state, key)).toBeLessThanOrEqual(1);
+    }
+    const rows = (backend: MemoryBackend, table: "meta" | "dedup"): string[] => {
+      const found: string[] = [];
+      backend.scan(table, {}, (key, value) => found.push(`${textOf(key)} ${hexOf(value)}`) > 0);
+      return found;
+    };
+    for (const table of ["meta", "dedup"] as const) {
+      expect(rows(lazy, table)).toEqual(rows(eager, table));
+    }
+    const accounts = (): string[] => rows(eager, "meta").filter((row) => /^peer.share\//.test(row));
+    expect(accounts()).not.toEqual([]);
+    for (let client = 0; client < BOUNDS.rowsMax; client += 1) {
+      apply(state, putOp("k", "v"), identity(`last ${client}`, 1, state.appliedIndex));
+    }
+    expect(accounts()).toEqual([]);
   });
 });
 

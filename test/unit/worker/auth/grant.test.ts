@@ -8,8 +8,8 @@ import { isOwnLease, newLeaseId, tenantOf } from "../../../../worker/auth/tenant
 import type { LinkRequest } from "../../../../shared/wire/link.ts";
 import { compare, deleteOp, putOp, rangeOp, txnOp } from "../../peer/driven-cluster.ts";
 
-const tenant = await tenantOf("acme");
-const foreign = newLeaseId(await tenantOf("other"));
+const tenant = tenantOf("acme");
+const foreign = newLeaseId(tenantOf("other"));
 const own = newLeaseId(tenant);
 
 const GRANT: Grant = {
