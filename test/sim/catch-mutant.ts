@@ -10,16 +10,20 @@ export interface Caught {
   readonly failure: string | undefined;
 }
 
-export async function catchMutant(mutant: Mutant, workers?: number): Promise<Caught> {
+/**
+ * One thread runs the seeds. The first or second usually catches the mutant, so another thread
+ * would only pay for loading and compiling the simulator again.
+ */
+export async function catchMutant(mutant: Mutant): Promise<Caught> {
   let runs = 0;
   let seed: number | undefined;
   let failure: string | undefined;
   await runPool(seedsOf(mutant), {
     mutant: mutant.name,
-    ...(workers !== undefined && { workers }),
+    workers: 1,
     ended: (result) => {
       runs += 1;
-      if (result.failure === undefined || failure !== undefined) return failure !== undefined;
+      if (result.failure === undefined) return false;
       ({ seed, failure } = result);
       return true;
     },

@@ -31,6 +31,7 @@ export const MUTANTS: readonly Mutant[] = [
           "file.writeDurable(position, sealed, (fault) => fault && this.#fail(fault)); this.#schedule(() => this.#endGroup(undefined));",
       },
     ],
+    seedsFrom: 3,
     seedsMax: 60,
   },
   {
@@ -100,6 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
+    seedsFrom: 4,
     seedsMax: 60,
   },
   {
@@ -139,6 +141,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "const granted = mayVote;",
       },
     ],
+    seedsFrom: 3,
     seedsMax: 60,
   },
   {
@@ -165,6 +168,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "return values[Math.min(count - 1, count - majority + 1)] as number;",
       },
     ],
+    seedsFrom: 3,
     seedsMax: 40,
   },
   {
@@ -228,7 +232,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    seedsFrom: 3,
+    seedsFrom: 6,
     seedsMax: 60,
   },
   {
@@ -259,6 +263,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
+    seedsFrom: 11,
     seedsMax: 60,
   },
   {

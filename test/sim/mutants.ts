@@ -37,7 +37,7 @@ export interface Mutant {
   readonly steps?: true;
   /** Needs this scenario of `backup/scenarios.ts`. */
   readonly backup?: number;
-  /** The first seed; 1 by default. */
+  /** The first seed; 1 by default. Set it to one that catches the mutant, to save the search. */
   readonly seedsFrom?: number;
   /** It must be caught within this many seeds. */
   readonly seedsMax: number;

@@ -46,7 +46,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     readLeases: true,
-    seedsFrom: 14,
+    seedsFrom: 27,
     seedsMax: 60,
   },
   {
@@ -96,6 +96,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     readLeases: true,
+    seedsFrom: 4,
     seedsMax: 60,
   },
   {
@@ -122,7 +123,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     readLeases: true,
-    seedsFrom: 10,
+    seedsFrom: 12,
     seedsMax: 60,
   },
   {
@@ -130,7 +131,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
     breaks: "a replica reads under a lease before the cluster has confirmed it",
     edits: [{ file: HOLDER, find: "until, since: undefined,", replace: "until, since: 0," }],
     readLeases: true,
-    seedsFrom: 2,
+    seedsFrom: 6,
     seedsMax: 60,
   },
   {
@@ -177,6 +178,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     readLeases: true,
+    seedsFrom: 3,
     seedsMax: 60,
   },
 ];

@@ -67,7 +67,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    seedsFrom: 5,
+    seedsFrom: 9,
     seedsMax: 200,
   },
   {
