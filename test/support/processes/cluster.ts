@@ -35,6 +35,7 @@ export interface Program {
   readonly label: string;
   readonly command: string;
   readonly args: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
 }
 
 /** One member, which may be stopped, killed and started again on the same data and ports. */
@@ -97,7 +98,7 @@ export class Member {
     this.#child = await Child.start({
       command: this.#program.command,
       args: [...this.#program.args, ...this.flags, ...flags],
-      env: { ...this.#env, ...env },
+      env: { ...this.#program.env, ...this.#env, ...env },
       cwd: dirname(this.dataDir),
     });
   }
@@ -255,10 +256,20 @@ export async function startEtcd(
 /** The member's entry point, to be run with this Node. */
 export const MAIN = fileURLToPath(new URL("../../../node-runner/main.ts", import.meta.url));
 
+/**
+ * The executable runs a member from a cached bundle, which starts in half the CPU time of `MAIN`.
+ * Tuning is off, because tests of memory limits set V8's flags themselves.
+ */
+const BUNDLED: Program = {
+  label: "quorate",
+  command: process.execPath,
+  args: [fileURLToPath(new URL("../../../node-runner/bin/quorate.js", import.meta.url))],
+  env: { QUORATE_TUNING: "off" },
+};
+
 /** Starts Quorate members directly, not through npx, so that signals reach them. */
 export async function startQuorate(
   options: ClusterOptions & { readonly program?: Program } = {},
 ): Promise<Cluster> {
-  const direct = { label: "quorate", command: process.execPath, args: [MAIN] };
-  return startCluster(options.program ?? direct, options);
+  return startCluster(options.program ?? BUNDLED, options);
 }
