@@ -39,6 +39,8 @@ function project(name: string) {
       testTimeout: (TIMEOUT_SECONDS[name] ?? DEFAULT_TIMEOUT_SECONDS) * 1000,
       hookTimeout: 200_000,
       expect: { poll: { timeout: POLL_MILLISECONDS } },
+      // Tests of real processes often wait, for elections and TTLs, so one more file fits.
+      ...(startsProcesses(name) && { maxWorkers: availableParallelism() + 1 }),
       // Real clusters run after the CPU-bound suites, because a starved cluster loses its leader.
       sequence: { groupOrder: startsProcesses(name) ? 1 : 0 },
     },

@@ -55,22 +55,31 @@ export const SLOW_UNIT_FILES: readonly string[] = [
   "test/unit/peer/state/steps.test.ts",
 ];
 
-/** Long files start first, so that no processor idles while the last one finishes. */
+/**
+ * Long files start first, so that no processor idles while the last one finishes. The CPU-bound ones
+ * (the installs and the crashes) are kept apart by files that mostly wait.
+ */
 export const LONG_FILES: readonly string[] = [
   "test/sim/mutants.test.ts",
   "test/sim/simulation.test.ts",
   "test/package/install.test.ts",
-  "test/process/crash-cluster.test.ts",
-  "test/process/crash-cycles.test.ts",
+  "test/edge/sleep.test.ts",
+  "test/browser/event-source.test.ts",
+  "test/process/lost-disk.test.ts",
+  "test/api/etcd.test.ts",
+  "test/process/member-set.test.ts",
+  "test/api/gateway.test.ts",
   "test/process/membership.test.ts",
   "test/interop/quorate.test.ts",
-  "test/edge/replica.test.ts",
-  "test/edge/serverless-storm.test.ts",
-  "test/browser/event-source.test.ts",
+  "test/process/crash-cluster.test.ts",
   "test/edge/workerd.test.ts",
+  "test/edge/replica.test.ts",
   "test/edge/edge-runtime.test.ts",
-  "test/process/member-set.test.ts",
   "test/process/backup.test.ts",
+  "test/process/crash-cycles.test.ts",
+  "test/edge/api.test.ts",
+  "test/process/commands.test.ts",
+  "test/edge/serverless-storm.test.ts",
   "test/package/package.test.ts",
   "test/api/quorate.test.ts",
   "test/edge/serverless.test.ts",
