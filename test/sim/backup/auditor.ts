@@ -117,8 +117,7 @@ export class Auditor {
       for (const revision of [this.#prng.pick([...known, any]), any]) {
         await this.restore(bucket, timeline, { revision });
       }
-      // With a gap, only the store's clocks say where a span ends, and they differ.
-      if (spans.length > 1 || to.time <= from.time) continue;
+      if (to.time <= from.time) continue;
       const time = from.time + this.#prng.below(to.time - from.time);
       const found = (await this.restore(bucket, timeline, { time })).revision;
       const least = this.revisionBy(time - EPOCH_MILLISECONDS - slack.early);
@@ -127,9 +126,16 @@ export class Auditor {
         this.#world.fail(`time ${time} was restored as revision ${found}, not ${least} to ${most}`);
       }
     }
-    const { problems } = await verify(replayParts(bucket), timeline);
-    const isSound = !problems.some((problem) => spans.length === 1 || problem.includes("differs"));
-    if (!isSound) this.#world.fail(`verify: ${problems.join("; ")}`);
+    const verified = await verify(replayParts(bucket), timeline);
+    const [listed, replayed] = [spans, verified.spans].map((each) =>
+      each.map(({ from, to }) => `${from.index} to ${to.index}`).join(),
+    );
+    if (listed !== replayed) this.#world.fail(`list has entries ${listed}, verify ${replayed}`);
+    // Each gap is one problem, and there is no other.
+    const { problems } = verified;
+    if (problems.length >= spans.length || problems.some((each) => each.includes("differs"))) {
+      this.#world.fail(`verify: ${problems.join("; ")}`);
+    }
   }
 
   /** After damage to any object, a restore is exact, or names a last moment that is. */

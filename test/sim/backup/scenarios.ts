@@ -95,9 +95,7 @@ async function replaceBucket(run: BackedUpCluster): Promise<void> {
   bucket.stored = new MemoryBucket();
   bucket.state = "healthy";
   await run.settle();
-  const { timeline } = await auditor.onlyTimeline(bucket.stored);
-  const { revision } = await auditor.restore(bucket.stored, timeline, {});
-  if (revision < auditor.revision) world.fail("the new bucket lacks writes");
+  await auditor.checkMoments(bucket.stored, await auditor.onlyTimeline(bucket.stored), EXACT);
 }
 
 /** Every fault at once, and crashes in the middle of uploads. */
