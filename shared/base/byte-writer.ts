@@ -15,13 +15,24 @@ const FIRST_CAPACITY = 1024;
 const KEPT_CAPACITY = 1024 * 1024;
 
 export class ByteWriter {
-  #buffer: Uint8Array<ArrayBuffer> = new Uint8Array(FIRST_CAPACITY);
-  #view = new DataView(this.#buffer.buffer);
+  #buffer: Uint8Array<ArrayBuffer>;
+  #view: DataView;
   #length = 0;
   readonly #slab = new Slab();
 
+  /** A large message of a known size is written fastest with that capacity. */
+  constructor(capacity = FIRST_CAPACITY) {
+    this.#buffer = new Uint8Array(capacity);
+    this.#view = new DataView(this.#buffer.buffer);
+  }
+
   get length(): number {
     return this.#length;
+  }
+
+  /** A view of what was written, without a copy. It is valid until the writer is used again. */
+  get written(): Bytes {
+    return this.#buffer.subarray(0, this.#length);
   }
 
   byte(value: number): void {

@@ -1,14 +1,16 @@
 /**
  * Benchmark of continuous backup to a directory: what it costs puts, and how long a restore takes.
  *
- *     npx node test/bench/backup.ts puts [--rounds 4] [--seconds 10]
+ *     npx node test/bench/backup.ts puts [--pairs 4] [--rounds 20] [--seconds 0.5] [--control]
  *     npx node test/bench/backup.ts restore [--keys 1000000] [--log 864000]
+ *
+ * With `--control` neither member has a backup, which shows the method's own error.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { join } from "node:path";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { FileBucket } from "../../node-runner/backup/file-bucket.ts";
@@ -24,6 +26,7 @@ import { BACKUP_SIZES } from "../../shared/peer/backup/settings.ts";
 import type { Entry } from "../../shared/raft/types.ts";
 import { encodeCommand } from "../../shared/wire/command-codec.ts";
 import { MAIN, startQuorate } from "../support/processes/cluster.ts";
+import type { Cluster } from "../support/processes/cluster.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { runLoad } from "./load.ts";
 import { usageOfAll } from "./process-usage.ts";
@@ -32,46 +35,95 @@ const VALUE = new Uint8Array(100).fill(118);
 const PUTS_PER_BATCH = 1000;
 /** A day of uploads every five seconds. */
 const SEGMENTS = 17_280;
+/** V8 compiles during these rounds, which don't count. */
+const WARM_UP_ROUNDS = 3;
+/** After its turn a member finishes its commits and uploads, which count as its CPU time. */
+const PAUSE_MILLISECONDS = 100;
 
 const text = (fallback: string) => ({ type: "string", default: fallback }) as const;
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { rounds: text("4"), seconds: text("10"), keys: text("1000000"), log: text("864000") },
+  options: {
+    pairs: text("4"),
+    rounds: text("20"),
+    seconds: text("0.5"),
+    control: { type: "boolean", default: false },
+    keys: text("1000000"),
+    log: text("864000"),
+  },
 });
 const work = makeTempDir("bench-backup");
 
-/** Returns the puts per second of one member under 100 clients, and its CPU time per put. */
-async function measurePuts(flags: readonly string[]): Promise<{ rate: number; cpu: number }> {
-  const cluster = await startQuorate({ flags });
-  const pids = cluster.members.map(({ child }) => child.pid);
-  const cpu: number[] = [];
+interface Cost {
+  /** Puts per second. */
+  readonly rate: number;
+  /** The member's CPU time per put, in microseconds. */
+  readonly cpu: number;
+}
+
+/** Loads one member with 100 clients for one turn. */
+async function measureTurn({ addresses, members }: Cluster, seed: number): Promise<Cost> {
+  const cpuSeconds = (): number => usageOfAll(members.map(({ child }) => child.pid)).cpuSeconds;
+  const before = cpuSeconds();
   const { windows, errors, firstError } = await runLoad({
-    addresses: cluster.addresses,
+    addresses,
     clients: 100,
     connections: 10,
     workload: "put",
-    seed: 1,
-    windows: [{ waitMilliseconds: 1500, measureMilliseconds: 1000 * Number(values.seconds) }],
-    onWindow: () => void cpu.push(usageOfAll(pids).cpuSeconds),
+    seed,
+    windows: [{ waitMilliseconds: 0, measureMilliseconds: 1000 * Number(values.seconds) }],
   });
-  await cluster.stop();
+  await sleep(PAUSE_MILLISECONDS);
   const [window] = windows;
   if (errors > 0 || window === undefined) throw new Error(firstError);
-  const [before = 0, after = 0] = cpu;
-  return { rate: window.callsPerSecond, cpu: (1e6 * (after - before)) / window.calls };
+  return { rate: window.callsPerSecond, cpu: (1e6 * (cpuSeconds() - before)) / window.calls };
+}
+
+/** Starts a member with backup and one without, which take turns so that both meet the same noise. */
+async function measurePair(pair: number): Promise<{ on: Cost; off: Cost }[]> {
+  const url = pathToFileURL(join(work, `bucket-${pair}`)).href;
+  const flags = values.control ? [] : [`--backup-url=${url}`];
+  const [off, on] = await Promise.all([startQuorate({}), startQuorate({ flags })]);
+  const rounds = [];
+  for (let round = 0; round < WARM_UP_ROUNDS + Number(values.rounds); round += 1) {
+    const turn = (cluster: Cluster): Promise<Cost> => measureTurn(cluster, round + 1);
+    rounds.push(
+      (pair + round) % 2 === 0
+        ? { off: await turn(off), on: await turn(on) }
+        : { on: await turn(on), off: await turn(off) },
+    );
+  }
+  await Promise.all([off.stop(), on.stop()]);
+  return rounds.slice(WARM_UP_ROUNDS);
+}
+
+function mean(numbers: readonly number[]): number {
+  return numbers.reduce((sum, each) => sum + each, 0) / numbers.length;
+}
+
+/** Compares the means, and gives the standard error of the rounds' differences. */
+function comparison(rounds: readonly { on: Cost; off: Cost }[], figure: keyof Cost): string {
+  const off = mean(rounds.map((round) => round.off[figure]));
+  const differences = rounds.map((round) => round.on[figure] - round.off[figure]);
+  const change = mean(differences);
+  const variance = mean(differences.map((each) => (each - change) ** 2));
+  const percent = (part: number): string => ((100 * part) / off).toFixed(1);
+  const error = percent(Math.sqrt(variance / (rounds.length - 1)));
+  return `${off.toFixed(1)} without, ${(off + change).toFixed(1)} with: ${percent(change)} ± ${error} %`;
 }
 
 async function comparePuts(): Promise<void> {
-  for (let round = 0; round < Number(values.rounds); round += 1) {
-    // The order alternates, so that neither side always meets a warmer machine.
-    for (const isOn of round % 2 === 0 ? [false, true] : [true, false]) {
-      const url = pathToFileURL(join(work, `bucket-${round}`)).href;
-      const { rate, cpu } = await measurePuts(isOn ? [`--backup-url=${url}`] : []);
-      console.log(
-        `backup ${isOn ? "on " : "off"}: ${rate.toFixed(0)} puts/s, ${cpu.toFixed(1)} µs of CPU each`,
-      );
-    }
+  const all: { on: Cost; off: Cost }[] = [];
+  const print = (title: string, rounds: typeof all): void =>
+    console.log(
+      `${title}: puts/s ${comparison(rounds, "rate")}; µs of CPU per put ${comparison(rounds, "cpu")}`,
+    );
+  for (let pair = 1; pair <= Number(values.pairs); pair += 1) {
+    const rounds = await measurePair(pair);
+    print(`pair ${pair}`, rounds);
+    all.push(...rounds);
   }
+  print("all", all);
 }
 
 /** The stride visits each key once, out of key order. */
@@ -108,7 +160,7 @@ async function writeBackup(directory: string): Promise<void> {
   await backend.close();
   const count = Math.ceil(Number(values.log) / SEGMENTS);
   const plain = { lease: 0n, previousKv: false, ignoreValue: false, ignoreLease: false };
-  const writes: Promise<void>[] = [];
+  const writes: Promise<number>[] = [];
   for (let segment = 0; segment < SEGMENTS; segment += 1) {
     const { index, revision, time, digest: digestBefore } = upload;
     const entries = Array.from({ length: count }, (_, place): Entry => {
@@ -126,9 +178,9 @@ async function writeBackup(directory: string): Promise<void> {
       revision: revision + place + 1,
       time: time + Math.floor((5000 * (place + 1)) / count),
     }));
-    const { bytes, digest } = encodeSegment({ digestBefore, entries, marks });
+    const { pieces, digest } = encodeSegment({ digestBefore, entries, marks });
     upload = { ...upload, ...marks.at(-1), digest };
-    writes.push(archive.write(segmentName({ ...upload, first: index + 1 }), bytes));
+    writes.push(archive.write(segmentName({ ...upload, first: index + 1 }), ...pieces));
     if (writes.length === 64) await Promise.all(writes.splice(0));
   }
   await Promise.all(writes);

@@ -52,16 +52,19 @@ export class Archive {
     this.#sha256 = sha256;
   }
 
-  async write(name: string, payload: Bytes): Promise<void> {
+  /** Stores the concatenation of `payload`, and returns its length. */
+  async write(name: string, ...payload: readonly Bytes[]): Promise<number> {
+    const length = payload.reduce((sum, piece) => sum + piece.length, 0);
     const cipher = this.#cipher;
     const kind = Uint8Array.of(VERSION, cipher === undefined ? 0 : 1);
-    const header = concatBytes(MAGIC, kind, eightBytes(payload.length));
+    const header = concatBytes(MAGIC, kind, eightBytes(length));
     const covered = concatBytes(utf8(name), header);
     const body =
       cipher === undefined
-        ? [payload, this.#hash(covered, payload)]
-        : [cipher.keyId, ...(await cipher.encrypt(payload, covered))];
+        ? [...payload, this.#hash(covered, ...payload)]
+        : [cipher.keyId, ...(await cipher.encrypt(concatBytes(...payload), covered))];
     await this.bucket.put(name, concatBytes(header, ...body));
+    return length;
   }
 
   /** Returns the payload. Throws `ObjectError`, or the bucket's error. */
@@ -95,10 +98,9 @@ export class Archive {
     return `is encrypted with another key (id ${hexOf(keyId)}) than ${KEY_VARIABLE} (id ${hexOf(own)})`;
   }
 
-  #hash(covered: Bytes, payload: Bytes): Bytes {
+  #hash(...pieces: readonly Bytes[]): Bytes {
     const hasher = this.#sha256();
-    hasher.update(covered);
-    hasher.update(payload);
+    for (const piece of pieces) hasher.update(piece);
     return hasher.digest();
   }
 }

@@ -32,7 +32,7 @@ const QUIET_KINDS: ReadonlySet<Command["kind"]> = new Set([
 
 export interface CutSegment {
   readonly segment: Segment;
-  readonly bytes: Bytes;
+  readonly pieces: readonly Bytes[];
 }
 
 export class Backlog {
@@ -110,10 +110,10 @@ export class Backlog {
     const marks = this.#marks.filter((mark) => mark.index >= first && mark.index <= index);
     const { revision } = marks.findLast((mark) => mark.revision > 0) ?? position;
     if (marks.at(-1)?.index !== index) marks.push({ index, time, revision: 0 });
-    const { bytes, digest } = encodeSegment({ digestBefore: position.digest, entries, marks });
+    const { pieces, digest } = encodeSegment({ digestBefore: position.digest, entries, marks });
     const { timeline } = position;
     const id = newId(this.#host);
-    return { bytes, segment: { timeline, first, index, revision, time, digest, id } };
+    return { pieces, segment: { timeline, first, index, revision, time, digest, id } };
   }
 
   /** Yields applied entries from `first` to `last`, in slices. The log must hold them. */

@@ -28,11 +28,10 @@ export async function writeBase(archive: Archive, options: BaseUpload): Promise<
   const writer = new ByteWriter();
   const names: string[] = [];
   let bytes = 0;
-  const writePart = (): Promise<void> => {
+  const writePart = async (): Promise<void> => {
     const name = partName(upload, names.length);
     names.push(name);
-    bytes += writer.length;
-    return archive.write(name, writer.finish());
+    bytes += await archive.write(name, writer.finish());
   };
   try {
     for (const chunk of encodeRows(view)) {

@@ -78,9 +78,9 @@ export class ContinuousBackup {
     const archive = openArchive(this.#settings, host, new Deadlines(host, FLUSH_MILLISECONDS));
     let from = position;
     for (let count = 0; count < FLUSH_SEGMENTS_MAX && from.index < newest.index; count += 1) {
-      const { segment, bytes } = this.#backlog.cut(from, objectBytes);
+      const { segment, pieces } = this.#backlog.cut(from, objectBytes);
       from = { ...from, ...segment };
-      const written = archive.write(segmentName(segment), bytes).catch((error: unknown) => {
+      const written = archive.write(segmentName(segment), ...pieces).catch((error: unknown) => {
         const text = "the last writes are not in the backup until a leader runs again";
         host.report("warn", text, { error: messageOf(error) });
       });
@@ -115,7 +115,7 @@ export class ContinuousBackup {
     this.#shipper = new Shipper({ ...parts, term });
   }
 
-  #awaitAtStop(work: Promise<void>): void {
+  #awaitAtStop(work: Promise<unknown>): void {
     this.#ending = Promise.all([this.#ending, work]).then(() => undefined);
   }
 }

@@ -25,31 +25,40 @@ export interface SegmentContent {
   readonly marks: readonly Point[];
 }
 
+/** The room that a writer needs for an entry's term, kind and length. */
+const ENTRY_HEADER_BYTES_MAX = 17;
+
 function encodeEntries(entries: readonly Entry[]): Bytes {
-  const writer = new ByteWriter();
+  const capacity = entries.reduce((sum, { data }) => sum + ENTRY_HEADER_BYTES_MAX + data.length, 0);
+  const writer = new ByteWriter(capacity);
   for (const { term, kind, data } of entries) {
     writer.varint(term);
     writer.byte(kind === "membership" ? 1 : 0);
     writer.bytes(data);
   }
-  return writer.finish();
+  return writer.written;
 }
 
 export function digestAfter(previous: number, entries: readonly Entry[]): number {
   return crc32c(encodeEntries(entries), { previous });
 }
 
-/** Also returns the digest after the last entry. */
-export function encodeSegment(content: SegmentContent): { bytes: Bytes; digest: number } {
+/**
+ * Returns the segment in pieces, because copying its entries is most of what a backup costs. Also returns
+ * the digest after the last entry.
+ */
+export function encodeSegment(content: SegmentContent): { pieces: Bytes[]; digest: number } {
   const entries = encodeEntries(content.entries);
   const writer = new ByteWriter();
   writer.varint(content.digestBefore);
-  writer.bytes(entries);
+  writer.varint(entries.length);
+  const head = writer.finish();
   writer.varint(content.marks.length);
   for (const { index, time, revision } of content.marks) {
     for (const number of [index, time, revision]) writer.varint(number);
   }
-  return { bytes: writer.finish(), digest: crc32c(entries, { previous: content.digestBefore }) };
+  const digest = crc32c(entries, { previous: content.digestBefore });
+  return { pieces: [head, entries, writer.finish()], digest };
 }
 
 /** Throws `MalformedError`. The entries' data are views of `bytes`. */

@@ -155,14 +155,13 @@ export class Shipper {
     let next = position;
     let hasMore = false;
     if (hasEntries || isBaseDue) {
-      const { segment, bytes } = this.#backlog.cut(position, this.#segmentBytes);
+      const { segment, pieces } = this.#backlog.cut(position, this.#segmentBytes);
       const { index, digest, revision } = segment;
       hasMore = index < newest.index;
       // A base needs the digest at the applied index, so it starts where a segment ends.
       if (isBaseDue && !hasMore) this.#bases.start({ ...segment, id: newId(this.#context.host) });
       const name = segmentName(segment);
-      await this.#archive.write(name, bytes);
-      const logBytes = position.logBytes + bytes.length;
+      const logBytes = position.logBytes + (await this.#archive.write(name, ...pieces));
       next = { ...position, index, digest, revision, segment: name, logBytes };
     }
     const base = this.#bases.finished;
