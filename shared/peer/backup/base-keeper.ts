@@ -7,11 +7,9 @@ import { DeposedError } from "./deadlines.ts";
 import type { Deadlines } from "./deadlines.ts";
 import type { Upload } from "./names.ts";
 import type { Position, UploadedBase } from "./position.ts";
-import { prune } from "./retention.ts";
+import { baseInterval, prune } from "./retention.ts";
 import type { BackupSizes } from "./settings.ts";
 
-/** A store that is written gets a base daily, so that a restore replays at most a day. */
-const BASE_MILLISECONDS = 86_400_000;
 const RETRY_MILLISECONDS_MIN = 2000;
 const RETRY_MILLISECONDS_MAX = 600_000;
 
@@ -46,7 +44,7 @@ export class BaseKeeper {
     if (base === undefined) return true;
     // The base may be from the future, if a clock was wrong.
     const age = Math.abs(context.host.wallClock() - base.time);
-    if (age >= Math.min(BASE_MILLISECONDS, retentionMilliseconds)) return true;
+    if (age >= baseInterval(retentionMilliseconds)) return true;
     return logBytes >= Math.max(sizes.logBytesPerBase, 2 * base.bytes);
   }
 
@@ -88,8 +86,8 @@ export class BaseKeeper {
   /** It also follows a failed upload, which a full bucket may have caused. */
   async #prune({ timeline }: Upload): Promise<void> {
     const { context, archive, retentionMilliseconds } = this.#parts;
-    const horizon = context.host.wallClock() - retentionMilliseconds;
-    await prune(archive.bucket, timeline, horizon).catch((error: unknown) =>
+    const retention = { retentionMilliseconds, now: context.host.wallClock() };
+    await prune(archive.bucket, timeline, retention).catch((error: unknown) =>
       this.#report("can't delete the backup's expired objects", error),
     );
   }

@@ -8,6 +8,7 @@ import { Nemesis } from "../nemesis.ts";
 import { Operators } from "../operators.ts";
 import { SimCluster } from "../sim-cluster.ts";
 import type { SimMember } from "../sim-cluster.ts";
+import { StepFaults } from "../steps.ts";
 import { Auditor } from "./auditor.ts";
 import { FaultyBucket } from "./faulty-bucket.ts";
 
@@ -16,6 +17,8 @@ export interface BackedUpOptions {
   readonly retentionMilliseconds?: number;
   /** The bound of the log that members keep. */
   readonly catchUpBytes?: number;
+  /** Writes are applied in steps of a few rows, with crashes and stalls between them. */
+  readonly isStepped?: boolean;
 }
 
 export const LOOK_MILLISECONDS = 50;
@@ -53,6 +56,7 @@ export class BackedUpCluster {
       const backup: BackupSettings = { bucket, retentionMilliseconds, sizes };
       return { backup, catchUpBytes };
     };
+    if (options.isStepped === true) this.cluster.stepFaults = new StepFaults(this.cluster);
     this.startAll();
     this.every(LOOK_MILLISECONDS, () => this.#look());
     this.every(HASH_MILLISECONDS, () => this.#recordHash());
@@ -92,7 +96,10 @@ export class BackedUpCluster {
     const clients = new Clients(this.cluster);
     const leases = new LeaseClients(this.cluster, clients);
     for (const task of [clients.run(), leases.run("0"), leases.run("1")]) this.spawn(task);
+    const { stepFaults } = this.cluster;
+    if (stepFaults !== undefined) this.spawn(stepFaults.run(clients));
     await this.world.run(this.world.now + milliseconds);
+    stepFaults?.stop();
     clients.stop();
     leases.stop();
     return clients;

@@ -4,6 +4,7 @@ import type { Mutant } from "../mutants.ts";
 const FOLDER = "shared/peer/backup";
 /** The numbers of `scenarios.ts`, which mustn't be loaded before a mutant is in place. */
 const [CALM, BUCKET_FAULTS, ALL_FAULTS, RETENTION, COPIED_DISKS, SLEEP] = [1, 2, 3, 4, 5, 6];
+const [CLOCK_JUMP, STEPS] = [7, 8];
 
 function mutant(
   name: string,
@@ -58,8 +59,8 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   ]),
   mutant("positionWithoutUpload", "the position advances after a failed upload", BUCKET_FAULTS, [
     "shipper.ts",
-    "await this.#archive.write(name, bytes);",
-    "await this.#archive.write(name, bytes).catch(() => undefined);",
+    "await this.#archive.write(name, ...pieces)",
+    "await this.#archive.write(name, ...pieces).catch(() => 0)",
   ]),
   mutant("backlogTruncated", "the log is truncated before it is uploaded", BUCKET_FAULTS, [
     "continuous-backup.ts",
@@ -88,13 +89,23 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   ]),
   mutant("baseBeforeParts", "a base counts although a part's upload failed", BUCKET_FAULTS, [
     "base-format.ts",
-    "return archive.write(name, writer.finish());",
-    "return archive.write(name, writer.finish()).catch(() => undefined);",
+    "await archive.write(name, writer.finish());",
+    "await archive.write(name, writer.finish()).catch(() => 0);",
   ]),
-  mutant("prunesNeededBase", "retention deletes every base before the horizon", RETENTION, [
+  mutant("prunesNeededBase", "retention keeps only the newest base", RETENTION, [
     "retention.ts",
-    "complete.findLast(({ time }) => time <= horizon)",
-    "complete.find(({ time }) => time > horizon)",
+    "const kept = expired.findLast(",
+    "const kept = bases.findLast(",
+  ]),
+  mutant("trustsClock", "a clock that jumps ahead expires the history", CLOCK_JUMP, [
+    "retention.ts",
+    "if (sum - longest >= retentionMilliseconds)",
+    "if (now - time >= retentionMilliseconds)",
+  ]),
+  mutant("baseMidEntry", "a base holds a part of a large write", STEPS, [
+    "base-keeper.ts",
+    "context.state.isMidEntry || ",
+    "",
   ]),
   mutant("neverPrunes", "retention deletes nothing", RETENTION, [
     "retention.ts",

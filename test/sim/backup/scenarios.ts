@@ -21,6 +21,8 @@ export const SCENARIOS = {
   retention: 4,
   copiedDisks: 5,
   sleep: 6,
+  clockJump: 7,
+  steps: 8,
 } as const;
 
 interface Run {
@@ -125,16 +127,50 @@ async function retention(world: World): Promise<Run> {
   const retentionMilliseconds = 8000;
   const run = new BackedUpCluster(world, { size: 1, retentionMilliseconds, catchUpBytes: 400_000 });
   const { bucket, auditor } = run;
-  await run.write(34_000);
+  await run.write(42_000);
   const { timeline, spans } = await auditor.onlyTimeline(bucket.stored);
   const now = EPOCH_MILLISECONDS + Math.floor(world.now);
   await auditor.restore(bucket.stored, timeline, { time: now - retentionMilliseconds });
-  if ((spans[0]?.from.time ?? 0) < now - 30_000) world.fail("nothing expires");
+  // Bases are 5 or 10 s apart. The oldest one is at most three gaps before the newest, which is 10 s old.
+  if ((spans[0]?.from.time ?? 0) < now - 38_000) world.fail("nothing expires");
   bucket.state = world.prng.pick(["down", "hangs"]);
   await run.write(30_000);
   bucket.state = "healthy";
   await run.settle();
   await auditor.checkMoments(bucket.stored, await auditor.onlyTimeline(bucket.stored), EXACT);
+  return run;
+}
+
+/** The leader's clock jumps ahead by a year, and comes back. Nothing within the retention expires. */
+async function clockJump(world: World): Promise<Run> {
+  const run = new BackedUpCluster(world, { size: 1, retentionMilliseconds: 60_000 });
+  const { bucket, auditor } = run;
+  await run.write(12_000);
+  for (const error of [365 * 86_400_000, 0]) {
+    for (const { process } of run.cluster.members) {
+      if (process !== undefined) process.wallErrorMilliseconds = error;
+    }
+    await run.write(6000);
+  }
+  await run.settle();
+  const { timeline, spans } = await auditor.onlyTimeline(bucket.stored);
+  if (spans.length > 1 || bucket.counts.deletedObjects > 0) world.fail("the history has expired");
+  for (const revision of [auditor.revisionBy(2000), auditor.revisionBy(15_000), auditor.revision]) {
+    await auditor.restore(bucket.stored, timeline, { revision });
+  }
+  return run;
+}
+
+/** Segments and bases are cut while members are in the middle of deletes and revocations. */
+async function steps(world: World): Promise<Run> {
+  const run = new BackedUpCluster(world, { size: world.prng.pick([1, 3]), isStepped: true });
+  const { bucket, auditor, cluster } = run;
+  await run.write(22_000);
+  await run.settle();
+  if (cluster.stepFaults?.steps === 0) world.fail("no write took several steps");
+  const summary = await auditor.onlyTimeline(bucket.stored);
+  if (summary.spans.length > 1 && cluster.network.snapshots === 0) world.fail("a needless gap");
+  await auditor.checkMoments(bucket.stored, summary, AFTER_CRASHES);
   return run;
 }
 
@@ -206,7 +242,7 @@ async function sleep(world: World): Promise<Run> {
   return run;
 }
 
-const RUNS = { calm, bucketFaults, allFaults, retention, copiedDisks, sleep };
+const RUNS = { calm, bucketFaults, allFaults, retention, copiedDisks, sleep, clockJump, steps };
 
 export async function runBackup(
   { seed, scenario }: { readonly seed: number; readonly scenario: number },
