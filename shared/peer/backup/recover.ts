@@ -11,7 +11,7 @@ import type { ReplayParts } from "./replay.ts";
 
 export interface Recovered {
   readonly replay: Replay;
-  /** The faults of objects that were bypassed by reading others. */
+  /** The faults of damaged objects whose data was read from others. */
   readonly bypassed: readonly string[];
 }
 

@@ -4,7 +4,8 @@
  */
 import type { Backend } from "../../backend/backend.ts";
 import { MalformedError } from "../../base/byte-reader.ts";
-import { EMPTY } from "../../base/bytes.ts";
+import { EMPTY, keyAfter } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { Lessor } from "../../lease/lessor.ts";
 import { createStore } from "../../mvcc/mvcc-store.ts";
@@ -45,11 +46,11 @@ export interface Advance {
   readonly isReached: boolean;
   /** Why the log broke off. Undefined if it didn't. */
   readonly obstacle: string | undefined;
-  /** The faults of segments that were bypassed by reading others. */
+  /** The faults of damaged segments whose entries were read from others. */
   readonly bypassed: readonly string[];
 }
 
-const COMPACTION_STEP = { rows: LIMITS.compactionRowsPerStep, bytes: LIMITS.stepBytesMax } as const;
+const STEP = { rows: LIMITS.compactionRowsPerStep, bytes: LIMITS.stepBytesMax } as const;
 
 export class Replay {
   readonly state: StateMachine;
@@ -213,11 +214,7 @@ export class Replay {
     let { revision } = store;
     const ids = command.ids.filter((id) => {
       if (revision === last) return false;
-      const { attachments } = lessor.attachments(id, EMPTY, { rows: Infinity, bytes: Infinity });
-      const survives = attachments.some(
-        ({ joinedAt }) => joinedAt > (command.revision ?? Infinity),
-      );
-      if (attachments.length > 0 && !survives) revision += 1;
+      if (deletesKeys(lessor, id, command.revision)) revision += 1;
       return true;
     });
     return { ...command, ids };
@@ -231,7 +228,7 @@ export class Replay {
     for (;;) {
       let isDone = false;
       backend.apply(backend.visibleIndex, (writer) => {
-        isDone = compaction.step(writer, COMPACTION_STEP);
+        isDone = compaction.step(writer, STEP);
       });
       await this.#parts.pace(backend);
       if (isDone) return;
@@ -240,6 +237,18 @@ export class Replay {
 }
 
 type LeaseRevoke = Command & { readonly kind: "leaseRevoke" };
+
+/** A shared lease that a key has joined since its expiry was decided survives. */
+function deletesKeys(lessor: Lessor, id: bigint, decidedAt: number | undefined): boolean {
+  for (let from: Bytes = EMPTY; ;) {
+    const { attachments, hasMore } = lessor.attachments(id, from, STEP);
+    if (attachments.some(({ joinedAt }) => joinedAt > (decidedAt ?? Infinity))) return false;
+    const last = attachments.at(-1);
+    if (last === undefined) return from.length > 0;
+    if (!hasMore || decidedAt === undefined) return true;
+    from = keyAfter(last.key);
+  }
+}
 
 function readCommand({ index, data }: Entry): Command | undefined {
   if (data.length === 0) return undefined;
