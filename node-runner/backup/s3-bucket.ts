@@ -1,7 +1,8 @@
 /** A `Bucket` at any S3-compatible service. It needs four actions: put, get, list and delete objects. */
+import { createHash, getFips } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { AwsV4Signer } from "aws4fetch";
-import { EMPTY, hexOf, textOf } from "../../shared/base/bytes.ts";
+import { EMPTY, textOf } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { BackupError } from "../../shared/peer/backup/bucket.ts";
@@ -125,7 +126,7 @@ export class S3Bucket implements Bucket {
     const url = `${bucketUrl}/${path}${pairs.length === 0 ? "" : `?${pairs.join("&")}`}`;
     const content = (body ?? EMPTY) as Uint8Array<ArrayBuffer>;
     // With the hash in the signature, the service refuses a body that was damaged on its way.
-    const hash = hexOf(new Uint8Array(await crypto.subtle.digest("SHA-256", content)));
+    const hash = Buffer.from(await crypto.subtle.digest("SHA-256", content));
     const { headers } = await new AwsV4Signer({
       ...credentials,
       ...(sessionToken !== undefined && { sessionToken }),
@@ -133,7 +134,10 @@ export class S3Bucket implements Bucket {
       cache: this.#signingKeys,
       method,
       url,
-      headers: { "x-amz-content-sha256": hash },
+      headers: {
+        "x-amz-content-sha256": hash.toString("hex"),
+        ...(body !== undefined && checksumHeaders(body, hash)),
+      },
     }).sign();
     const response = await fetch(url, {
       method,
@@ -146,6 +150,18 @@ export class S3Bucket implements Bucket {
     const received = new Uint8Array(await response.arrayBuffer());
     return { status: response.status, headers: response.headers, body: received };
   }
+}
+
+/**
+ * A bucket with Object Lock refuses a put without one of these checksums. Every S3-compatible service knows
+ * Content-MD5, but Node has no MD5 in FIPS mode.
+ */
+function checksumHeaders(body: Bytes, sha256: Buffer): Record<string, string> {
+  if (getFips() === 0) return { "content-md5": createHash("md5").update(body).digest("base64") };
+  return {
+    "x-amz-sdk-checksum-algorithm": "SHA256",
+    "x-amz-checksum-sha256": sha256.toString("base64"),
+  };
 }
 
 /** Encodes all but RFC 3986's unreserved characters, as the signature does. */
