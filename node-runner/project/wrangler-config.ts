@@ -171,6 +171,14 @@ function addBackup(section: Section, bucket: string): void {
     throw section.refusal(`binds ${BACKUP_BINDING} to another bucket already: change it there`);
   }
   checkNameIsFree(section, BACKUP_BINDING);
-  const binding = { binding: BACKUP_BINDING, bucket_name: name };
-  section.append(["r2_buckets"], binding, `backups to the R2 bucket ${name}`);
+  // The backup must stay in the store's jurisdiction.
+  const jurisdiction = section.get("vars", "QUORATE_JURISDICTION");
+  const isRestricted = typeof jurisdiction === "string" && jurisdiction !== "";
+  const binding = {
+    binding: BACKUP_BINDING,
+    bucket_name: name,
+    ...(isRestricted && { jurisdiction }),
+  };
+  const where = isRestricted ? ` (create it with --jurisdiction=${jurisdiction})` : "";
+  section.append(["r2_buckets"], binding, `backups to the R2 bucket ${name}${where}`);
 }

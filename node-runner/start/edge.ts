@@ -35,10 +35,10 @@ export interface EdgeOptions {
   readonly entry?: string;
   /** Further variables of the Worker, as `worker/config.ts` names them. */
   readonly variables?: Readonly<Record<string, string>>;
-  /** Binds a local R2 bucket as QUORATE_BACKUP. With the credentials, miniflare serves it over S3 too. */
-  readonly backupBucket?:
-    | { id: string; s3Credentials: { accessKeyId: string; secretAccessKey: string } }
-    | undefined;
+  /** Local R2 buckets, by their bindings' names. With the credentials, miniflare serves them over S3 too. */
+  readonly r2Buckets?: Readonly<
+    Record<string, { id: string; s3Credentials: { accessKeyId: string; secretAccessKey: string } }>
+  >;
 }
 
 /** Resolves once it serves on 127.0.0.1:`port`. Durable Objects keep their data in `dataDir`. */
@@ -58,7 +58,7 @@ export async function startEdge(options: EdgeOptions): Promise<RunningEdge> {
     script: await bundle(entry),
     worker: {
       ...workerOptions,
-      ...(options.backupBucket && { r2Buckets: { QUORATE_BACKUP: options.backupBucket } }),
+      ...(options.r2Buckets && { r2Buckets: options.r2Buckets }),
       bindings: {
         ...bindings,
         ...options.variables,

@@ -7,7 +7,7 @@ import { startEdge } from "../../node-runner/start/edge.ts";
 import type { RunningEdge } from "../../node-runner/start/edge.ts";
 import { BoundBucket } from "../../worker/backup/r2-bucket.ts";
 import { testBucket } from "../support/backup/bucket-conformance.ts";
-import { backupLag, quorate, s3Variables } from "../support/backup/commands.ts";
+import { backupLag, localBucket, quorate, r2Variables } from "../support/backup/commands.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { answered, FAST, PATIENT } from "./edge.ts";
@@ -15,18 +15,18 @@ import { answered, FAST, PATIENT } from "./edge.ts";
 const [port = 0] = await freePorts(1);
 const url = `http://127.0.0.1:${port}`;
 const KEY = { QUORATE_BACKUP_KEY: "5a".repeat(32) };
-const variables = { ...s3Variables(`${url}/cdn-cgi/local/r2/s3`), ...KEY };
+const variables = { ...r2Variables(url), ...KEY };
+const POLL = { timeout: 60_000, interval: 300 };
 const dataDir = makeTempDir("r2");
 let edge: RunningEdge;
 
 async function deploy(): Promise<void> {
-  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = variables;
   edge = await startEdge({
     port,
     peers: "durable",
     dataDir,
     variables: { ...FAST, ...PATIENT, ...KEY },
-    backupBucket: { id: "backups", s3Credentials: { accessKeyId, secretAccessKey } },
+    r2Buckets: { QUORATE_BACKUP: localBucket("backups"), QUORATE_BACKUP_EU: localBucket("eu") },
   });
 }
 
@@ -44,9 +44,7 @@ async function call(path: string, method = "GET", body?: string): Promise<string
 }
 
 const backedUp = (store = ""): Promise<void> =>
-  expect
-    .poll(() => backupLag(fetch(`${url}${store}/metrics`)), { timeout: 60_000, interval: 300 })
-    .toBe(0);
+  expect.poll(() => backupLag(fetch(`${url}${store}/metrics`)), POLL).toBe(0);
 
 async function hashOf(store: string): Promise<{ hash: number; revision: number }> {
   const { hash, header } = JSON.parse(await call(`${store}/v3/maintenance/hashkv`, "POST", "{}"));
@@ -105,7 +103,31 @@ test("a named store has its own prefix, and is restored into a new store or in p
   expect(restored).toMatchObject({ code: 0, err: "" });
   expect(await hashOf("/stores/copy")).toEqual(before);
   await backedUp("/stores/copy");
-  const inPlace = [`--edge=${url}/stores/acme`, "--prefix=app/", "--yes"];
+  const inPlace = [`--edge=${url}`, "--store=acme", "--prefix=app/", "--yes"];
   expect(await quorate([...restore, ...inPlace], variables)).toMatchObject({ code: 0, err: "" });
   expect(await call("/stores/acme/kv/app/a")).toContain("kept");
+
+  const toStore = (name: string) =>
+    quorate([...restore, `--edge=${url}`, `--store=${name}`], variables);
+  expect(await toStore("second-copy")).toMatchObject({ code: 0, err: "" });
+  expect(await hashOf("/stores/second-copy")).toEqual(before);
+  const live = await hashOf("/stores/acme");
+  expect(await toStore("acme")).toMatchObject({ code: 1, err: expect.stringContaining("empty") });
+  expect(await hashOf("/stores/acme")).toEqual(live);
+}, 120_000);
+
+test("a store's backup stays in its jurisdiction, and none is created without a bucket there", async () => {
+  const create = (name: string, jurisdiction: string) =>
+    call(`/stores/${name}`, "PUT", JSON.stringify({ jurisdiction }));
+  await expect(create("boston", "us")).rejects.toThrow(/400 .*as QUORATE_BACKUP_US/);
+  await create("paris", "eu");
+  await call("/stores/paris/kv/a", "PUT", "x");
+  await backedUp("/stores/paris");
+  const shared = await edge.runtime.getR2Bucket("QUORATE_BACKUP");
+  expect((await shared.list({ prefix: "stores/paris/" })).objects).toHaveLength(0);
+
+  await create("lyon", "eu");
+  const restore = ["backup", "restore", "s3://eu/stores/paris", `--edge=${url}`, "--store=lyon"];
+  expect(await quorate(restore, variables)).toMatchObject({ code: 0, err: "" });
+  expect(await hashOf("/stores/lyon")).toEqual(await hashOf("/stores/paris"));
 }, 120_000);

@@ -35,10 +35,15 @@ export function clusterEnv<Env extends ServerlessEnv>(env: Env, cluster: string 
   return { ...placedIn(env, store.jurisdiction), QUORATE_CLUSTER: cluster, QUORATE_VOTERS: "" };
 }
 
-/** Returns the settings with this jurisdiction. The Worker's regions apply only within the Worker's. */
+/** Returns the settings with this jurisdiction. The Worker's regions and bucket apply only within the Worker's. */
 export function placedIn<Env extends ServerlessEnv>(env: Env, jurisdiction = ""): Env {
   if (jurisdiction === (env.QUORATE_JURISDICTION ?? "")) return env;
-  return { ...env, QUORATE_JURISDICTION: jurisdiction, QUORATE_VOTER_REGIONS: "" };
+  return {
+    ...env,
+    QUORATE_JURISDICTION: jurisdiction,
+    QUORATE_VOTER_REGIONS: "",
+    isPlacedElsewhere: true,
+  };
 }
 
 export function readStoresPerTenant({ QUORATE_STORES_PER_TENANT: text }: NamedStoresEnv): number {

@@ -2,6 +2,7 @@
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeNameFault } from "../../shared/api/stores.ts";
 import type { ForkSource, StoreOptions } from "../../shared/api/stores.ts";
+import { missingBucketFault } from "../backup/backup-settings.ts";
 import { regionsFault, serverlessOf, VOTERS_MAX } from "../durable/serverless-config.ts";
 import type { ServerlessEnv } from "../durable/serverless-config.ts";
 import { QUOTA_BYTES_MAX, QUOTA_BYTES_MIN } from "../durable/storage-settings.ts";
@@ -44,7 +45,10 @@ function parseSource(value: unknown): ForkSource {
 /** Applies the defaults to valid options, except `from`. Throws `RpcError` if they don't fit together. */
 export function storeSpec(env: ServerlessEnv, options: StoreOptions): StoreSpec {
   const { quotaBytes, tenant, jurisdiction = serverlessOf(env).jurisdiction } = options;
-  const settings = serverlessOf(placedIn(env, jurisdiction));
+  const placedEnv = placedIn(env, jurisdiction);
+  const settings = serverlessOf(placedEnv);
+  const bucketFault = missingBucketFault(placedEnv);
+  if (bucketFault !== undefined) throw invalid(bucketFault);
   const { voters = settings.voters, regions = settings.regions } = options;
   const fault = regionsFault(regions, jurisdiction);
   if (fault !== undefined) throw invalid(`regions ${fault}`);

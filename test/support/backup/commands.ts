@@ -23,6 +23,18 @@ export function s3Variables(endpoint: string) {
   };
 }
 
+/** The variables for the S3 endpoint of the miniflare at this URL. */
+export function r2Variables(url: string) {
+  return s3Variables(`${url}/cdn-cgi/local/r2/s3`);
+}
+
+/** The options of an R2 bucket in miniflare that accepts those variables. */
+export function localBucket(id: string) {
+  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } =
+    s3Variables("");
+  return { id, s3Credentials: { accessKeyId, secretAccessKey } };
+}
+
 /** Reads the lag from a response of /metrics; NaN if it has none. */
 export async function backupLag(metrics: Promise<Response>): Promise<number> {
   return Number(/^quorate_backup_lag_seconds (\S+)$/m.exec(await (await metrics).text())?.[1]);

@@ -161,6 +161,7 @@ vars = { NOTE = """
 compatibility_flags = []""" }
 [env."Prod EU"]
 main = "src/eu.js"
+vars = { QUORATE_JURISDICTION = "eu" }
 compatibility_flags = []
 migrations = []
 durable_objects = {}
@@ -178,6 +179,7 @@ durable_objects = {}
     expect(env["staging"]).toEqual({ vars: expect.anything(), ...own("safe-staging") });
     expect(env["Prod EU"]).toMatchObject({
       ...own("safe-prod-eu"),
+      r2_buckets: [{ binding: "QUORATE_BACKUP", bucket_name: "safe-prod-eu", jurisdiction: "eu" }],
       compatibility_flags: ["nodejs_compat"],
       migrations: [{ tag: "v1" }],
     });
