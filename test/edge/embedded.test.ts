@@ -4,6 +4,7 @@ import { Miniflare, convertV4MiniflareOptions } from "miniflare";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { bundle } from "../../node-runner/start/edge.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
+import { backupLag, localBucket, quorate, r2Variables } from "../support/backup/commands.ts";
 import { edgeAt } from "./edge.ts";
 
 let runtime: Miniflare;
@@ -19,6 +20,7 @@ beforeAll(async () => {
       compatibilityDate: "2026-11-02",
       compatibilityFlags: ["nodejs_compat"],
       modules: [{ type: "ESModule", path: "index.js", contents }],
+      r2Buckets: { QUORATE_BACKUP: localBucket("backups") },
       durableObjects: {
         PEER: { className: "PeerObject", useSQLite: true },
         FOLLOWER: { className: "Follower", useSQLite: true },
@@ -50,3 +52,16 @@ test("the mounted edge serves the same store, without LEASE_HUB or REPLICA", asy
   const page = await app.fetch("/store/console", { headers: { accept: "text/html" } });
   expect(await page.text()).toContain("<title>Quorate</title>");
 });
+
+test("the store is backed up, and a key is put back through the mounted edge", async () => {
+  const count = await json("/count", "POST");
+  await expect.poll(() => backupLag(app.fetch("/store/metrics")), { timeout: 60_000 }).toBe(0);
+  await using remote = connect({ edge: `${app.url}/store` });
+  const revision = (await remote.get("counter"))?.modRevision;
+  await remote.delete("counter");
+  const restore = ["backup", "restore", "s3://backups/quorate", `--revision=${revision}`];
+  const target = [`--edge=${app.url}/store`, "--prefix=counter", "--yes"];
+  const outcome = await quorate([...restore, ...target], r2Variables(app.url ?? ""));
+  expect(outcome).toMatchObject({ code: 0, err: "" });
+  expect(await json("/count", "POST")).toBe(Number(count) + 1);
+}, 120_000);

@@ -1,5 +1,6 @@
 /** Continuous backup with real members and commands: to a directory, and to SeaweedFS over S3. */
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -16,11 +17,21 @@ import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { Cluster, MAIN, startQuorate } from "../support/processes/cluster.ts";
 import type { ClusterOptions, Member } from "../support/processes/cluster.ts";
+import { runQuorate } from "../support/processes/command.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
 
 const KEY = { QUORATE_BACKUP_KEY: Buffer.alloc(32, 1).toString("base64") };
 const PATIENT = { timeout: 40_000, interval: 200 };
+/** Runs a command on a pseudo-terminal, and types the first argument when it asks. */
+const TERMINAL = `
+import os, pty, sys
+def read(terminal):
+    text = os.read(terminal, 4096)
+    if b"[y/N]" in text: os.write(terminal, sys.argv[1].encode())
+    return text
+sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[2:], read)))
+`;
 const work = makeTempDir("backup");
 const clusters: Cluster[] = [];
 const clients: EtcdClient[] = [];
@@ -197,6 +208,28 @@ describe("an encrypted backup in a directory", () => {
     expect((await viewOf(client)).keys).toEqual(["app/held"]);
     expect((await backup(...args, "--yes", "--delete-newer")).out).toContain("Changed 1 key");
     expect(await valuesOf(client)).toEqual(expected);
+  });
+
+  describeWithTools(["python3"], "on a terminal", () => {
+    test.each([
+      { reply: "\r", code: 1, value: "later" },
+      { reply: "\u0003", code: 1, value: "later" },
+      { reply: "y\r", code: 0, value: "confidential" },
+    ])("--prefix asks, and the reply $reply leaves $value", async ({ reply, code, value }) => {
+      const scratch = mkdtempSync(join(work, "scratch-"));
+      const target = [
+        "--prefix=other",
+        `--endpoints=${member.address}`,
+        `--scratch-dir=${scratch}`,
+      ];
+      const program = ["python3", "-c", TERMINAL, reply, process.execPath, MAIN];
+      const args = ["backup", "restore", url, `--at=${at}`, ...target];
+      const outcome = await runQuorate(args, { program, env: KEY });
+      expect(outcome.out.toString()).toMatch(/revert {2}"other".*Change 1 key\? \[y\/N]/s);
+      expect(outcome.code).toBe(code);
+      expect(await valuesOf(client)).toMatchObject({ other: value });
+      expect(readdirSync(scratch)).toEqual([]);
+    });
   });
 });
 

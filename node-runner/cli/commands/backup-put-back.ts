@@ -23,7 +23,7 @@ export async function putBackPrefix(
   const putBack = new PutBack(client, state, utf8(parsed.text("prefix")));
   const changes = await showChanges(putBack, { isDryRun, deletesNewer }, output);
   if (changes === 0 || isDryRun) return;
-  if (!isSet("yes") && !(await confirm(`Change ${changes} keys? [y/N] `))) {
+  if (!isSet("yes") && !(await confirm(`Change ${keys(changes)}? [y/N] `))) {
     throw new CommandFailure("nothing was changed: pass --yes to make these changes", EXIT.failed);
   }
   const progress = new Progress(output);
@@ -38,7 +38,7 @@ export async function putBackPrefix(
   } finally {
     progress.end();
   }
-  output.out(`Changed ${counts.written} keys\n`);
+  output.out(`Changed ${keys(counts.written)}\n`);
   if (counts.skipped === 0) return;
   throw new CommandFailure(
     `${counts.skipped} keys were left alone, because they were written or expired after the comparison: run the command again to see them`,
@@ -85,6 +85,10 @@ async function showChanges(
   ];
   for (const line of lines) if (line !== false) output.out(`${line}\n`);
   return missing + changed + deleted;
+}
+
+function keys(count: number): string {
+  return count === 1 ? "1 key" : `${count} keys`;
 }
 
 /** Without a terminal there is nobody to ask. */

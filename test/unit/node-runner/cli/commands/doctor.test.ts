@@ -270,3 +270,19 @@ test.each([
 ])("%s counts for %s", (key, prefix) => {
   expect(prefixOf(Buffer.from(key))).toBe(prefix);
 });
+
+test("a backup that lags is a problem, unless only a partitioned member thinks so", () => {
+  const lagging = (...lags: (number | undefined)[]) => ({
+    reports: lags.map((lag, at): MemberReport => {
+      const text = lag === undefined ? "" : `quorate_backup_lag_seconds ${lag}\n`;
+      return { endpoint: `m${at}`, status, metrics: metrics({ text }) };
+    }),
+  });
+  expect(found(lagging(4, 4, 600))).toEqual([]);
+  expect(found(lagging(90.2, 91, 92))).toEqual([
+    "problem: the backup lacks the writes of the last 91 s",
+  ]);
+  expect(found(lagging(0, 0, undefined))).toEqual([
+    "warning: m2 has no backup configured, so the backup stops while it leads",
+  ]);
+});
