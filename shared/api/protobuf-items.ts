@@ -30,26 +30,61 @@ export function protobufExceeds(schema: DescMessage, bytes: Bytes, itemsMax: num
   if (bytes.length <= itemsMax) return false;
   const reader = new BinaryReader(bytes);
   let items = 0;
-  const count = ({ fields }: DescMessage, end: number, depth: number): void => {
+  const count = (fields: FieldTable, end: number, depth: number): void => {
     if (depth > LIMITS.messageDepthMax) throw new Error("the message is nested too deeply");
+    // The reader's `tag` and `skip` allocate, which would take most of the time.
     while (reader.pos < end && items <= itemsMax) {
-      const [number, wireType] = reader.tag();
-      const field = fields.find((each) => each.number === number);
+      const tag = reader.uint32();
+      const wireType: WireType = tag & 7;
+      const field = fields[tag >>> 3];
       items += 1;
-      if (field === undefined || wireType === wireTypeOf(field)) {
-        if (field?.message === undefined) reader.skip(wireType, number);
-        else count(field.message, reader.uint32() + reader.pos, depth + 1);
-      } else if (field.fieldKind === "list" && wireType === WireType.LengthDelimited) {
+      if (field !== undefined && wireType !== field.wireType) {
+        if (!field.isList || wireType !== WireType.LengthDelimited) {
+          // protobuf-es would read the field by its declared type, and so see other items than these.
+          throw new Error(`the field ${field.name} has the wrong wire type`);
+        }
         // The numbers of a packed list take a byte or more each.
         items += reader.bytes().length;
-      } else {
-        // protobuf-es would read the field by its declared type, and so see other items than these.
-        throw new Error(`the field ${field.name} has the wrong wire type`);
-      }
+      } else if (wireType === WireType.LengthDelimited) {
+        const fieldEnd = reader.uint32() + reader.pos;
+        if (field?.fields === undefined) reader.pos = fieldEnd;
+        else count(field.fields, fieldEnd, depth + 1);
+      } else if (wireType === WireType.Varint) reader.uint32();
+      else reader.skip(wireType, tag >>> 3);
     }
   };
-  count(schema, bytes.length, 0);
+  count(fieldTable(schema), bytes.length, 0);
   return items > itemsMax;
+}
+
+/** A message's fields by their numbers. */
+type FieldTable = readonly (CountedField | undefined)[];
+
+interface CountedField {
+  readonly name: string;
+  readonly wireType: WireType;
+  readonly isList: boolean;
+  /** Set if the field is a message. */
+  readonly fields: FieldTable | undefined;
+}
+
+const fieldTables = new WeakMap<DescMessage, FieldTable>();
+
+function fieldTable(schema: DescMessage): FieldTable {
+  const known = fieldTables.get(schema);
+  if (known !== undefined) return known;
+  const table: CountedField[] = [];
+  // A transaction contains transactions, so its table is known before it is complete.
+  fieldTables.set(schema, table);
+  for (const field of schema.fields) {
+    table[field.number] = {
+      name: field.name,
+      wireType: wireTypeOf(field),
+      isList: field.fieldKind === "list",
+      fields: field.message && fieldTable(field.message),
+    };
+  }
+  return table;
 }
 
 /** The requests that are served have no numbers of fixed width. */
