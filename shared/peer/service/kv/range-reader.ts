@@ -106,7 +106,7 @@ export function runCursor<Result>(
  * portion count ends the step.
  */
 function doStep(cursor: Cursor<unknown>, turns: ReadScheduler): boolean {
-  const end = turns.now() + LIMITS.readStepMilliseconds;
+  const end = turns.stepDeadline();
   for (let portions = 0; portions < PORTIONS_MAX; portions += 1) {
     if (cursor.advance(PORTION)) return true;
     if (turns.now() >= end) return false;

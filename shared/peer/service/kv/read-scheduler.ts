@@ -1,6 +1,8 @@
 /**
  * Schedules long reads round-robin, one step per event-loop iteration. So other work waits for at
- * most one step, however many long reads there are.
+ * most one step, however many long reads there are. A step lasts about as long as the other work
+ * since the previous one: short steps keep a quiet member responsive, and long ones keep reads from
+ * starving on a busy member.
  *
  * Many clients may start large reads at once, as after they have all lost their watches. Such a
  * read holds its results in memory until it has read its last key. Past a memory limit, only the
@@ -12,6 +14,9 @@ import type { Host } from "../../host.ts";
 
 type Step = () => void;
 
+/** An event-loop iteration between two such steps costs a few percent of their time. */
+const STEP_MILLISECONDS_MIN = 0.25;
+
 export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   readonly #host: Pick<Host, "defer" | "now">;
   /** Holds at most one step for each read in progress. */
@@ -20,6 +25,8 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   readonly #large = new Map<Step, number>();
   #largeBytes = 0;
   readonly #paused = new Set<Step>();
+  /** When the previous step ended. */
+  #steppedAt = -Infinity;
 
   constructor(host: Pick<Host, "defer" | "now">) {
     this.#host = host;
@@ -27,6 +34,13 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
 
   now(): number {
     return this.#host.now();
+  }
+
+  /** Returns the time at which a step that begins now should end. */
+  stepDeadline(): number {
+    const now = this.now();
+    const share = Math.max(now - this.#steppedAt, STEP_MILLISECONDS_MIN);
+    return now + Math.min(share, LIMITS.readStepMilliseconds);
   }
 
   defer(step: Step): void {
@@ -76,5 +90,6 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
     const step = this.#waiting.shift();
     if (this.#waiting.length > 0) this.#host.defer(() => this.#run());
     step?.();
+    this.#steppedAt = this.now();
   }
 }

@@ -81,6 +81,18 @@ test("a step goes on while it has time, and ends where the clock stands still", 
   expect([cursor.steps, cursor.closed, deferred.length]).toEqual([15, 1, 0]);
 });
 
+test("a step lasts as long as the other work since the last one, within bounds", () => {
+  const { turns, deferred, clock } = open();
+  clock.perLook = 0;
+  const lengths = [0, 1, 50].map((other) => {
+    turns.defer(() => undefined);
+    deferred.shift()?.();
+    clock.milliseconds += other;
+    return turns.stepDeadline() - clock.milliseconds;
+  });
+  expect(lengths).toEqual([0.25, 1, LIMITS.readStepMilliseconds]);
+});
+
 test("long reads take turns: one step of one of them in each turn of the loop", async () => {
   const { state, turns, deferred } = open();
   const cursors = [new CountingCursor(3), new CountingCursor(2), new CountingCursor(3)];
