@@ -8,6 +8,7 @@ import { assert } from "../../shared/base/assert.ts";
 import { type Bytes, type BytesInParts, lengthOf, wholeOf } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { RpcError, STATUS } from "../../shared/api/errors.ts";
+import type { RefusalPacer } from "../../shared/api/refusal-pacer.ts";
 import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../shared/api/wire-format.ts";
 import type { Http2Connection } from "../http2/connection.ts";
 import type { Http2Stream, StreamListener } from "../http2/stream.ts";
@@ -22,6 +23,7 @@ import { failureOf, failureReply, failureTrailers, type Failure } from "./status
 export interface CallEnvironment {
   readonly messageBytesMax: number;
   readonly deadlines: Deadlines;
+  readonly refusals: RefusalPacer;
   readonly observer: GrpcObserver | undefined;
   /** Reports an error that isn't an `RpcError`. The client sees UNKNOWN; the log should see more. */
   onUnexpectedError(error: unknown, info: MethodInfo): void;

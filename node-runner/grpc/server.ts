@@ -4,6 +4,7 @@
  */
 import { LIMITS } from "../../shared/base/limits.ts";
 import { STATUS } from "../../shared/api/errors.ts";
+import { RefusalPacer } from "../../shared/api/refusal-pacer.ts";
 import type { Http2Connection } from "../http2/connection.ts";
 import { ERROR } from "../http2/protocol.ts";
 import type { RequestHead } from "../http2/request-head.ts";
@@ -60,6 +61,7 @@ export class GrpcServer {
       messageBytesMax:
         options.messageBytesMax ?? LIMITS.requestBytesMax + LIMITS.requestOverheadBytes,
       deadlines: new Deadlines(),
+      refusals: new RefusalPacer(),
       observer: options.observer,
       onUnexpectedError: (error, info) => options.onUnexpectedError?.(error, info),
     };

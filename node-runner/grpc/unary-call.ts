@@ -1,12 +1,16 @@
 /** A unary call: one complete, half-closed request, then one response or an error. */
 import { STATUS } from "../../shared/api/errors.ts";
+import { isRefusal } from "../../shared/api/refusal-pacer.ts";
 import { lengthOf, type BytesInParts } from "../../shared/base/bytes.ts";
 import { Call } from "./call.ts";
 import { DEFLATED_AT_ONCE_BYTES_MAX, deflateLongMessage } from "./compression.ts";
 import type { UnaryMethod } from "./service.ts";
+import type { Failure } from "./status.ts";
 
 export class UnaryCall extends Call {
   #request: Buffer | undefined;
+  /** The size of the request, once it is complete. */
+  #requestBytes = 0;
 
   protected override request(bytes: Buffer): void {
     if (this.#request !== undefined) {
@@ -25,6 +29,7 @@ export class UnaryCall extends Call {
       return;
     }
     this.#request = undefined;
+    this.#requestBytes = bytes.length;
     this.hold(-bytes.length);
     const decoded = this.decode(bytes);
     if (decoded !== undefined) this.#handle(decoded.request);
@@ -77,6 +82,14 @@ export class UnaryCall extends Call {
     } finally {
       this.connection.runningCalls -= 1;
     }
+  }
+
+  protected override fail(failure: Failure): void {
+    const request = { bytes: this.#requestBytes, deadline: this.deadline };
+    const isPaced = !this.isOver && isRefusal(failure.code);
+    const delay = isPaced ? this.environment.refusals.delay(request, performance.now()) : 0;
+    if (delay === 0) super.fail(failure);
+    else setTimeout(() => super.fail(failure), delay);
   }
 
   override onWritable(): void {

@@ -8,8 +8,10 @@
  */
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocketServer } from "ws";
 import type { WebSocket } from "ws";
+import { RefusalPacer } from "../../shared/api/refusal-pacer.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
@@ -78,6 +80,7 @@ export class LinkListener {
   readonly #sessions = new Map<WebSocket, LinkSession>();
   /** For each link, how many more pings it may miss; undefined if it responded to the last one. */
   readonly #patience = new Map<WebSocket, number | undefined>();
+  readonly #refusals = new RefusalPacer();
   #isLeaving = false;
   readonly #pings: NodeJS.Timeout;
 
@@ -169,9 +172,11 @@ export class LinkListener {
   #exchange(body: Bytes, response: ServerResponse): void {
     const from = response.socket === null ? undefined : addressOf(response.socket);
     const defer = (callback: () => void): void => void setImmediate(callback);
-    const exchange = exchangeLink(this.#services, body, { ...this.#link, from, defer });
+    let delay = 0;
+    const refused = (bytes: number): void => void (delay = this.#delayRefusal(bytes));
+    const exchange = exchangeLink(this.#services, body, { ...this.#link, from, defer, refused });
     response.on("close", () => exchange.cancel());
-    exchange.answer
+    (delay === 0 ? exchange.answer : exchange.answer.finally(() => sleep(delay)))
       .then((batches) => {
         const answer = joinBatches(batches);
         response.writeHead(200, {
@@ -187,9 +192,22 @@ export class LinkListener {
       });
   }
 
+  #delayRefusal(bytes: number): number {
+    return this.#refusals.delay({ bytes }, performance.now());
+  }
+
   #serve(link: WebSocket, from: string): void {
     this.#patience.set(link, undefined);
     let full = false;
+    // The link's other responses mustn't wait, so its next batch does.
+    const refused = (bytes: number): void => {
+      const delay = this.#delayRefusal(bytes);
+      if (delay === 0) return;
+      link.pause();
+      setTimeout(() => {
+        if (!session.open || (!full && !this.#isLeaving)) link.resume();
+      }, delay);
+    };
     const session = serveLink(
       this.#services,
       {
@@ -210,7 +228,7 @@ export class LinkListener {
         close: (code, reason) => link.close(code, reason),
         defer: (callback) => void setImmediate(callback),
       },
-      { ...this.#link, from, push: true },
+      { ...this.#link, from, refused, push: true },
     );
     const hello = setTimeout(() => {
       if (!session.greeted) link.close(LINK_CLOSE.refused, "no hello came");

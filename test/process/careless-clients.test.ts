@@ -5,6 +5,7 @@ import { afterEach, expect, onTestFinished, test } from "vitest";
 import { errorText } from "../../shared/api/errors.ts";
 import { Auth, Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../shared/base/bytes.ts";
+import { messageOf } from "../../shared/base/message-of.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { MAIN, startQuorate, type Cluster } from "../support/processes/cluster.ts";
@@ -45,6 +46,19 @@ test("a member refuses floods of items and watches, and keeps a safe audit log",
   );
   const name = "n".repeat(100_000);
   expect(await post("kv/put", `{"${name}":1,"${name}":2}`)).toMatch(/^.{100,4500}$/);
+
+  // The errors of large requests are paced, on each protocol.
+  const key = new Uint8Array(70_000);
+  const repeats = [
+    () => client.put({ key, value: key, ignoreValue: true }).catch(messageOf),
+    () => post("kv/put", `{"key":"${name}","value":"AAAA","ignore_value":true}`),
+  ].map(async (request: () => Promise<unknown>) => {
+    const begun = performance.now();
+    const errors = await Promise.all(Array.from({ length: 6 }, request));
+    expect(errors).toEqual(Array(6).fill(expect.stringContaining("value is provided")));
+    expect(performance.now() - begun).toBeGreaterThan(450);
+  });
+  await Promise.all(repeats);
 
   const [first, second] = [client.watch(), client.watch()];
   for (const stream of [first, first, second]) await stream.created(KEY);

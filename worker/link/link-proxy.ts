@@ -35,6 +35,7 @@ import { readPostedBatch } from "./posted-batch.ts";
 import { startsWithUnavailable, isPeerUnavailable } from "./peer-unavailable.ts";
 import { acceptIdle, answerKeepAlive } from "../leases/hub-renewals.ts";
 import { HttpError } from "../http/problem.ts";
+import { paceRefusal } from "../http/refusals.ts";
 import {
   demandSockets,
   openSocket,
@@ -235,10 +236,14 @@ class LinkRelay {
     if (!(data instanceof ArrayBuffer)) throw new WireError("frames are binary messages");
     const batch = new Uint8Array(data);
     if (batch.length > LIMITS.frameBytesMax) throw new WireError("the batch is too large");
+    let hasRefused = false;
     for (const part of batchParts(batch, this.#exchange.config.itemLimit)) {
       await this.#handlePart(part);
       if (this.#ended) return;
+      hasRefused ||= part.refused.length > 0;
     }
+    // The link's next batch waits meanwhile.
+    if (hasRefused) await paceRefusal(batch.length);
   }
 
   async #handlePart(part: BatchPart): Promise<void> {

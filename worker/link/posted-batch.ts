@@ -11,6 +11,7 @@ import { isLinkWrite, type LinkReplyFrame } from "../../shared/wire/link.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBodyAfter } from "../http/body.ts";
 import { HttpError } from "../http/problem.ts";
+import { paceRefusal } from "../http/refusals.ts";
 import { LinkGuard } from "./link-guard.ts";
 
 /** A hello with the largest token ends within this many bytes. */
@@ -54,9 +55,11 @@ async function authorizeBatch(
   });
   const replies: LinkReplyFrame[] = [];
   let [hasWrite, isIdempotent, hellos] = [false, true, 1];
+  let hasRefused = false;
   for (const { frames, refused } of batchParts(batch, config.itemLimit)) {
     const sorted = await guard.sort(frames.slice(hellos), Date.now());
     hellos = 0;
+    hasRefused ||= refused.length > 0;
     for (const reply of [...refused, ...sorted.replies]) replies.push(reply);
     for (const frame of sorted.onward) {
       encoded.push(encodeCallFrame(frame));
@@ -65,6 +68,7 @@ async function authorizeBatch(
       isIdempotent &&= frame.identity !== undefined;
     }
   }
+  if (hasRefused) await paceRefusal(batch.length);
   const review = guard.isReviewing ? (answer: Bytes) => guard.review(answer) : undefined;
   return { body: joinFrames(encoded), replies, review, hasWrite, isIdempotent };
 }

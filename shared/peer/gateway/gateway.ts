@@ -10,6 +10,7 @@ import { RpcError, STATUS } from "../../api/errors.ts";
 import { parseTimeout } from "../../api/grpc-timeout.ts";
 import { HTTP_STATUS } from "../../api/http-status.ts";
 import { requestFromJson } from "../../api/message-json.ts";
+import { RefusalPacer, isRefusal } from "../../api/refusal-pacer.ts";
 import { textOf } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { messageOf } from "../../base/message-of.ts";
@@ -51,6 +52,7 @@ export function serveGateway<Request extends PushedRequest>(
 ): Gateway<Request> {
   const { runtime } = options;
   const jsonBytesMax = jsonBytesMaxOf(options.requestBytesMax);
+  const refusals = new RefusalPacer();
   return (request, response) => {
     const refuseUnread = (refusal: { error: RpcError; status?: number }): void =>
       refuseOnceRead(request, response, { ...refusal, jsonBytesMax });
@@ -78,7 +80,7 @@ export function serveGateway<Request extends PushedRequest>(
       return refuseUnread({ error: new RpcError("unimplemented", text) });
     }
     const call = new GatewayCall(request, response, { runtime, milliseconds, jsonBytesMax });
-    if (method.kind === "unary") void serveUnary(method, call);
+    if (method.kind === "unary") void serveUnary(method, call, refusals);
     else serveStream(method, call);
   };
 }
@@ -100,7 +102,7 @@ class GatewayCall {
   readonly response: PushedResponse;
   readonly runtime: GatewayRuntime<PushedRequest>;
   readonly jsonBytesMax: number;
-  readonly #deadline: number;
+  readonly deadline: number;
   #cancelTimer: (() => void) | undefined;
 
   constructor(
@@ -112,13 +114,13 @@ class GatewayCall {
     this.response = response;
     this.runtime = options.runtime;
     this.jsonBytesMax = options.jsonBytesMax;
-    this.#deadline = this.runtime.now() + options.milliseconds;
+    this.deadline = this.runtime.now() + options.milliseconds;
   }
 
   /** The services' context. At the deadline `expire` responds, and the services see a cancellation. */
   context(expire: (error: RpcError) => void): CallContext {
     const context = callOf(this.request, this.response, this.runtime);
-    const left = Math.max(0, this.#deadline - this.runtime.now());
+    const left = Math.max(0, this.deadline - this.runtime.now());
     // No timer can wait that long: the call has no deadline.
     if (left > LIMITS.timerMillisecondsMax) return context;
     const callbacks: (() => void)[] = [];
@@ -151,10 +153,13 @@ class GatewayCall {
 async function serveUnary(
   method: Extract<ProtoMethod, { kind: "unary" }>,
   call: GatewayCall,
+  refusals: RefusalPacer,
 ): Promise<void> {
-  const { request, response, jsonBytesMax } = call;
+  const { request, response, runtime, jsonBytesMax, deadline } = call;
+  let bytes = 0;
   try {
     const body = await readBody(request, jsonBytesMax);
+    bytes = body?.length ?? jsonBytesMax;
     if (body === undefined) {
       const text = `the request is longer than ${jsonBytesMax} bytes`;
       throw new RpcError("resourceExhausted", text);
@@ -167,10 +172,14 @@ async function serveUnary(
     const long = method.longMessage?.(answer);
     response.writeHead(200, JSON_HEADERS);
     if (long === undefined) response.end(JSON.stringify(jsonOf(method, answer)));
-    else await sendLongJson(method.output, long, response, call.runtime);
+    else await sendLongJson(method.output, long, response, runtime);
   } catch (error) {
     call.over();
-    refuse(response, rpcErrorOf(error));
+    const failure = rpcErrorOf(error);
+    const isPaced = isRefusal(STATUS[failure.status]);
+    const delay = isPaced ? refusals.delay({ bytes, deadline }, runtime.now()) : 0;
+    if (delay === 0) refuse(response, failure);
+    else runtime.schedule(delay, () => refuse(response, failure));
   }
 }
 

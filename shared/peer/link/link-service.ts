@@ -73,6 +73,8 @@ export interface LinkOptions {
   accepts(secret: string): boolean;
   /** The port answers `LINK_PING`. */
   readonly answersPings?: boolean | undefined;
+  /** Reports a batch of this size that had a call with too many items, or that ended the session. */
+  refused?(bytes: number): void;
 }
 
 /** An idle session as plain data, so that its host can hibernate with the socket open. */
@@ -206,6 +208,7 @@ class Session implements LinkSession {
 
   receive(batch: Bytes): void {
     if (!this.#open) return;
+    let hasRefused = false;
     try {
       if (batch.length > LIMITS.frameBytesMax) {
         throw new WireError(`a batch holds at most ${LIMITS.frameBytesMax} bytes`);
@@ -214,12 +217,14 @@ class Session implements LinkSession {
         if (refused.length > 0 && !this.#greeted) throw new WireError("a link begins with hello");
         for (const frame of frames) if (this.#open) this.#handle(frame);
         for (const reply of refused) this.#reply(reply);
-        if (!this.#open) return;
+        hasRefused ||= refused.length > 0;
+        if (!this.#open) break;
       }
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       this.#bye(LINK_CLOSE.protocolError, new RpcError("invalidArgument", error.message));
     }
+    if (hasRefused || !this.#open) this.#options.refused?.(batch.length);
   }
 
   save(): SavedLink | undefined {

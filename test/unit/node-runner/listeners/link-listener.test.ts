@@ -97,6 +97,28 @@ test("a POST of one batch is answered with one batch", async () => {
   expect(frames.map((frame) => frame.kind)).toEqual(["welcome", "result"]);
 });
 
+test("refused batches of many items delay their errors, or a WebSocket's next batch", async () => {
+  const request = { method: "leaseKeepAlive", ids: Array<bigint>(100_001).fill(1n) } as const;
+  const large = encodeCallFrame({ ...askStatus, kind: "call", request });
+  const body = joinFrames([encodeCallFrame(hello()), large]);
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/link`);
+  await once(socket, "open");
+  const exchange = async (batch: Uint8Array): Promise<string[]> => {
+    socket.send(batch);
+    const [reply] = (await once(socket, "message")) as [Buffer];
+    return decodeReplyBatch(reply).map(({ kind }) => kind);
+  };
+  const begun = performance.now();
+  await Promise.all(
+    [...Array<Uint8Array>(4).fill(body), new Uint8Array(1e5)].map((each) => post(each)),
+  );
+  expect(performance.now() - begun).toBeGreaterThan(240);
+  expect(await exchange(body)).toEqual(["welcome", "error"]);
+  expect(await exchange(batchOf(askStatus))).toEqual(["result"]);
+  expect(performance.now() - begun).toBeGreaterThan(490);
+  socket.terminate();
+});
+
 test("a WebSocket carries frames, and text or broken frames close it alone", async () => {
   const closeOf = async (message: string | Uint8Array): Promise<number> => {
     const socket = new WebSocket(`ws://127.0.0.1:${port}/link`);
