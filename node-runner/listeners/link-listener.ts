@@ -176,7 +176,8 @@ export class LinkListener {
     const refused = (bytes: number): void => void (delay = this.#delayRefusal(bytes));
     const exchange = exchangeLink(this.#services, body, { ...this.#link, from, defer, refused });
     response.on("close", () => exchange.cancel());
-    (delay === 0 ? exchange.answer : exchange.answer.finally(() => sleep(delay)))
+    const due = delay === 0 ? undefined : Promise.allSettled([exchange.answer, sleep(delay)]);
+    (due?.then(() => exchange.answer) ?? exchange.answer)
       .then((batches) => {
         const answer = joinBatches(batches);
         response.writeHead(200, {

@@ -3,7 +3,7 @@
  * `request-items.ts`, so that the testing cluster needs neither protobuf's code nor its types.
  */
 import { ScalarType, type DescField, type DescMessage } from "@bufbuild/protobuf";
-import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import { BinaryReader } from "@bufbuild/protobuf/wire";
 import type { Bytes } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
 import {
@@ -13,6 +13,7 @@ import {
   tooManyItems,
   tooManyTxnItems,
 } from "./request-items.ts";
+import { LENGTH_DELIMITED, VARINT } from "./wire-format.ts";
 
 /** Throws an `RpcError` if a request of this type has too many items. A string is JSON. */
 export function checkItems(schema: DescMessage, request: Bytes | string, limit: ItemLimit): void {
@@ -34,23 +35,29 @@ export function protobufExceeds(schema: DescMessage, bytes: Bytes, itemsMax: num
     if (depth > LIMITS.messageDepthMax) throw new Error("the message is nested too deeply");
     // The reader's `tag` and `skip` allocate, which would take most of the time.
     while (reader.pos < end && items <= itemsMax) {
+      const start = reader.pos;
       const tag = reader.uint32();
-      const wireType: WireType = tag & 7;
+      const wireType = tag & 7;
       const field = fields[tag >>> 3];
       items += 1;
       if (field !== undefined && wireType !== field.wireType) {
-        if (!field.isList || wireType !== WireType.LengthDelimited) {
+        if (!field.isList || wireType !== LENGTH_DELIMITED) {
           // protobuf-es would read the field by its declared type, and so see other items than these.
           throw new Error(`the field ${field.name} has the wrong wire type`);
         }
         // The numbers of a packed list take a byte or more each.
         items += reader.bytes().length;
-      } else if (wireType === WireType.LengthDelimited) {
+      } else if (wireType === LENGTH_DELIMITED) {
         const fieldEnd = reader.uint32() + reader.pos;
         if (field?.fields === undefined) reader.pos = fieldEnd;
         else count(field.fields, fieldEnd, depth + 1);
-      } else if (wireType === WireType.Varint) reader.uint32();
-      else reader.skip(wireType, tag >>> 3);
+      } else if (wireType === VARINT) {
+        reader.uint32();
+      } else {
+        reader.pos = start;
+        const [number, unusual] = reader.tag();
+        reader.skip(unusual, number);
+      }
     }
   };
   count(fieldTable(schema), bytes.length, 0);
@@ -62,7 +69,7 @@ type FieldTable = readonly (CountedField | undefined)[];
 
 interface CountedField {
   readonly name: string;
-  readonly wireType: WireType;
+  readonly wireType: number;
   readonly isList: boolean;
   /** Set if the field is a message. */
   readonly fields: FieldTable | undefined;
@@ -88,8 +95,8 @@ function fieldTable(schema: DescMessage): FieldTable {
 }
 
 /** The requests that are served have no numbers of fixed width. */
-function wireTypeOf({ message, scalar }: DescField): WireType {
+function wireTypeOf({ message, scalar }: DescField): number {
   const hasLength =
     message !== undefined || scalar === ScalarType.BYTES || scalar === ScalarType.STRING;
-  return hasLength ? WireType.LengthDelimited : WireType.Varint;
+  return hasLength ? LENGTH_DELIMITED : VARINT;
 }
