@@ -13,6 +13,7 @@ import { existsSync } from "node:fs";
 import { textOf, utf8 } from "../../shared/base/bytes.ts";
 import { replaceFile } from "../files/replace-file.ts";
 import type { Files } from "../files/files.ts";
+import { readFile } from "../files/read-file.ts";
 import type { LogIdentity } from "../wal/layout.ts";
 
 /** Increases when older versions can no longer use the directory. */
@@ -56,26 +57,18 @@ export function readIdentity(files: Files, dataDir: string): DirectoryIdentity |
         `${restoringPath(dataDir)} to start with an empty store`,
     );
   }
-  const file = files.open(path, { create: false });
-  try {
-    const { format, cluster, member, token, snapshot } = parse(
-      path,
-      textOf(file.read(0, file.size())),
+  const { format, cluster, member, token, snapshot } = parse(path, textOf(readFile(files, path)));
+  if (format !== DATA_DIRECTORY_FORMAT) {
+    throw new DataDirectoryError(
+      `${dataDir} has format ${format}; this version reads ${DATA_DIRECTORY_FORMAT}: a newer version wrote it`,
     );
-    if (format !== DATA_DIRECTORY_FORMAT) {
-      throw new DataDirectoryError(
-        `${dataDir} has format ${format}; this version reads ${DATA_DIRECTORY_FORMAT}: a newer version wrote it`,
-      );
-    }
-    const ids = { clusterId: BigInt(`0x${cluster}`), memberId: BigInt(`0x${member}`) };
-    return {
-      ...ids,
-      ...(token !== undefined && { token }),
-      ...(snapshot !== undefined && { restoredFrom: snapshot }),
-    };
-  } finally {
-    file.close();
   }
+  const ids = { clusterId: BigInt(`0x${cluster}`), memberId: BigInt(`0x${member}`) };
+  return {
+    ...ids,
+    ...(token !== undefined && { token }),
+    ...(snapshot !== undefined && { restoredFrom: snapshot }),
+  };
 }
 
 function etcdDirectoryMessage(dataDir: string): string {

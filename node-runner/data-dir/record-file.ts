@@ -4,6 +4,7 @@
  */
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
 import type { Files } from "../files/files.ts";
+import { readFile } from "../files/read-file.ts";
 import { replaceFile } from "../files/replace-file.ts";
 import { memberPath } from "./identity.ts";
 
@@ -14,15 +15,7 @@ export function recordPath(dataDir: string): string {
 export function recordFile(files: Files, dataDir: string): RecordStore {
   const path = recordPath(dataDir);
   return {
-    read() {
-      if (!files.exists(path)) return undefined;
-      const file = files.open(path, { create: false });
-      try {
-        return file.read(0, file.size());
-      } finally {
-        file.close();
-      }
-    },
+    read: () => (files.exists(path) ? readFile(files, path) : undefined),
     write: (record) => replaceFile(files, path, record),
   };
 }

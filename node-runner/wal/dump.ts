@@ -5,6 +5,7 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Files } from "../files/files.ts";
+import { readFile } from "../files/read-file.ts";
 import type { Item } from "./layout.ts";
 import {
   RECORD_HEADER_BYTES,
@@ -58,12 +59,7 @@ export function* dumpLog(files: Files, directory: string): Generator<Finding, vo
         damage: true,
       });
     }
-    const file = files.open(path, { create: false });
-    try {
-      yield* walk.segment(path, file.read(0, file.size()), place === names.length - 1);
-    } finally {
-      file.close();
-    }
+    yield* walk.segment(path, readFile(files, path), place === names.length - 1);
   }
 }
 

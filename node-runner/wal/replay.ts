@@ -4,6 +4,7 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Files } from "../files/files.ts";
+import { readFile } from "../files/read-file.ts";
 import type { Item, LogIdentity, SegmentStart } from "./layout.ts";
 import {
   RECORD_HEADER_BYTES,
@@ -69,7 +70,7 @@ export function replay(
   const reader = new SegmentReader(options, visit);
   const paths = segmentPaths(options);
   for (const [place, path] of paths.entries()) {
-    const segment = { path, bytes: readWhole(options.files, path) };
+    const segment = { path, bytes: readFile(options.files, path) };
     if (!reader.read(segment)) return reader.end(paths.slice(place));
   }
   return reader.end([]);
@@ -85,15 +86,6 @@ function segmentPaths(options: { files: Files; directory: string }): readonly st
     throw new WalDamageError(what, { path: `${directory}/${name}`, offset: 0 });
   }
   return names.map((name) => `${directory}/${name}`);
-}
-
-function readWhole(files: Files, path: string): Bytes {
-  const file = files.open(path, { create: false });
-  try {
-    return file.read(0, file.size());
-  } finally {
-    file.close();
-  }
 }
 
 class SegmentReader {
@@ -204,7 +196,7 @@ class SegmentReader {
     if (rest.length > 1) throw this.#damage(rest, `${rest.length} later segments exist`);
     if (this.#last !== undefined) this.#assertNoRecord(rest, this.#last, this.#position);
     for (const path of rest) {
-      const bytes = readWhole(this.#files, path);
+      const bytes = readFile(this.#files, path);
       if (this.#salt !== undefined) this.#assertNoRecord(rest, { path, bytes }, 0);
       else if (hasSecondRecord(bytes)) throw this.#damage(rest, "there are records after it");
     }
