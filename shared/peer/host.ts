@@ -45,6 +45,11 @@ export interface Host {
    * batches.
    */
   defer(callback: () => void): void;
+  /**
+   * Runs `callback` at the end of the current event. A host offers it if every `defer` costs an
+   * event of its own. The member then uses it where waiting would not enlarge a batch.
+   */
+  readonly endOfEvent?: ((callback: () => void) => void) | undefined;
   /** Unpredictable bytes, for ids and seeds. */
   randomBytes(count: number): Bytes;
   sha256(): Hasher;

@@ -34,6 +34,7 @@ export function createDurableHost(options: DurableHostOptions): Host {
     wallClock: () => Date.now(),
     schedule: (milliseconds, callback) => timers.after(milliseconds, callback),
     defer: (callback) => timers.defer(callback),
+    endOfEvent: (callback) => queueMicrotask(callback),
     randomBytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
     sha256() {
       const hash = createHash("sha256");

@@ -147,7 +147,7 @@ export class StubTransport implements PeerTransport {
     return frame.messages;
   }
 
-  /** Resolves with what is sent to the member in the consensus turn that is now due. */
+  /** Resolves with what is sent to the member in the consensus turn that ends this event. */
   #response(to: NodeId): Promise<readonly Bytes[]> {
     this.#responders.get(to)?.([]);
     return new Promise((resolve) => {
@@ -156,7 +156,7 @@ export class StubTransport implements PeerTransport {
         resolve(frames);
       };
       this.#responders.set(to, respond);
-      this.#timers.defer(() => respond([]));
+      queueMicrotask(() => respond([]));
     });
   }
 

@@ -109,6 +109,7 @@ export class Consensus {
   #held: Message[] | undefined;
   #isSuspended = false;
   #turnPending = false;
+  #turnEndsEvent = false;
   #inTurn = false;
   #stopped = false;
   #awaitsBackend = false;
@@ -304,7 +305,9 @@ export class Consensus {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
     this.#requested();
     this.#confirmations.join(owner, this.#deadline(this.#host.now(), timeoutMilliseconds));
-    this.#turnSoon();
+    // Reads wait for each other only if others are in flight already.
+    if (this.#confirmations.roundCount === 0 && !this.#turnPending) this.#turnAtOnce();
+    else this.#turnSoon();
   }
 
   /**
@@ -312,7 +315,10 @@ export class Consensus {
    * is installed.
    */
   receive(messages: readonly Message[]): void {
-    this.with(() => this.#step(messages));
+    if (this.#stopped) return;
+    this.#resume();
+    this.#guard(() => this.#step(messages));
+    this.#turnAtOnce();
   }
 
   #step(messages: readonly Message[]): void {
@@ -437,6 +443,17 @@ export class Consensus {
     this.#turnPending = true;
     this.#host.defer(() => {
       this.#turnPending = false;
+      this.#turn();
+    });
+  }
+
+  /** Like `#turnSoon`, but doesn't wait for more input if the host makes that costly. */
+  #turnAtOnce(): void {
+    if (this.#host.endOfEvent === undefined) return this.#turnSoon();
+    if (this.#turnEndsEvent || this.#inTurn) return;
+    this.#turnEndsEvent = true;
+    this.#host.endOfEvent(() => {
+      this.#turnEndsEvent = false;
       this.#turn();
     });
   }
