@@ -121,6 +121,16 @@ describe("a store created with the defaults", { timeout: 180_000 }, () => {
     expect([await get("second"), await fault("calls/")]).toEqual(["second", before]);
   });
 
+  test("gets its calls by RPC, or by POST while it runs an earlier release", async () => {
+    const before = Number(await fault("fetches/"));
+    await jsonOf(await put("by-rpc"));
+    expect([await get("by-rpc"), await fault("fetches/")]).toEqual(["by-rpc", before]);
+    await fault("older/");
+    await jsonOf(await put("by-post"));
+    expect([await get("by-post"), await fault("fetches/")]).toEqual(["by-post", before + 2]);
+    await deploy();
+  });
+
   test.each<[unknown, number, string]>([
     [{ count: 0 }, 400, "from 1 to 7"],
     [{ voters: 3 }, 400, 'unknown field "voters"'],

@@ -111,6 +111,7 @@ function evictable(
     if (typeof method !== "function") continue;
     Object.defineProperty(Evictable.prototype, name, {
       value(this: Evictable, ...values: unknown[]): unknown {
+        if (name === "link" && this.pending.isStill) return undefined;
         if (name === "fetch" && this.pending.isStill) return new Response(null, { status: 503 });
         return owner.run(this.pending, () => method.apply(this.inner, values) as unknown);
       },

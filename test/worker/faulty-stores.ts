@@ -85,15 +85,24 @@ export class PeerObject extends Peer {
     return super.manage(...call);
   }
 
+  override async link(...call: Parameters<Peer["link"]>): ReturnType<Peer["link"]> {
+    await this.#arrive();
+    return super.link(...call);
+  }
+
   override async fetch(request: Request): Promise<Response> {
+    await this.#arrive();
+    const isHeld = held.has(this.ctx.id.name ?? "") && request.headers.has("upgrade");
+    return isHeld ? new Response(null, { status: 503 }) : super.fetch(request);
+  }
+
+  async #arrive(): Promise<void> {
     enter(this.ctx);
     if (far.has(this.ctx.id.name ?? "")) await scheduler.wait(FAR_MILLISECONDS);
     const trip = trips.get(this.ctx.id.name ?? "");
     if (trip !== undefined && (trip.at -= 1) === 0) {
       await Promise.allSettled([objectNamed(this.env, trip.victim).restart()]);
     }
-    const isHeld = held.has(this.ctx.id.name ?? "") && request.headers.has("upgrade");
-    return isHeld ? new Response(null, { status: 503 }) : super.fetch(request);
   }
 }
 

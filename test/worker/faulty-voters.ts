@@ -6,6 +6,8 @@
  *   crash/<n>        about one in n control calls restarts its object before it responds; 0 ends that
  *   tables/<object>  responds with the names of the object's tables
  *   calls/           responds with the number of control calls so far
+ *   fetches/         responds with the number of calls of `fetch` so far
+ *   older/           removes the method `link`, which earlier releases lack, until the next deploy
  *
  * Local workerd runs the Worker and its objects in one isolate, so they share this module's state.
  */
@@ -19,6 +21,7 @@ export { LeaseHub, Replica, StoreEntrypoint } from "../../worker/index.ts";
 const down = new Set<string>();
 let crashEvery = 0;
 let controlCalls = 0;
+let fetches = 0;
 
 export class PeerObject extends Peer {
   async wipe(): Promise<void> {
@@ -46,7 +49,13 @@ export class PeerObject extends Peer {
 
   override fetch(request: Request): Promise<Response> {
     this.#check();
+    fetches += 1;
     return super.fetch(request);
+  }
+
+  override link(...call: Parameters<Peer["link"]>): ReturnType<Peer["link"]> {
+    this.#check();
+    return super.link(...call);
   }
 
   override deliver(...call: Parameters<Peer["deliver"]>): ReturnType<Peer["deliver"]> {
@@ -70,6 +79,10 @@ export default {
     if (action === undefined) return app.fetch(request, env, context);
     const objects = env.PEER as unknown as DurableObjectNamespace<PeerObject>;
     if (action === "tables") return Response.json(await objects.getByName(argument).tables());
+    if (action === "fetches") return Response.json(fetches);
+    if (action === "older") {
+      for (const { prototype } of [Peer, PeerObject]) Reflect.deleteProperty(prototype, "link");
+    }
     if (action === "crash") crashEvery = Number(argument);
     if (action === "up") down.delete(argument);
     if (action === "down") down.add(argument);

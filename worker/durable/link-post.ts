@@ -1,8 +1,8 @@
 /**
- * Serves one POSTed batch of link calls in a Durable Object. The edge's HTTP API and `openStore`
- * send every call this way.
+ * Serves one batch of link calls in a Durable Object, by RPC or by POST. The edge's HTTP API and
+ * `openStore` send every call this way.
  *
- * **The response needs no fence row** (`fence.ts`). A POST is an event of its own, and Cloudflare
+ * **The response needs no fence row** (`fence.ts`). A batch is an event of its own, and Cloudflare
  * checks that an instance is the current one when an event starts. That is after the caller sent
  * the request, so:
  *
@@ -14,6 +14,7 @@
  *
  * Messages on an open socket and timers don't get that check, so their outputs stay fenced.
  */
+import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { exchangeLink } from "../../shared/peer/link/link-exchange.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
@@ -28,15 +29,20 @@ const accepts = (): boolean => true;
 /** No more input can join this batch, so its reply need not wait for another event. */
 const defer = (run: () => void): void => void Promise.resolve().then(run);
 
-/** Throws `HttpError`. */
-export async function serveLinkPost(
+/** Returns the batch of replies. Throws `WireError`. */
+export async function serveBatch(
   { clusterId, memberId, peer }: LinkNode,
-  request: Request,
-): Promise<Response> {
+  batch: Bytes,
+): Promise<Bytes> {
+  const options = { clusterId, memberId, accepts, defer };
+  return joinBatches(await exchangeLink(peer.services, batch, options).answer);
+}
+
+/** Throws `HttpError`. */
+export async function serveLinkPost(node: LinkNode, request: Request): Promise<Response> {
   const batch = await readBody(request, LIMITS.frameBytesMax);
   try {
-    const options = { clusterId, memberId, accepts, defer };
-    return new Response(joinBatches(await exchangeLink(peer.services, batch, options).answer), {
+    return new Response(await serveBatch(node, batch), {
       headers: { "content-type": "application/cbor", "cache-control": "no-store" },
     });
   } catch (error) {

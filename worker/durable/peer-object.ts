@@ -1,6 +1,6 @@
 /**
  * The Durable Object of a member. Its name says whether it is a voter of a serverless store, a member
- * beside Node members, or the controller of a named store. The edge calls `fetch`, voters call each
+ * beside Node members, or the controller of a named store. The edge calls `link` and `fetch`, voters call each
  * other's `deliver`, `ask` and `stream`, and Node members connect to `/raft`.
  *
  * An idle voter holds no timer and its sockets hibernate, so the platform may evict it. A request, a
@@ -42,6 +42,7 @@ import { readCallerLimits } from "../auth/limit-settings.ts";
 import { requestBytesMaxOf, serverlessOf, tickOf, txnOpsMaxOf } from "./serverless-config.ts";
 import { readStorageSettings } from "./storage-settings.ts";
 import type { Delivery, PeerStub } from "./stub-transport.ts";
+import type { LinkResult } from "./voter-control.ts";
 import { Voter, type ControlCall } from "./voter.ts";
 
 /** The delay before a failed start is retried. A store with one voter is unavailable meanwhile. */
@@ -132,6 +133,11 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
       onFatal: parts.onFatal,
       start: (seat) => startPeerNode({ ...parts, ...seat, tickMilliseconds, sleep: this.#sleep }),
     });
+  }
+
+  /** See `ControlStub.link`. */
+  async link(batch: Bytes): Promise<LinkResult | undefined> {
+    return this.#restore?.isServing === true ? this.#voter?.link(batch) : undefined;
   }
 
   deliver(from: string, frame: Bytes, version?: number): Promise<Delivery | void> {
@@ -247,5 +253,3 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
     return this.#ownVoter.receiver;
   }
 }
-
-/** Formats a log line. Ids have 64 bits, which JSON's numbers can't hold. */

@@ -1,4 +1,5 @@
-/** The calls of `PeerObject.control`, by which the edge and the voters manage a store's membership. */
+/** The edge's calls of a voter: `link` for clients' requests, and `control` to manage the membership. */
+import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Roster, Seat } from "./roster.ts";
 
 /** The status of a response from an object that is not a voter. The request had no effect. */
@@ -9,6 +10,12 @@ export const VOTERS_HEADER = "x-quorate-voters";
 
 /** The response header that lists their regions, in the same order. An unknown one is empty. */
 export const REGIONS_HEADER = "x-quorate-regions";
+
+/** The values of those two headers. */
+export type VoterList = readonly [voters: string, regions: string];
+
+/** A batch of replies. A store with several voters lists them after it. */
+export type LinkResult = readonly [replies: Bytes, listed?: VoterList | undefined];
 
 export type MemberChange =
   | { readonly kind: "add" | "promote" | "remove"; readonly seat: Seat }
@@ -74,5 +81,11 @@ export type ControlCall<Kind extends ControlKind = ControlKind> = {
 }[Kind];
 
 export interface ControlStub {
+  /**
+   * Serves a hello and at most one call, like `POST /link` but for less CPU. Returns undefined if
+   * the object is not a running voter or the batch is malformed. The call has then had no effect,
+   * and the same POST finds the voters, creates the store or says what is wrong.
+   */
+  link(batch: Bytes): Promise<LinkResult | undefined>;
   control(call: ControlCall): Promise<unknown>;
 }

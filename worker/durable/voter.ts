@@ -8,13 +8,16 @@
  * redirects its callers to the other voters. In a named store, every voter is enlisted, and only with
  * its controller's consent.
  */
+import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { DataLostError } from "../../shared/peer/admission/admission.ts";
 import { MemberRemovedError } from "../../shared/peer/consensus/membership-keeper.ts";
 import type { Host } from "../../shared/peer/host.ts";
+import { WireError } from "../../shared/wire/cbor.ts";
 import { HttpError } from "../http/problem.ts";
 import { refuseSocket, type LinkSocket } from "../stores/refusal.ts";
 import { GONE, notReadyError } from "../stores/store-entry.ts";
+import { serveBatch } from "./link-post.ts";
 import type { PeerNode, PeerNodeOptions } from "./peer-node.ts";
 import {
   addressOf,
@@ -32,7 +35,7 @@ import { readStorageSettings } from "./storage-settings.ts";
 import { failuresOf, StoreObjects, witnessesAnd, type Target } from "./store-objects.ts";
 import type { PeerStub } from "./stub-transport.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "./voter-control.ts";
-import type { ControlCall, VoterStatus } from "./voter-control.ts";
+import type { ControlCall, LinkResult, VoterList, VoterStatus } from "./voter-control.ts";
 import { changeMembers, statusOf } from "./voter-members.ts";
 import { readRecord, writeRecord, type VoterRecord } from "./voter-record.ts";
 import { votersIn } from "./voters.ts";
@@ -116,19 +119,44 @@ export class Voter {
 
   /** The member that serves a client's request; the first request creates the store. Throws `HttpError`. */
   async serving(): Promise<PeerNode> {
-    if (this.#node !== undefined && this.#isAnnounced) return this.#node;
+    const running = this.#servingNode;
+    if (running !== undefined) return running;
     this.#opening ??= this.#open().finally(() => (this.#opening = undefined));
     return this.#opening;
   }
 
-  /** Tells the edge who and where the voters are, so that it can choose and fail over without a lookup. */
+  /** See `ControlStub.link`. */
+  async link(batch: Bytes): Promise<LinkResult | undefined> {
+    const node = this.#servingNode;
+    if (node === undefined) return undefined;
+    this.noteUse();
+    try {
+      return [await serveBatch(node, batch), this.#listed];
+    } catch (error) {
+      if (error instanceof WireError) return undefined;
+      throw error;
+    }
+  }
+
+  /** Adds the list of voters to a response. */
   annotate(response: Response): Response {
-    const roster = this.#record?.roster;
-    if (response.ok && roster !== undefined && roster.seats.length > 1) {
-      response.headers.set(VOTERS_HEADER, voterNumbers(roster).join());
-      response.headers.set(REGIONS_HEADER, voterRegions(roster).join());
+    const listed = response.ok ? this.#listed : undefined;
+    if (listed !== undefined) {
+      response.headers.set(VOTERS_HEADER, listed[0]);
+      response.headers.set(REGIONS_HEADER, listed[1]);
     }
     return response;
+  }
+
+  get #servingNode(): PeerNode | undefined {
+    return this.#isAnnounced ? this.#node : undefined;
+  }
+
+  /** Who and where the voters are, so that the edge can choose and fail over without a lookup. */
+  get #listed(): VoterList | undefined {
+    const roster = this.#record?.roster;
+    if (roster === undefined || roster.seats.length < 2) return undefined;
+    return [voterNumbers(roster).join(), voterRegions(roster).join()];
   }
 
   /** Records that a client has used a named store. */

@@ -47,7 +47,11 @@ export class ObjectRestore {
 
   /** Throws 503 while the member is stopped: its backend may hold rows that are not committed. */
   assertServing(): void {
-    if (this.#coordinator.participant.isStopped) throw new HttpError(503, COMPLETING);
+    if (!this.isServing) throw new HttpError(503, COMPLETING);
+  }
+
+  get isServing(): boolean {
+    return !this.#coordinator.participant.isStopped;
   }
 
   owns(request: Request): boolean {

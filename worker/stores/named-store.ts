@@ -5,6 +5,7 @@
  */
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeCluster } from "../../shared/api/stores.ts";
+import type { Bytes } from "../../shared/base/bytes.ts";
 import { followedOf } from "../config.ts";
 import type { EdgeEnv } from "../config.ts";
 import { routeOf } from "../durable/object-url.ts";
@@ -77,6 +78,20 @@ export class NamedStore {
     const spec = storeSpec(this.#env, { tenant });
     const call = { kind: "create", spec, isImplicit: true } as const;
     return this.#adopt((await callController(this.#env, this.name, call)).entry);
+  }
+
+  /** Like `VoterRing.link`. A store that isn't known to be ready is left to `fetch`. */
+  async link(url: string, batch: Bytes, caller: StoreCaller): Promise<Bytes | undefined> {
+    const generation = this.readyEntry?.generation;
+    if (generation === undefined || !caller.mayUse(generation)) return undefined;
+    let isDeclined = false;
+    try {
+      const replies = await this.ring.link(url, batch);
+      isDeclined = replies === undefined;
+      return replies;
+    } finally {
+      if (!isDeclined) caller.used(generation);
+    }
   }
 
   /** Sends an authorized request to a voter, or to the controller if the store is not ready. */

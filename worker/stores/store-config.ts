@@ -123,7 +123,10 @@ export function storeConfig(
     store: access,
     endpoints: ring,
     lanes: store.lanes,
-    platform: platformOf(env, { fetch: (url, init) => store.fetch(url, init, access) }),
+    platform: platformOf(env, {
+      fetch: (url, init) => store.fetch(url, init, access),
+      link: (url, batch) => store.link(url, batch, access),
+    }),
     get peers() {
       return ring.urls;
     },

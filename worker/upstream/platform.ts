@@ -6,17 +6,18 @@
 import { LIMITS } from "../../shared/base/limits.ts";
 import { fetcherPlatform } from "../../shared/sdk/client/fetcher.ts";
 import { defaultPlatform } from "../../shared/sdk/client/platform.ts";
-import type { ClientPlatform } from "../../shared/sdk/client/platform.ts";
+import type { ClientPlatform, FetchLike } from "../../shared/sdk/client/platform.ts";
 import { hostedObjectOf } from "../durable/hosted-members.ts";
 import { objectNameAt } from "../durable/roster.ts";
 import { voterAt, type ServerlessEnv } from "../durable/serverless-config.ts";
+import { blobOf } from "../durable/sql.ts";
 import { partsOfName, replicaCluster, replicaNameOf } from "../replica/followed.ts";
 import { clusterEnv } from "../stores/cluster-env.ts";
 import { VoterRing } from "../voters/voter-ring.ts";
 import { jurisdictionOf } from "./location.ts";
 import { stubNamed } from "./stubs.ts";
 import type { ObjectNamespace } from "./stubs.ts";
-import { headWithin } from "./timers.ts";
+import { headWithin, untilAborted } from "./timers.ts";
 
 /** The Durable Object binding of the replicas. */
 export interface ReplicaEnv {
@@ -49,7 +50,7 @@ function sharedPlatform(): ClientPlatform {
 /** `ring`: the voters of the serverless store, if the edge has one. */
 export function platformOf(
   env: ServerlessEnv & ReplicaEnv & NetworkEnv,
-  ring?: Pick<VoterRing, "fetch">,
+  ring?: Pick<VoterRing, "fetch" | "link">,
 ): EdgePlatform {
   const platform = sharedPlatform();
   const request = (url: string, init: RequestInit): Promise<Response> => {
@@ -62,6 +63,14 @@ export function platformOf(
     const jurisdiction = jurisdictionOf(clusterEnv(env, voterAt(url)?.cluster));
     return stubNamed(env.PEER, object, { jurisdiction }).fetch(url, init);
   };
+  const postBatch: FetchLike = async (url, init) => {
+    const isForVoter = ring !== undefined && url.endsWith("/link") && VoterRing.owns(url);
+    const replies = isForVoter
+      ? await untilAborted(ring.link(url, init.body), init.signal)
+      : undefined;
+    if (replies === undefined) return request(url, init);
+    return { status: 200, arrayBuffer: async () => blobOf(replies) };
+  };
   // An object that hangs must not block callers that could fail over.
   const milliseconds = LIMITS.clientConnectMilliseconds;
   const stubs = fetcherPlatform({
@@ -70,7 +79,7 @@ export function platformOf(
   return {
     ...platform,
     request,
-    fetch: request,
+    fetch: postBatch,
     openSocket: (url) =>
       env.MEMBER_NETWORK === undefined &&
       !VoterRing.owns(url) &&

@@ -9,10 +9,13 @@
  * (`leader-placement.ts`). An HTTP request says where it is from. Calls of `openStore` and of bindings
  * don't, so now and then they probe all voters, and prefer the one that responds first.
  */
+import type { Bytes } from "../../shared/base/bytes.ts";
+import { messageOf } from "../../shared/base/message-of.ts";
 import { Endpoints } from "../../shared/sdk/client/endpoints.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../durable/roster.ts";
 import type { StoreObjects } from "../durable/store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../durable/voter-control.ts";
+import type { VoterList } from "../durable/voter-control.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import { withDeadline } from "../upstream/timers.ts";
 import { distance } from "../upstream/location.ts";
@@ -136,6 +139,24 @@ export class VoterRing extends Endpoints {
     }
   }
 
+  /**
+   * Sends a batch of link frames to the voter in the URL by RPC, and returns the replies. Returns
+   * undefined if the batch had no effect and must be POSTed with `fetch`.
+   */
+  async link(url: string, batch: Bytes): Promise<Bytes | undefined> {
+    const number = Number(RING_URL.exec(url)?.[1]);
+    if (this.#failures >= this.count || !this.#numbers.includes(number)) return undefined;
+    try {
+      const result = await this.objects.stub(this.objects.voter(number)).link(batch);
+      if (result?.[1] !== undefined) this.#heard(result[1]);
+      return result?.[0];
+    } catch (error) {
+      // During a gradual deployment, the voter may still run a release without this method.
+      if (messageOf(error).includes('does not implement the method "link"')) return undefined;
+      throw error;
+    }
+  }
+
   /** Sends a request to the voter in its URL, or to a current voter if that object is none. */
   async fetch(url: string, init: RequestInit): Promise<Response> {
     if (this.#failures >= this.count) await this.#lookUp();
@@ -146,11 +167,7 @@ export class VoterRing extends Endpoints {
       const response = await this.objects.stub(this.objects.voter(number)).fetch(url, init);
       // The response to an upgrade may have no headers.
       const listed = response.status === 101 ? null : response.headers.get(VOTERS_HEADER);
-      if (listed !== null) {
-        const regions = response.headers.get(REGIONS_HEADER) ?? "";
-        const isNews = listed !== this.#listed || regions !== this.#regions;
-        if (isNews) this.#use(listed.split(",").map(Number), regions);
-      }
+      if (listed !== null) this.#heard([listed, response.headers.get(REGIONS_HEADER) ?? ""]);
       if (response.status !== MISDIRECTED) return response;
       if (this.#numbers.includes(number)) this.#failedAt = Date.now();
       refusals.set(number, (JSON.parse(await response.text()) as { title: string }).title);
@@ -158,6 +175,11 @@ export class VoterRing extends Endpoints {
     }
     const remedy = 'see "quorate voters list"';
     return problemResponse(new HttpError(503, `${[...refusals.values()].join("; ")}: ${remedy}`));
+  }
+
+  #heard([listed, regions]: VoterList): void {
+    const isNews = listed !== this.#listed || regions !== this.#regions;
+    if (isNews) this.#use(listed.split(",").map(Number), regions);
   }
 
   /** Moves to the next voter that has not refused, and returns its number. */

@@ -11,11 +11,13 @@ import { MemoryServices } from "../../support/peers/memory-services.ts";
 test("an app that is mounted serves its routes there, and the client", async () => {
   const services = new MemoryServices();
   const link = { clusterId: 1n, memberId: 2n, accepts: () => true, defer: setImmediate };
-  const peer = async (_url: string, { body }: { body: Uint8Array }): Promise<Response> => {
-    const batches = await exchangeLink(services, body, link).answer;
-    return new Response(Uint8Array.from(joinBatches(batches)));
+  const serve = async (batch: Uint8Array) =>
+    Uint8Array.from(joinBatches(await exchangeLink(services, batch, link).answer));
+  const peer = {
+    link: async (batch: Uint8Array) => [await serve(batch)],
+    fetch: async (_url: string, { body }: { body: Uint8Array }) => new Response(await serve(body)),
   };
-  const env = { PEER: { getByName: () => ({ fetch: peer }) }, QUORATE_VOTERS: "1" } as unknown;
+  const env = { PEER: { getByName: () => peer }, QUORATE_VOTERS: "1" } as unknown;
   const app = new Hono<{ Bindings: EdgeEnv }>();
   app.get("/", (context) => context.text("mine"));
   app.mount("/store", createApp({ basePath: "/store" }).fetch);
