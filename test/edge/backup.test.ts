@@ -1,13 +1,20 @@
 /** Serverless stores back up through an R2 binding in local workerd, and are restored through its S3 endpoint. */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { parseLocation } from "../../node-runner/backup/location.ts";
 import { S3Bucket } from "../../node-runner/backup/s3-bucket.ts";
 import type { S3Location } from "../../node-runner/backup/s3-bucket.ts";
 import { startEdge } from "../../node-runner/start/edge.ts";
 import type { RunningEdge } from "../../node-runner/start/edge.ts";
+import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { utf8 } from "../../shared/base/bytes.ts";
 import { BoundBucket } from "../../worker/backup/r2-bucket.ts";
 import { testBucket } from "../support/backup/bucket-conformance.ts";
 import { backupLag, localBucket, quorate, r2Variables } from "../support/backup/commands.ts";
+import { EtcdClient } from "../support/clients/etcd-client.ts";
+import { GrpcChannel } from "../support/clients/rpc-channel.ts";
+import { startQuorate } from "../support/processes/cluster.ts";
+import type { Member } from "../support/processes/cluster.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { answered, FAST, PATIENT } from "./edge.ts";
@@ -130,4 +137,48 @@ test("a store's backup stays in its jurisdiction, and none is created without a 
   const restore = ["backup", "restore", "s3://eu/stores/paris", `--edge=${url}`, "--store=lyon"];
   expect(await quorate(restore, variables)).toMatchObject({ code: 0, err: "" });
   expect(await hashOf("/stores/lyon")).toEqual(await hashOf("/stores/paris"));
+}, 120_000);
+
+test("a member in a Durable Object and a Node member continue each other's backup", async () => {
+  const [memberPort = 0] = await freePorts(1);
+  const memberUrl = `http://127.0.0.1:${memberPort}`;
+  const secret = { QUORATE_PEER_SECRET: "the members' secret", ...KEY };
+  const env = { ...r2Variables(memberUrl), ...secret };
+  const object = await startEdge({
+    port: memberPort,
+    peers: [],
+    environment: "member",
+    dataDir: join(dataDir, "member"),
+    variables: { QUORATE_MEMBERS: `edge1=${memberUrl}`, ...secret },
+    r2Buckets: { QUORATE_BACKUP: localBucket("backups") },
+  });
+  onTestFinished(() => object.stop());
+  const cluster = await startQuorate({ env, flags: ["--backup-url=s3://backups/quorate"] });
+  onTestFinished(() => cluster.stop());
+  const node = cluster.members[0] as Member;
+  const client = new EtcdClient(new GrpcChannel(node.address));
+  onTestFinished(() => client.close());
+  const put = (key: string) => vi.waitFor(() => client.put({ key: utf8(key) }), POLL);
+  const leader = async () => (await client.status()).leader;
+  const nodeBackedUp = () =>
+    expect.poll(() => backupLag(fetch(`http://${node.address}/metrics`)), POLL).toBe(0);
+
+  await nodeBackedUp();
+  await put("led by Node");
+  const { member } = await client.memberAdd({ peerURLs: [memberUrl], isLearner: true });
+  const targetID = member?.ID ?? 0n;
+  // A request wakes the object.
+  await (await fetch(`${memberUrl}/kv/any`)).arrayBuffer();
+  await vi.waitFor(() => client.memberPromote(targetID), POLL);
+  await vi.waitFor(async () => {
+    await client.channel.unary(Maintenance.method.moveLeader, { targetID }).catch(() => undefined);
+    expect(await leader()).toBe(targetID);
+  }, POLL);
+  const { header } = await put("led by the object");
+  await nodeBackedUp();
+  expect(await leader()).toBe(targetID);
+  const { hash } = await client.channel.unary(Maintenance.method.hashKV, {});
+  const { out } = await quorate(["backup", "verify", "s3://backups/quorate", "-w", "json"], env);
+  const spans = [{ from: { revision: 1 }, to: { revision: Number(header?.revision) } }];
+  expect(JSON.parse(out)).toMatchObject([{ hash, spans, problems: [] }]);
 }, 120_000);

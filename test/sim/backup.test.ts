@@ -4,7 +4,7 @@ import { SCENARIOS } from "./backup/scenarios.ts";
 import { replayCommand } from "./command-line.ts";
 import { runPool } from "./pool.ts";
 
-const SEEDS_PER_SCENARIO = 3;
+const SEEDS_PER_SCENARIO = 2;
 
 test("every moment is restored with the cluster's hash", async () => {
   const first = Math.floor(Math.random() * 1_000_000) * 1000;

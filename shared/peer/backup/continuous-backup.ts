@@ -3,7 +3,8 @@ import { messageOf } from "../../base/message-of.ts";
 import { BACKUP_SINCE } from "../../wire/command-codec.ts";
 import type { ServiceContext } from "../service/context.ts";
 import { Backlog } from "./backlog.ts";
-import { Deadlines } from "./deadlines.ts";
+import { Deadlines, DeposedError } from "./deadlines.ts";
+import { pendingRequest } from "./missing-entries.ts";
 import { segmentName } from "./names.ts";
 import { BACKUP_SIZES, openArchive } from "./settings.ts";
 import type { BackupSettings } from "./settings.ts";
@@ -18,6 +19,9 @@ export class ContinuousBackup {
   readonly #context: ServiceContext;
   readonly #settings: BackupSettings;
   readonly #backlog: Backlog;
+  /** The deadlines of the uploads that a leader has requested, and how many are in flight. */
+  readonly #deadlines: Deadlines;
+  #requestedUploads = 0;
   #shipper: Shipper | undefined;
   /** Resolves once the shippers of earlier terms and the last uploads have ended. */
   #ending = Promise.resolve();
@@ -30,6 +34,7 @@ export class ContinuousBackup {
     this.#context = context;
     this.#settings = settings;
     this.#backlog = new Backlog(context.host, context.state);
+    this.#deadlines = new Deadlines(context.host);
   }
 
   /** The log should keep the entries after this index. */
@@ -49,7 +54,7 @@ export class ContinuousBackup {
   }
 
   get isBusy(): boolean {
-    return this.#shipper?.isBusy ?? false;
+    return this.#requestedUploads > 0 || (this.#shipper?.isBusy ?? false);
   }
 
   applied(): void {
@@ -91,6 +96,7 @@ export class ContinuousBackup {
   async stop(): Promise<void> {
     this.flush();
     this.#isStopped = true;
+    this.#deadlines.close();
     await Promise.all([this.#ending, this.#shipper?.stop()]);
   }
 
@@ -101,8 +107,10 @@ export class ContinuousBackup {
   #update(): void {
     if (this.#isStopped) return;
     const { state, consensus } = this.#context;
+    const before = this.#backlog.position;
     this.#backlog.update();
     const { leads, term } = consensus.leadership;
+    if (!leads && this.#backlog.position !== before) this.#uploadIfRequested();
     // A leader that has applied an entry of its own term has seen every earlier position.
     const ships = leads && state.appliedTerm === term && this.#isSupported;
     const shipper = this.#shipper;
@@ -113,6 +121,25 @@ export class ContinuousBackup {
     if (!ships || this.#shipper !== undefined) return;
     const parts = { context: this.#context, settings: this.#settings, backlog: this.#backlog };
     this.#shipper = new Shipper({ ...parts, term });
+  }
+
+  /** Makes one attempt. The leader repeats its request until it finds the segment. */
+  #uploadIfRequested(): void {
+    const { host } = this.#context;
+    const { position, isInLog } = this.#backlog;
+    const id = position && pendingRequest(position);
+    if (position === undefined || id === undefined || !isInLog) return;
+    const { objectBytes } = this.#settings.sizes ?? BACKUP_SIZES;
+    const { segment, pieces } = this.#backlog.cut(position, objectBytes);
+    this.#requestedUploads += 1;
+    const written = openArchive(this.#settings, host, this.#deadlines)
+      .write(segmentName({ ...segment, id: id + segment.id }), ...pieces)
+      .catch((error: unknown) => {
+        if (error instanceof DeposedError) return;
+        const text = "can't upload the entries that the leader lacks for the backup";
+        host.report("warn", text, { error: messageOf(error) });
+      });
+    this.#awaitAtStop(written.finally(() => (this.#requestedUploads -= 1)));
   }
 
   #awaitAtStop(work: Promise<unknown>): void {

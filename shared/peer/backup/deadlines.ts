@@ -44,6 +44,16 @@ export class Deadlines {
     });
   }
 
+  /** `milliseconds` must be less than the deadline. */
+  sleep(milliseconds: number): Promise<void> {
+    return this.run(
+      (signal) =>
+        new Promise((resolve) => {
+          signal.addEventListener("abort", this.#host.schedule(milliseconds, resolve));
+        }),
+    );
+  }
+
   around(bucket: Bucket): Bucket {
     return {
       put: (name, bytes) => this.run((signal) => bucket.put(name, bytes, signal)),

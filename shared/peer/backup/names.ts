@@ -68,7 +68,10 @@ export function segmentName(segment: Segment): string {
   return uploadName("log", segment, segment.first);
 }
 
-export function partName({ timeline, index, id }: Upload, number: number): string {
+export function partName(
+  { timeline, index, id }: Pick<Upload, "timeline" | "index" | "id">,
+  number: number,
+): string {
   return `${timeline}/part/${padded(index)}-${id}-${number}`;
 }
 

@@ -29,6 +29,8 @@ export interface Position {
   readonly logBytes: number;
   /** While uploads fail or a base is lacking: the time of the oldest write that can't be restored. */
   readonly behindSince?: number | undefined;
+  /** The leader lacks the entries after this index, and asks for their upload (`missing-entries.ts`). */
+  readonly request?: { readonly index: number; readonly id: string } | undefined;
 }
 
 export interface UploadedBase {

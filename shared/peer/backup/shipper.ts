@@ -5,7 +5,7 @@
  * - A crash between the upload and the commit makes the next leader upload those entries again. Committed
  *   entries are the same everywhere, so overlaps are harmless, and two leaders need no lock.
  * - A deposed leader can't commit a position. So it can't start a timeline either.
- * - If the log or the bucket lacks something, the backup starts again with a new base.
+ * - If the bucket, or every member's log, lacks something, the backup starts again with a new base.
  */
 import { crc32c } from "../../base/crc32c.ts";
 import { messageOf } from "../../base/message-of.ts";
@@ -15,6 +15,7 @@ import type { Backlog } from "./backlog.ts";
 import { BaseKeeper } from "./base-keeper.ts";
 import { findDiscontinuity } from "./continuity.ts";
 import { Deadlines, DeposedError } from "./deadlines.ts";
+import { requestSegment } from "./missing-entries.ts";
 import { newId, newTimeline, segmentName } from "./names.ts";
 import { encodePosition } from "./position.ts";
 import type { Position } from "./position.ts";
@@ -147,8 +148,7 @@ export class Shipper {
   async #ship(): Promise<boolean> {
     const { position, isInLog, hasEntries, newest } = this.#backlog;
     if (position === undefined || !isInLog) {
-      const reason = position && "the log no longer holds all entries that the bucket lacks";
-      await this.#restart(position?.timeline, reason);
+      await (position ? this.#skipMissing(position) : this.#restart(undefined, undefined));
       return true;
     }
     const isBaseDue = this.#bases.isDue(position);
@@ -170,6 +170,23 @@ export class Shipper {
     await this.#commit(next);
     if (base !== undefined) this.#bases.finished = undefined;
     return hasMore;
+  }
+
+  /** Advances the position past entries that this member's log lacks, if possible without a gap. */
+  async #skipMissing(position: Position): Promise<void> {
+    const { host, state } = this.#context;
+    const commit = (next: Position): Promise<void> => this.#commit(next);
+    const parts = { host, archive: this.#archive, deadlines: this.#deadlines, commit };
+    const isAlone = state.members.members.length === 1;
+    const found = isAlone ? undefined : await requestSegment(position, parts);
+    if (found === undefined) {
+      return this.#restart(position.timeline, "no member has all entries that the bucket lacks");
+    }
+    const { index, digest, revision, name: segment, bytes } = found;
+    const behindSince = position.base === undefined ? position.behindSince : undefined;
+    const logBytes = position.logBytes + bytes;
+    const next = { index, digest, revision, segment, logBytes, behindSince, request: undefined };
+    await commit({ ...position, ...next });
   }
 
   /** Starts again at the applied index, without a base; by default on a new timeline. */

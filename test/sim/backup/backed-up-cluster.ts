@@ -123,9 +123,8 @@ export class BackedUpCluster {
     nemesis.heal();
   }
 
-  moveLeader(): void {
+  moveLeader({ id } = this.world.prng.pick(this.cluster.members)): void {
     const { leader } = this;
-    const { id } = this.world.prng.pick(this.cluster.members);
     leader?.peer?.services.maintenance.moveLeader(id, OWN_CALL).catch(() => undefined);
   }
 

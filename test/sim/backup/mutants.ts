@@ -4,7 +4,7 @@ import type { Mutant } from "../mutants.ts";
 const FOLDER = "shared/peer/backup";
 /** The numbers of `scenarios.ts`, which mustn't be loaded before a mutant is in place. */
 const [CALM, BUCKET_FAULTS, ALL_FAULTS, RETENTION, COPIED_DISKS, SLEEP] = [1, 2, 3, 4, 5, 6];
-const [CLOCK_JUMP, STEPS] = [7, 8];
+const [CLOCK_JUMP, STEPS, SNAPSHOT_LEADER] = [7, 8, 9];
 
 function mutant(
   name: string,
@@ -105,6 +105,16 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   mutant("baseMidEntry", "a base holds a part of a large write", STEPS, [
     "base-keeper.ts",
     "context.state.isMidEntry || ",
+    "",
+  ]),
+  mutant("snapshotLeavesGap", "no member uploads what the leader lacks", SNAPSHOT_LEADER, [
+    "continuous-backup.ts",
+    "this.#uploadIfRequested();",
+    ";",
+  ]),
+  mutant("givesUpInOutage", "a full bucket is taken for a lost log", SNAPSHOT_LEADER, [
+    "missing-entries.ts",
+    "await archive.write(probe, new Uint8Array(PROBE_BYTES));",
     "",
   ]),
   mutant("neverPrunes", "retention deletes nothing", RETENTION, [

@@ -23,6 +23,7 @@ export const SCENARIOS = {
   sleep: 6,
   clockJump: 7,
   steps: 8,
+  snapshotLeader: 9,
 } as const;
 
 interface Run {
@@ -115,17 +116,20 @@ async function allFaults(world: World): Promise<Run> {
   await run.writeUnderFaults(end);
   await run.settle();
   const summary = await auditor.onlyTimeline(bucket.stored);
-  // Only a leader that got entries as a snapshot can't upload them.
-  if (summary.spans.length > 1 && cluster.network.snapshots === 0) world.fail("a needless gap");
+  if (summary.spans.length > 1) world.fail("the backup has a gap");
   await auditor.checkMoments(bucket.stored, summary, AFTER_CRASHES);
-  if (summary.spans.length === 1) await auditor.checkDamage(bucket.stored, summary.timeline);
+  await auditor.checkDamage(bucket.stored, summary.timeline);
   return run;
 }
 
 /** Retention keeps its window and frees the rest. The backup heals after an outage that outlasts the log. */
 async function retention(world: World): Promise<Run> {
   const retentionMilliseconds = 8000;
-  const run = new BackedUpCluster(world, { size: 1, retentionMilliseconds, catchUpBytes: 400_000 });
+  const run = new BackedUpCluster(world, {
+    size: world.prng.pick([1, 1, 3]),
+    retentionMilliseconds,
+    catchUpBytes: 400_000,
+  });
   const { bucket, auditor } = run;
   await run.write(42_000);
   const { timeline, spans } = await auditor.onlyTimeline(bucket.stored);
@@ -169,7 +173,35 @@ async function steps(world: World): Promise<Run> {
   await run.settle();
   if (cluster.stepFaults?.steps === 0) world.fail("no write took several steps");
   const summary = await auditor.onlyTimeline(bucket.stored);
-  if (summary.spans.length > 1 && cluster.network.snapshots === 0) world.fail("a needless gap");
+  if (summary.spans.length > 1) world.fail("the backup has a gap");
+  await auditor.checkMoments(bucket.stored, summary, AFTER_CRASHES);
+  return run;
+}
+
+/** A member catches up from a snapshot, and leads before the entries in it are uploaded. */
+async function snapshotLeader(world: World): Promise<Run> {
+  const run = new BackedUpCluster(world, { size: 3 });
+  const { bucket, auditor, cluster } = run;
+  await run.write(2000);
+  const late = world.prng.pick(cluster.members.filter((each) => each !== run.leader));
+  cluster.crash(late);
+  await run.write(6000);
+  bucket.state = "full";
+  await run.write(1000);
+  cluster.start(late);
+  await world.run(world.now + 2000);
+  for (let tries = 0; tries < 10 && run.leader !== late; tries += 1) {
+    run.moveLeader(late);
+    await world.run(world.now + 1000);
+  }
+  if (run.leader !== late || cluster.network.snapshots === 0) world.fail("the setup has failed");
+  // The bucket may refuse for longer than the leader waits for the other members.
+  await world.run(world.now + world.prng.pick([0, 40_000]));
+  run.spawn(bucket.misbehave(world.now + 4000));
+  await run.write(4000);
+  await run.settle();
+  const summary = await auditor.onlyTimeline(bucket.stored);
+  if (summary.spans.length > 1) world.fail("the backup has a gap");
   await auditor.checkMoments(bucket.stored, summary, AFTER_CRASHES);
   return run;
 }
@@ -242,7 +274,17 @@ async function sleep(world: World): Promise<Run> {
   return run;
 }
 
-const RUNS = { calm, bucketFaults, allFaults, retention, copiedDisks, sleep, clockJump, steps };
+const RUNS = {
+  calm,
+  bucketFaults,
+  allFaults,
+  retention,
+  copiedDisks,
+  sleep,
+  clockJump,
+  steps,
+  snapshotLeader,
+};
 
 export async function runBackup(
   { seed, scenario }: { readonly seed: number; readonly scenario: number },
