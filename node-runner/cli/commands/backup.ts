@@ -72,12 +72,23 @@ async function timelinesIn({ url, bucket }: Backup, parsed: ParsedArgs): Promise
   throw new BackupError(`${url} has no timeline "${wanted}": it has ${all.join(", ")}`);
 }
 
-async function summariesOf(
+async function summarizeAll(
   bucket: Bucket,
   timelines: readonly string[],
+  output: CommandOutput,
 ): Promise<TimelineSummary[]> {
   const summaries: TimelineSummary[] = [];
-  for (const timeline of timelines) summaries.push(await summarize(bucket, timeline));
+  const progress = new Progress(output);
+  let count = 0;
+  const onObject = (): void => {
+    count += 1;
+    progress.show(() => `${count} objects listed`);
+  };
+  try {
+    for (const timeline of timelines) summaries.push(await summarize(bucket, timeline, onObject));
+  } finally {
+    progress.end();
+  }
   return summaries;
 }
 
@@ -97,7 +108,7 @@ function spanJson({ from, to }: Span) {
 
 export const backupList = backupCommand(async (backup, parsed, output) => {
   const asJson = isJson(parsed);
-  const summaries = await summariesOf(backup.bucket, await timelinesIn(backup, parsed));
+  const summaries = await summarizeAll(backup.bucket, await timelinesIn(backup, parsed), output);
   const listed = summaries.map((summary) => ({ ...summary, spans: summary.spans.map(spanJson) }));
   const rows = listed.flatMap(({ timeline, spans, bytes }) => {
     if (spans.length === 0) return [[timeline, "no complete base yet", "", "", sizeText(bytes)]];
@@ -150,7 +161,7 @@ export const backupRestore = backupCommand(async (backup, parsed, output) => {
   const [only = ""] = timelines;
   const hasOthers = timelines.length > 1;
   const timeline = hasOthers
-    ? chooseTimeline(await summariesOf(backup.bucket, timelines), moment)
+    ? chooseTimeline(await summarizeAll(backup.bucket, timelines, output), moment)
     : only;
   if (hasOthers) {
     const count = timelines.length;

@@ -47,11 +47,17 @@ export async function listTimelines(bucket: Bucket): Promise<string[]> {
   }
 }
 
-export async function summarize(bucket: Bucket, timeline: string): Promise<TimelineSummary> {
+/** `onObject` is called for each object. A week's backup has over 100 000. */
+export async function summarize(
+  bucket: Bucket,
+  timeline: string,
+  onObject?: () => void,
+): Promise<TimelineSummary> {
   let [objects, bytes] = [0, 0];
   const count = (object: { readonly bytes: number }): void => {
     objects += 1;
     bytes += object.bytes;
+    onObject?.();
   };
   const bases = await listBases(bucket, timeline);
   bases.forEach(count);
