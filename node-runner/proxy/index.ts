@@ -1,6 +1,7 @@
-/** `quorate/proxy/node`: serves the edge on Node, with WebSockets, in front of Node members. */
+/** `quorate/proxy/node`: serves the edge on Node, with WebSockets and HTTP/2, in front of Node members. */
 import { once } from "node:events";
 import { IncomingMessage, ServerResponse, createServer } from "node:http";
+import type { Http2ServerResponse } from "node:http2";
 import type { AddressInfo, Socket } from "node:net";
 import { Readable, pipeline } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
@@ -9,6 +10,7 @@ import { LIMITS } from "../../shared/base/limits.ts";
 import { checkSettings, createProxy } from "../../worker/proxy/index.ts";
 import type { ProxyOptions, ProxySettings } from "../../worker/proxy/index.ts";
 import type { AcceptSocket } from "../../worker/proxy/runtimes.ts";
+import { addH2c } from "./h2c.ts";
 
 export interface ServeOptions extends Omit<ProxyOptions, "WebSocket"> {
   /** The default is 8787. With 0, the system picks a free port. */
@@ -51,7 +53,7 @@ export async function serveProxy(
   const listener = (accept: AcceptSocket): ReturnType<typeof getRequestListener> =>
     getRequestListener(
       async (request, { incoming, outgoing }) =>
-        sendSpecial(await proxy.fetch(request, { incoming, accept }), outgoing as ServerResponse),
+        sendSpecial(await proxy.fetch(request, { incoming, accept }), outgoing),
       { overrideGlobalObjects: false },
     );
   const serve = listener(() => {
@@ -61,6 +63,7 @@ export async function serveProxy(
     { IncomingMessage: UpgradesToWebSocket, keepAliveTimeout: KEEP_ALIVE_MILLISECONDS },
     (incoming, outgoing) => void serve(incoming, outgoing),
   );
+  const h2c = addH2c(server, (incoming, outgoing) => void serve(incoming, outgoing));
   server.on("upgrade", (incoming, socket: Socket, head: Buffer) => {
     socket.on("error", () => socket.destroy());
     // A refused upgrade gets an ordinary response, which ends the connection.
@@ -87,10 +90,12 @@ export async function serveProxy(
     port: (server.address() as AddressInfo).port,
     async stop() {
       const closed = new Promise((resolve) => server.close(resolve));
+      h2c.close();
       sockets.close();
       for (const socket of sockets.clients) socket.close(1012, "the edge is shutting down");
       const timer = setTimeout(() => {
         server.closeAllConnections();
+        h2c.destroy();
         for (const socket of sockets.clients) socket.terminate();
       }, DRAIN_MILLISECONDS);
       await closed;
@@ -104,15 +109,21 @@ export async function serveProxy(
  * adds a content type, which a cache would take for the value's. And it never cancels a stream
  * whose reader has already left, so a watch would stay open.
  */
-function sendSpecial(response: Response, outgoing: ServerResponse): Response {
+function sendSpecial(response: Response, outgoing: ServerResponse | Http2ServerResponse): Response {
   const { status, headers, body } = response;
-  if (outgoing.destroyed) {
+  const isHttp1 = outgoing instanceof ServerResponse;
+  if (isHttp1 ? outgoing.destroyed : outgoing.stream.destroyed) {
     body?.cancel().catch(() => undefined);
     return alreadySent();
   }
-  const isStream = headers.get("content-type") === "text/event-stream";
+  // Deno KV's watch is a stream too.
+  const isStream =
+    headers.get("content-type") === "text/event-stream" ||
+    (headers.get("content-type") === "application/octet-stream" &&
+      headers.has("x-accel-buffering"));
   if (status !== 304 && !isStream) return response;
-  outgoing.writeHead(status, Object.fromEntries(headers)).flushHeaders();
+  if (isHttp1) outgoing.writeHead(status, Object.fromEntries(headers)).flushHeaders();
+  else outgoing.writeHead(status, Object.fromEntries(headers));
   if (body === null) outgoing.end();
   // Either side may end the stream, and `pipeline` then closes the other.
   else pipeline(Readable.fromWeb(body), outgoing, () => undefined);

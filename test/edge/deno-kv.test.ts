@@ -5,6 +5,7 @@ import { promisify } from "node:util";
 import { deserialize, serialize } from "node:v8";
 import { openKv } from "@deno/kv";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { serveProxy } from "../../node-runner/proxy/index.ts";
 import { serveHttp2Front } from "../../node-runner/start/http2-front.ts";
 import { Quotas, connect } from "../../shared/sdk/client/index.ts";
 import { createApp } from "../../worker/app.ts";
@@ -49,43 +50,64 @@ afterAll(async () => {
 const open = (url: string, accessToken = SECRET, more: object = {}) =>
   openKv(url, { accessToken, encodeV8: serialize, decodeV8: deserialize, ...more });
 
-test("Deno gets the same results as from its local KV, and watches, expires and counts", async () => {
-  console.log(`SEED=${SEED} npm test -- test/edge/deno-kv.test.ts`);
-  const [port = 0] = await freePorts(1);
-  const front = await serveHttp2Front(port, Number(new URL(edge.url as string).port));
-  onTestFinished(() => front.close());
-  const flags = ["run", "--no-lock", "--unstable-kv", "--allow-net=127.0.0.1", "--allow-env"];
-  const program = [
-    join(import.meta.dirname, "deno-kv-program.ts"),
-    `http://127.0.0.1:${port}/deno-kv`,
-    SEED,
-  ];
-  const env = {
-    DENO_KV_ACCESS_TOKEN: SECRET,
-    DENO_NO_UPDATE_CHECK: "1",
-    DENO_DIR: join(folder, "deno"),
-    NO_COLOR: "1",
-  };
-  const { stdout } = await promisify(execFile)(DENO, [...flags, ...program], {
-    env,
-    timeout: 100_000,
-  });
-  const { compared, ...rest } = JSON.parse(stdout) as { compared: [string, string][] };
-  expect(compared).toHaveLength(120);
-  for (const [step, [local, remote]] of compared.entries())
-    expect(remote, `step ${step}`).toBe(local);
-  expect(rest).toEqual({
-    watched: [
-      [null, null],
-      ["x", "y"],
-      ["x", "expires"],
-      ["x", null],
-    ],
-    hits: "12",
-    atOneRevision: 1000,
-    enqueue: expect.stringContaining("not supported"),
-  });
-}, 120_000);
+/** Each starts what Deno connects to, and returns its port. */
+const TARGETS = {
+  async "a serverless store"(): Promise<number> {
+    const [port = 0] = await freePorts(1);
+    const front = await serveHttp2Front(port, Number(new URL(edge.url as string).port));
+    onTestFinished(() => front.close());
+    return port;
+  },
+  async "the edge on Node"(): Promise<number> {
+    const cluster = await startQuorate({ members: 1 });
+    onTestFinished(() => cluster.stop());
+    const peers = `http://${cluster.addresses[0]}`;
+    const settings = { ...PATIENT, QUORATE_PEERS: peers, QUORATE_SECRET: SECRET };
+    const proxy = await serveProxy(settings, { port: 0 });
+    onTestFinished(() => proxy.stop());
+    return proxy.port;
+  },
+};
+
+test.for(Object.entries(TARGETS))(
+  "Deno gets the same results from %s as from its local KV, and watches, expires and counts",
+  { timeout: 120_000 },
+  async ([, start]) => {
+    console.log(`SEED=${SEED} npm test -- test/edge/deno-kv.test.ts`);
+    const port = await start();
+    const flags = ["run", "--no-lock", "--unstable-kv", "--allow-net=127.0.0.1", "--allow-env"];
+    const program = [
+      join(import.meta.dirname, "deno-kv-program.ts"),
+      `http://127.0.0.1:${port}/deno-kv`,
+      SEED,
+    ];
+    const env = {
+      DENO_KV_ACCESS_TOKEN: SECRET,
+      DENO_NO_UPDATE_CHECK: "1",
+      DENO_DIR: join(folder, "deno"),
+      NO_COLOR: "1",
+    };
+    const { stdout } = await promisify(execFile)(DENO, [...flags, ...program], {
+      env,
+      timeout: 100_000,
+    });
+    const { compared, ...rest } = JSON.parse(stdout) as { compared: [string, string][] };
+    expect(compared).toHaveLength(120);
+    for (const [step, [local, remote]] of compared.entries())
+      expect(remote, `step ${step}`).toBe(local);
+    expect(rest).toEqual({
+      watched: [
+        [null, null],
+        ["x", "y"],
+        ["x", "expires"],
+        ["x", null],
+      ],
+      hits: "12",
+      atOneRevision: 1000,
+      enqueue: expect.stringContaining("not supported"),
+    });
+  },
+);
 
 test("@deno/kv reads, writes and watches; databases and named stores are apart", async () => {
   const paths = [

@@ -6,7 +6,8 @@
 import { once } from "node:events";
 import { request as httpRequest } from "node:http";
 import type { Server } from "node:http";
-import type { AddressInfo } from "node:net";
+import { connect as connectHttp2 } from "node:http2";
+import { createConnection, type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { serve } from "@hono/node-server";
 import { handle } from "hono/aws-lambda";
@@ -270,6 +271,23 @@ describe("on Node", () => {
     const later = await fetch(url, { headers });
     await later.body?.cancel();
     await expect.poll(watchers, { timeout: 10_000 }).toBe(0);
+  });
+
+  test("HTTP/2 is served on the same port, and its watch doesn't prevent a shutdown", async () => {
+    const edge = await serveProxy(settings, { port: 0 });
+    const silent = createConnection(edge.port, "127.0.0.1");
+    const session = connectHttp2(`http://127.0.0.1:${edge.port}`).on("error", () => undefined);
+    const watch = session.request({ ...headers, ":path": "/watch?key=h2" });
+    let events = "";
+    watch.on("data", (chunk) => (events += String(chunk))).on("error", () => undefined);
+    await once(watch, "response");
+    const put = session.request({ ...headers, ":method": "PUT", ":path": "/kv/h2" }).end("two");
+    const [{ etag }] = (await once(put.resume(), "response")) as [{ etag: string }];
+    const get = session.request({ ...headers, ":path": "/kv/h2", "if-none-match": etag }).resume();
+    expect((await once(get, "response"))[0]).toMatchObject({ ":status": 304 });
+    await expect.poll(() => events).toContain('"value":"two"');
+    await Promise.all([edge.stop(), once(silent, "close")]);
+    await expect.poll(() => session.destroyed).toBe(true);
   });
 
   test("a request that offers h2c keeps its body", async () => {
