@@ -155,6 +155,8 @@ export interface Backend extends BackendReader {
    * physical compaction waits. If other writes grow a pin much further, its reads throw.
    */
   readonly pinsAreFull?: boolean;
+  /** Provided by an engine whose host has little memory: the bound of the cache of recently written keys. */
+  readonly recentKeysBytesMax?: number;
   /**
    * Opens a second, empty store, to be filled with a received snapshot. `install` switches
    * this store to its content in one atomic, durable step: a crash leaves either the old

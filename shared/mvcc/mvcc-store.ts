@@ -77,7 +77,7 @@ class BackendStore implements MvccStore, TransactionOwner {
   #owed: OwedCompaction | undefined;
   #keys = new KeyCounts(0);
   #filter: KeyFilter;
-  #recent = new RecentKeys();
+  #recent: RecentKeys;
   /** The key count that is stored in the backend. */
   #keysNoted = 0;
   #inTransaction = false;
@@ -86,6 +86,7 @@ class BackendStore implements MvccStore, TransactionOwner {
 
   constructor(backend: Backend, watchStep: StepBudget | undefined) {
     this.#backend = backend;
+    this.#recent = new RecentKeys(backend.recentKeysBytesMax);
     this.#load();
     this.#filter = new KeyFilter(this);
     this.watches = new Watchers(this, watchStep);
@@ -268,7 +269,7 @@ class BackendStore implements MvccStore, TransactionOwner {
     this.#inTransaction = false;
     this.#load();
     this.#filter = new KeyFilter(this);
-    this.#recent = new RecentKeys();
+    this.#recent = new RecentKeys(this.#backend.recentKeysBytesMax);
     this.#pages.clear();
     this.watches.reload();
   }

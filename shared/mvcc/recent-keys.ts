@@ -40,6 +40,11 @@ export class RecentKeys {
   #count = 0;
   /** The address of the next record. */
   #end = FIRST_ADDRESS;
+  readonly #bytesMax: number;
+
+  constructor(bytesMax: number = LIMITS.recentKeysBytesMax) {
+    this.#bytesMax = bytesMax;
+  }
 
   /** Returns undefined if the key isn't cached, although it may exist. */
   get(key: Bytes): KeyState | undefined {
@@ -120,7 +125,7 @@ export class RecentKeys {
   #makeRoom(recordBytes: number): void {
     const left = BLOCK_BYTES - (this.#end % BLOCK_BYTES);
     if (left < recordBytes) this.#end += left;
-    if (this.#end >= LIMITS.recentKeysBytesMax) {
+    if (this.#end >= this.#bytesMax) {
       this.#slots.fill(NONE);
       this.#count = 0;
       this.#end = FIRST_ADDRESS;

@@ -39,6 +39,8 @@ export interface Load {
   readonly requests: number;
   readonly callers: number;
   readonly storeAt?: (request: number) => string;
+  /** The size of a put's value; `VALUE_BYTES` by default. */
+  readonly valueBytes?: number;
 }
 
 export type Operation = "put" | "get";
@@ -120,7 +122,7 @@ export class BenchWorker implements AsyncDisposable {
   /** Sends requests from concurrent callers and checks every response. `storeAt` names each request's store. */
   async load(
     operation: Operation,
-    { requests, callers, storeAt }: Load,
+    { requests, callers, storeAt, valueBytes = VALUE_BYTES }: Load,
   ): Promise<{ seconds: number; cpuSeconds: number }> {
     const cpuBefore = usageOfAll([this.#pid]).cpuSeconds;
     const began = performance.now();
@@ -130,7 +132,7 @@ export class BenchWorker implements AsyncDisposable {
         sent += 1;
         const key = `key-${storeAt === undefined ? sent % KEYS : 0}.`;
         const base = storePath(storeAt?.(sent - 1));
-        const value = operation === "put" ? this.#nextValue(key) : undefined;
+        const value = operation === "put" ? this.#nextValue(key, valueBytes) : undefined;
         const { status, body } = await this.#send(`${base}/kv?key=${key}`, value);
         const isRight =
           operation === "put" || (body.startsWith(key) && body.length === VALUE_BYTES);
@@ -146,6 +148,10 @@ export class BenchWorker implements AsyncDisposable {
 
   async totals(): Promise<Totals> {
     return JSON.parse((await this.#send("/meter")).body) as Totals;
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${this.#port}`;
   }
 
   get cpuSeconds(): number {
@@ -195,9 +201,9 @@ export class BenchWorker implements AsyncDisposable {
   }
 
   /** Every value is new: SQLite skips the disk write when a row is overwritten with the same bytes. */
-  #nextValue(key: string): string {
+  #nextValue(key: string, bytes: number): string {
     this.#puts += 1;
-    return `${key}${this.#puts}`.padEnd(VALUE_BYTES, "v");
+    return `${key}${this.#puts}`.padEnd(bytes, "v");
   }
 
   /** Sends a PUT if there is a value, else a GET. `fetch` would take more CPU than the plain object does. */

@@ -2,13 +2,16 @@
  * What named stores cost as their number grows, in local workerd, beside as many plain Durable Objects.
  *
  *     node test/bench/stores.ts [--counts 10,1000,10000] [--sides plain,quorate] [--data DIR]
+ *     node test/bench/stores.ts --busy
  *
  * Each store has one voter and one key. With `--data` the stores are kept, and a later run continues from there.
+ * `--busy` measures the memory of stores under load instead.
  */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { connect } from "../../shared/sdk/client/index.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { BenchWorker } from "./serverless-worker.ts";
 import type { Load, Operation } from "./serverless-worker.ts";
@@ -22,11 +25,21 @@ const CALLERS = 10;
 const EVICTION_MILLISECONDS = 11_000;
 const IDLE_MILLISECONDS = 5000;
 
+const BUSY_STORES = 4;
+/** Each store's load. The first outlasts a truncation of the log. */
+const BUSY_LOADS = [
+  { puts: 2500, valueBytes: 100, watchers: 0, clients: 0 },
+  { puts: 300, valueBytes: 100_000, watchers: 0, clients: 0 },
+  { puts: 20, valueBytes: 100, watchers: 100, clients: 0 },
+  { puts: 20, valueBytes: 100, watchers: 0, clients: 500 },
+];
+
 const { values } = parseArgs({
   options: {
     counts: { type: "string", default: "10,1000,10000" },
     sides: { type: "string", default: "plain,quorate" },
     data: { type: "string" },
+    busy: { type: "boolean", default: false },
   },
 });
 
@@ -87,9 +100,44 @@ async function measureIdle(worker: BenchWorker): Promise<void> {
   );
 }
 
+/** Reports the most memory that a collection leaves while puts are in flight, and what stays afterwards. */
+async function measureBusy(worker: BenchWorker, load: (typeof BUSY_LOADS)[number]): Promise<void> {
+  const { puts, valueBytes, watchers, clients } = load;
+  await worker.restart();
+  // Compiled code belongs to the isolate, and not to a store.
+  await worker.load("put", { requests: 300, callers: CALLERS, storeAt: () => "warm-up" });
+  const before = await worker.isolateBytes();
+  const storeAt = (number: number): string => storeNamed(number % BUSY_STORES);
+  await worker.load("put", { requests: BUSY_STORES, callers: 1, storeAt });
+  const open = (number: number, transport: "socket" | "post") =>
+    connect({ edge: worker.url, store: storeAt(number), transport, timeoutMilliseconds: 60_000 });
+  // Each client leaves an idempotency record.
+  for (let number = 0; number < BUSY_STORES * clients; number += 1) {
+    await using client = open(number, "post");
+    await client.put(`client-${number}`, "");
+  }
+  const watching = Array.from({ length: BUSY_STORES * watchers }, (_, at) => open(at, "socket"));
+  await Promise.all(watching.map((client) => client.watch({ prefix: "" }).ready));
+  const [requests, callers] = [BUSY_STORES * puts, BUSY_STORES * CALLERS];
+  const running = worker.load("put", { requests, callers, storeAt, valueBytes }).then(() => true);
+  let most = 0;
+  do most = Math.max(most, await worker.isolateBytes());
+  while (!(await Promise.race([running, sleep(500, false)])));
+  const after = await worker.isolateBytes();
+  for (const client of watching) client.close();
+  const each = (bytes: number): number => Math.round((bytes - before) / BUSY_STORES / 1024);
+  console.log(
+    `${puts} puts of ${valueBytes} bytes, ${watchers} watchers, ${clients} clients: ${each(most)} KiB, then ${each(after)} KiB`,
+  );
+}
+
 const root = values.data ?? makeTempDir("bench-stores");
 try {
-  for (const side of values.sides.split(",")) {
+  if (values.busy) {
+    await using worker = await BenchWorker.start({ voters: 1, metered: false, inspected: true });
+    for (const load of BUSY_LOADS) await measureBusy(worker, load);
+  }
+  for (const side of values.busy ? [] : values.sides.split(",")) {
     if (side !== "plain" && side !== "quorate") throw new Error(`--sides: ${side} is unknown`);
     const dataDir = join(root, side);
     mkdirSync(dataDir, { recursive: true });

@@ -16,8 +16,11 @@ import { bytesOf, cutToBytes } from "../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../shared/raft/types.ts";
 import type { SqlLogStore } from "./sql-log-store.ts";
 
-/** Applied entries are of no use to a lone member, so it drops them once they take this much memory. */
-const DEFERRED_BYTES_MAX = 4 * 1024 * 1024;
+/**
+ * Applied entries are of no use to a lone member, so it drops them once they take this much memory. That
+ * writes a row. Many stores may share an isolate.
+ */
+const DEFERRED_BYTES_MAX = 512 * 1024;
 
 const NO_WRITE = {
   sequence: 0,

@@ -56,6 +56,8 @@ export interface SqlBackendOptions {
 }
 
 export class SqlBackend implements Backend {
+  /** About 20 000 keys. Many stores may share an isolate. */
+  readonly recentKeysBytesMax = 1024 * 1024;
   readonly #sql: Sql;
   readonly #options: SqlBackendOptions;
   #tables: SqlTables;

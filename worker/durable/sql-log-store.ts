@@ -30,8 +30,9 @@ import {
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /** The most bytes in one row. The largest request of the default size fits. */
 const PIECE_BYTES = 1792 * 1024;
-/** How many rows are cached in decoded form. */
+/** How many rows are cached in decoded form, and their data. Many stores may share an isolate. */
 const CACHED_CHUNKS = 16;
+const CACHED_BYTES_MAX = 2 * CHUNK_BYTES_MAX;
 /** `surplusIndex` names at most this much at a time, so that deleting it doesn't stall the object. */
 const SURPLUS_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -319,8 +320,14 @@ export class SqlLogStore implements LogStore {
   #remember(chunk: Chunk): void {
     this.#cache.delete(chunk.first);
     this.#cache.set(chunk.first, chunk);
-    const [oldest] = this.#cache.keys();
-    if (this.#cache.size > CACHED_CHUNKS && oldest !== undefined) this.#cache.delete(oldest);
+    let bytes = 0;
+    for (const { entries } of this.#cache.values()) bytes += dataBytes(entries);
+    for (const oldest of this.#cache.values()) {
+      const fits = this.#cache.size <= CACHED_CHUNKS && bytes <= CACHED_BYTES_MAX;
+      if (fits || oldest === chunk) break;
+      this.#cache.delete(oldest.first);
+      bytes -= dataBytes(oldest.entries);
+    }
   }
 
   #run(query: string, ...bindings: (ArrayBuffer | string | number | null)[]): void {

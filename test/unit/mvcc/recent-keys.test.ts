@@ -52,8 +52,9 @@ const stateAt = (version: number) => ({
 });
 
 test("past its memory the oldest keys are forgotten, and none gets another's state", () => {
-  const recent = new RecentKeys();
-  const names = namesOf("k".repeat(240), LIMITS.recentKeysBytesMax / 256);
+  const bytesMax = LIMITS.recentKeysBytesMax / 4;
+  const recent = new RecentKeys(bytesMax);
+  const names = namesOf("k".repeat(240), bytesMax / 256);
   for (const [number, name] of names.entries()) recent.put(utf8(name), stateAt(number + 1));
   const versions = names.map((name) => recent.get(utf8(name))?.version);
   expect(versions[0]).toBeUndefined();

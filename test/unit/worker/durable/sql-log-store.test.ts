@@ -85,9 +85,18 @@ describe("the log of a lone member", () => {
 
   test("asks for its entries to be dropped once they take much memory", () => {
     const log = openAlone(new NodeSql());
-    append(log, [entry(1, { data: new Uint8Array(3_000_000) })]);
+    append(log, [entry(1, { data: new Uint8Array(400_000) })]);
     expect(log.surplusIndex(Infinity)).toBe(0);
-    append(log, [entry(2, { data: new Uint8Array(3_000_000) })]);
+    append(log, [entry(2, { data: new Uint8Array(400_000) })]);
     expect(log.surplusIndex(Infinity)).toBe(2);
   });
+});
+
+test("large entries leave the cache early, and are read from their rows again", () => {
+  const log = new SqlLogStore(new NodeSql());
+  const entries = [1, 2, 3, 4].map((index) => entry(index, { data: new Uint8Array(900_000) }));
+  for (const each of entries) append(log, [each]);
+  const isCached = (at: number) => log.slice(at + 1, at + 2, Infinity)[0] === entries[at];
+  expect([3, 2, 0].map(isCached)).toEqual([true, true, false]);
+  expect(log.slice(1, 5, Infinity).map(({ data }) => data.length)).toEqual(Array(4).fill(900_000));
 });
