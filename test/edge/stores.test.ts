@@ -521,6 +521,11 @@ describe("deletion", () => {
       .poll(async () => (await near()).headers.get("x-quorate-served-by"))
       .toMatch(/^replica/);
     const events = await send("GET /stores/reset/watch?prefix=near/");
+    const { headers } = await near();
+    const id = { "last-event-id": `${headers.get("x-quorate-session")}.0` };
+    const resumed = await sendWith("GET /stores/reset/watch?prefix=near/", id);
+    await resumed.body?.cancel();
+    expect(resumed.status).toBe(200);
     // The edge can't reconnect before the successor exists.
     await fault("hold", "~reset~1/0");
     await recreate("reset");

@@ -229,12 +229,15 @@ export class Upstream implements Caller {
     authorizeWatch(this.#grant, create);
     this.#countWatch();
     const replicas = this.#replicas;
-    const near = await replicas?.watch(create, listener);
-    if (replicas !== undefined && near !== undefined) {
-      // The watch must not resume in a successor of the store.
-      this.#config.store?.servedFrom(replicas.cluster);
-      return near;
-    }
+    const near = await replicas?.watch(create, {
+      ...listener,
+      response: (response) => {
+        // The store is known before the first event gets its id, and no successor resumes the watch.
+        if (response.created) this.#config.store?.servedFrom(replicas.cluster);
+        listener.response(response);
+      },
+    });
+    if (near !== undefined) return near;
     this.#link ??= new LinkCaller(this.#linkOptions());
     return this.#link.watch(create, listener, this.traceparent);
   }
