@@ -274,7 +274,7 @@ export const RESPONSE_HEADERS = headersOf({
 /** Headers of a response that carries one key's value. */
 export const KEY_HEADERS = {
   ...headersOf({
-    etag: "The key's modRevision in quotes, for If-Match and If-None-Match.",
+    etag: "The key's modRevision in quotes, for If-Match and If-None-Match. A named store prefixes it with its id.",
     "x-quorate-create-revision": "The revision at which the key was created.",
     "x-quorate-version": "The number of writes since the key was created.",
     "x-quorate-lease": "The key's lease, if it has one.",

@@ -21,7 +21,7 @@ export interface Env {
 }
 
 /** Optional: the HTTP API, console and backups below /store. Without QUORATE_SECRET they serve loopback only. */
-const operations = new Hono().mount("/store", createApp().fetch);
+const operations = new Hono().mount("/store", createApp({ basePath: "/store" }).fetch);
 
 export default {
   async fetch(request, env, context) {
