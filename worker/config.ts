@@ -237,7 +237,8 @@ function limitsOf(env: EdgeEnv): CallerLimits {
   const { QUORATE_RATE_PER_SECOND: text } = env;
   const rate = numberOf("QUORATE_RATE_PER_SECOND", text, { usual: 0, max: 1_000_000 });
   const limits = readCallerLimits(env);
-  if (limits.leases !== undefined && env.PEER === undefined) {
+  const limitsLeases = Number(env.QUORATE_MAX_LEASES_PER_CALLER) > 0;
+  if (limitsLeases && env.PEER === undefined) {
     throw misconfigured(
       "members count the leases: replace QUORATE_MAX_LEASES_PER_CALLER with their flag --max-leases-per-caller",
     );

@@ -4,6 +4,7 @@
  * `quorate help flags`.
  */
 import { LIMITS } from "../../shared/base/limits.ts";
+import { CALLER_DEFAULTS } from "../../shared/peer/service/auth/named-limits.ts";
 import { DISCOVERY_FLAGS } from "./discovery-flags.ts";
 import { flag, type Flag } from "./flag.ts";
 import { LOG_FLAGS } from "./log-flags.ts";
@@ -157,17 +158,22 @@ export const FLAGS: readonly Flag[] = [
     "4294967295",
     "Maximum number of open streams on one connection.",
   ),
-  flag("max-watches-per-caller", "integer", "0", "Maximum number of watches of one user (0: any)."),
+  flag(
+    "max-watches-per-caller",
+    "integer",
+    String(CALLER_DEFAULTS.watches),
+    "Maximum number of watches of one user (0: any).",
+  ),
   flag(
     "max-leases-per-caller",
     "integer",
-    "0",
+    String(CALLER_DEFAULTS.leases),
     "Maximum number of leases of one user, or of one tenant of an edge (0: any).",
   ),
   flag(
     "max-write-bytes-per-caller",
     "integer",
-    "0",
+    String(CALLER_DEFAULTS.writeBytesPerSecond),
     "Maximum bytes per second that one user writes (0: any).",
   ),
   flag(

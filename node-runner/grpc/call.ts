@@ -27,6 +27,8 @@ export interface CallEnvironment {
   readonly observer: GrpcObserver | undefined;
   /** Reports an error that isn't an `RpcError`. The client sees UNKNOWN; the log should see more. */
   onUnexpectedError(error: unknown, info: MethodInfo): void;
+  /** Reports a refusal whose limit is named only in a trailer, which most clients don't show. */
+  onLimitExceeded(failure: Failure, info: MethodInfo): void;
 }
 
 /** A call's request, as its headers describe it. */
@@ -218,6 +220,7 @@ export abstract class Call implements CallContext, StreamListener, MessageSink, 
 
   protected fail(failure: Failure): void {
     if (this.#isOver) return;
+    if (failure.limit !== undefined) this.environment.onLimitExceeded(failure, this.info);
     this.#tell(failure);
     this.#end(failure.code);
   }

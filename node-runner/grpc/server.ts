@@ -13,7 +13,7 @@ import type { CallEnvironment, CallHead } from "./call.ts";
 import { parseTimeout } from "../../shared/api/grpc-timeout.ts";
 import { Deadlines } from "./deadline.ts";
 import type { GrpcObserver, Method, MethodInfo, Services } from "./service.ts";
-import { failureReply } from "./status.ts";
+import { type Failure, failureReply } from "./status.ts";
 import { StreamingCall } from "./stream-call.ts";
 import { UnaryCall } from "./unary-call.ts";
 
@@ -25,6 +25,7 @@ export interface GrpcOptions {
   /** The maximum number of running handlers per connection, including those of cancelled calls. */
   readonly callsMax?: number;
   onUnexpectedError?(error: unknown, info: MethodInfo): void;
+  onLimitExceeded?(failure: Failure, info: MethodInfo): void;
 }
 
 const TYPES = {
@@ -64,6 +65,7 @@ export class GrpcServer {
       refusals: new RefusalPacer(),
       observer: options.observer,
       onUnexpectedError: (error, info) => options.onUnexpectedError?.(error, info),
+      onLimitExceeded: (failure, info) => options.onLimitExceeded?.(failure, info),
     };
   }
 

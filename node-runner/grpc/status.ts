@@ -4,6 +4,7 @@ import { utf8 } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { shortened } from "../../shared/base/shortened.ts";
 import { RpcError, STATUS } from "../../shared/api/errors.ts";
+import { LIMIT_TRAILER, LimitError } from "../../shared/api/limit-error.ts";
 import { prepareHeaders, type PreparedHeaders } from "../http2/hpack-encoder.ts";
 
 /** Every response repeats these fields, so they are sent as HPACK indexes after the first. */
@@ -25,20 +26,27 @@ export const OK_TRAILERS = prepareHeaders([["grpc-status", "0"]], indexed);
 export interface Failure {
   readonly code: number;
   readonly message: string;
+  /** Names the limit that the call exceeds, if the message is a fixed one of etcd's. */
+  readonly limit?: string;
 }
 
 /** Converts a handler's error to a status. A failed assertion is rethrown, and stops the member. */
 export function failureOf(error: unknown): Failure {
+  if (error instanceof LimitError) {
+    return { code: STATUS[error.status], message: error.message, limit: error.detail };
+  }
   if (error instanceof RpcError) return { code: STATUS[error.status], message: error.message };
   if (error instanceof AssertionError) throw error;
   return { code: STATUS.unknown, message: messageOf(error) };
 }
 
-export function failureTrailers(failure: Failure): PreparedHeaders {
-  return prepareHeaders([
-    ["grpc-status", String(failure.code)],
-    ["grpc-message", percentEncode(failure.message)],
-  ]);
+export function failureTrailers({ code, message, limit }: Failure): PreparedHeaders {
+  const fields: [string, string][] = [
+    ["grpc-status", String(code)],
+    ["grpc-message", percentEncode(message)],
+  ];
+  if (limit !== undefined) fields.push([LIMIT_TRAILER, percentEncode(limit)]);
+  return prepareHeaders(fields);
 }
 
 /** Builds a trailers-only response. `httpStatus` differs from 200 only if the request isn't gRPC. */

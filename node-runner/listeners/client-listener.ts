@@ -15,6 +15,7 @@ import { urlOf, type ListenAddress } from "../config/url.ts";
 import { grpcServices } from "./grpc-listener.ts";
 import { GrpcServer, isGrpc } from "../grpc/server.ts";
 import { failureOf, failureReply } from "../grpc/status.ts";
+import { throttle } from "../logging/throttle.ts";
 import { IGNORED } from "../http2/stream.ts";
 import { withCleanPaths } from "../http/clean-path.ts";
 import { withCors } from "../http/cors.ts";
@@ -90,6 +91,7 @@ export function openClientListeners(given: ClientListenerOptions): Promise<reado
 }
 
 function createGrpc({ config, logger, metrics, methods }: ClientListenerOptions): GrpcServer {
+  const isDue = throttle();
   return new GrpcServer({
     services: grpcServices(methods, config.clientTls.clientCertAuth),
     messageBytesMax: config.requestBytesMax + LIMITS.requestOverheadBytes,
@@ -101,6 +103,11 @@ function createGrpc({ config, logger, metrics, methods }: ClientListenerOptions)
         logger.report("warn", "request stats", { method: `/${service}/${method}`, seconds });
       },
     }),
+    onLimitExceeded: ({ message, limit }, { service, method }) => {
+      const called = `/${service}/${method}`;
+      if (!isDue(`${called} ${message}`)) return;
+      logger.report("warn", "a request exceeds a limit", { method: called, error: message, limit });
+    },
     onUnexpectedError: (error, { service, method }) =>
       logger.report("error", "a call failed unexpectedly", {
         method: `/${service}/${method}`,

@@ -7,6 +7,8 @@ import { connect } from "../../shared/sdk/client/index.ts";
 import { backupLag, localBucket, quorate, r2Variables } from "../support/backup/commands.ts";
 import { edgeAt } from "./edge.ts";
 
+const CALLS_PER_MINUTE = 50;
+
 let runtime: Miniflare;
 let app: ReturnType<typeof edgeAt>;
 
@@ -21,6 +23,16 @@ beforeAll(async () => {
       compatibilityFlags: ["nodejs_compat"],
       modules: [{ type: "ESModule", path: "index.js", contents }],
       r2Buckets: { QUORATE_BACKUP: localBucket("backups") },
+      serviceBindings: {
+        TENANT: {
+          name: "app",
+          entrypoint: "StoreEntrypoint",
+          props: { read: ["acme/"], write: ["acme/"] },
+        },
+      },
+      ratelimits: {
+        LIMITER: { namespace_id: "1", simple: { limit: CALLS_PER_MINUTE, period: 60 } },
+      },
       durableObjects: {
         PEER: { className: "PeerObject", useSQLite: true },
         FOLLOWER: { className: "Follower", useSQLite: true },
@@ -65,3 +77,22 @@ test("the store is backed up, and a key is put back through the mounted edge", a
   expect(outcome).toMatchObject({ code: 0, err: "" });
   expect(await json("/count", "POST")).toBe(Number(count) + 1);
 }, 120_000);
+
+test("a quota binds the app and its bindings, and a binding with props sees its key's TTL", async () => {
+  const full: unknown = expect.stringContaining('"acme/" has 1 of 1 keys');
+  expect(await json("/quota", "POST")).toMatchObject({
+    secondsLeft: expect.toSatisfy((seconds: number) => seconds > 500 && seconds <= 600) as unknown,
+    refusals: [full, full],
+    usage: { keys: 1, bytes: 9 },
+  });
+});
+
+test("Cloudflare's rate limiter counts each call on a link", async () => {
+  await using remote = connect({ edge: `${app.url}/limited`, timeoutMilliseconds: 30_000 });
+  const gets = Array.from({ length: 3 * CALLS_PER_MINUTE }, () => remote.get("counter"));
+  const refused = (await Promise.allSettled(gets)).filter((each) => "reason" in each);
+  // A new minute may begin meanwhile.
+  expect(refused.length).toBeGreaterThanOrEqual(CALLS_PER_MINUTE);
+  expect(refused.length).toBeLessThan(gets.length);
+  expect(String(refused[0]?.reason)).toContain("RATE_LIMITER");
+});

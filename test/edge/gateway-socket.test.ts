@@ -2,18 +2,22 @@
  * WebSockets of etcd's JSON gateway at the edge in workerd: who may open one, what is forwarded,
  * and what a client sees when its member dies. `api.test.ts` covers the calls themselves.
  */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { once } from "node:events";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
 import type { ClientOptions } from "ws";
 import { startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
 import { base64 } from "../support/clients/json-api.ts";
+import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
 import { PATIENT, startWorkerd } from "./edge.ts";
 import type { Edge } from "./edge.ts";
 import { urlsOf } from "./proxy-suite.ts";
 
 const SECRET = "s3cret";
 const LISTED = "https://app.example";
+
+const key = await makeKey("HS256", "k1");
 
 let cluster: Cluster;
 let edge: Edge;
@@ -26,6 +30,8 @@ beforeAll(async () => {
   guarded = await startWorkerd(urlsOf(cluster), {
     QUORATE_SECRET: SECRET,
     QUORATE_ORIGINS: LISTED,
+    QUORATE_JWT_KEYS: JSON.stringify(key.jwk),
+    QUORATE_MAX_WATCHES_PER_CALLER: "2",
     ...PATIENT,
   });
 });
@@ -61,6 +67,44 @@ function handshake(at: Edge, options: Handshake = {}): Promise<string | number |
     });
   });
 }
+
+test("a caller's watches count over all its sockets, until they are cancelled or closed", async () => {
+  const token = await key.sign({ sub: "fan", exp: secondsFromNow(600), quorate: { read: ["k"] } });
+  const connected = async (): Promise<WebSocket> => {
+    const socket = open(guarded, { headers: { authorization: `Bearer ${token}` } });
+    onTestFinished(() => socket.terminate());
+    await once(socket, "open");
+    return socket;
+  };
+  /** Resolves to the response, or to the reason for which the socket is closed. */
+  const send = (socket: WebSocket, request: object): Promise<string> =>
+    new Promise((resolve) => {
+      socket.once("message", (data: Buffer) => resolve(data.toString()));
+      socket.once("close", (_, reason) => resolve(reason.toString()));
+      socket.send(JSON.stringify(request));
+    });
+  const watch = (socket: WebSocket, id: number): Promise<string> =>
+    send(socket, { create_request: { key: base64("k"), watch_id: id } });
+  const [first, second] = [await connected(), await connected()];
+  expect(await watch(first, 1)).toContain('"created":true');
+  expect(await watch(first, 1)).toContain('"canceled":true');
+  expect(await watch(second, 1)).toContain('"created":true');
+  expect(await watch(await connected(), 1)).toContain("QUORATE_MAX_WATCHES_PER_CALLER");
+  expect(await send(first, { cancel_request: { watch_id: 1 } })).toContain('"canceled":true');
+  expect(await watch(second, 2)).toContain('"created":true');
+  // The edge closes this socket, and the client the next. Each releases its two watches.
+  expect(await watch(second, 3)).toContain("QUORATE_MAX_WATCHES_PER_CALLER");
+  for (let round = 0; round < 2; round += 1) {
+    const watchTwice = async (): Promise<string> => {
+      const socket = await connected();
+      const response = await watch(socket, 1);
+      const last = response.includes("created") ? await watch(socket, 2) : response;
+      socket.terminate();
+      return last;
+    };
+    await expect.poll(watchTwice, { timeout: 10_000 }).toContain('"created":true');
+  }
+});
 
 test("a request that names a Node member goes to that member", async () => {
   const listed = await edge.fetch("/v3/cluster/member/list", { method: "POST", body: "{}" });

@@ -2,14 +2,16 @@
  * Tests the space quota end to end, at the smallest size that etcd's tools use. Puts end in
  * NOSPACE, and compaction, defragmentation and disarming make room again.
  */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import {
   AlarmRequest_AlarmAction as Action,
   AlarmType,
   Maintenance,
 } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { runCommand } from "../../node-runner/cli/commands/commands.ts";
 import { RpcError } from "../../shared/api/errors.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
+import { connect, get, remove } from "../../shared/sdk/client/index.ts";
 import { startQuorate, type Cluster } from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -79,6 +81,48 @@ test("some puts fit, then NOSPACE; compaction, defragmentation and disarming cle
     expect(await health()).toContain("200");
     await put("small");
   }
+});
+
+test("a refusal keeps etcd's message, and names its limit beside it", async () => {
+  let text = "";
+  const take = (piece: string | Uint8Array): void => void (text += Buffer.from(piece).toString());
+  const flags = [`--endpoints=${cluster.addresses[0]}`, "--command-timeout=30s"];
+  await runCommand(["put", "key", "v".repeat(1_600_000), ...flags], { out: take, err: take });
+  expect(text).toMatch(
+    /^Limit: .*--max-request-bytes.*\nError: etcdserver: request is too large\n$/,
+  );
+  const logged = /a request exceeds a limit.*--max-request-bytes/;
+  await expect.poll(() => cluster.members[0]?.child.log).toMatch(logged);
+  const body = JSON.stringify({ key: btoa("key"), value: btoa("v".repeat(1_600_000)) });
+  const response = await fetch(`http://${cluster.addresses[0]}/v3/kv/put`, {
+    method: "POST",
+    body,
+  });
+  expect(await response.json()).toMatchObject({
+    message: "etcdserver: request is too large",
+    details: [{ message: expect.stringContaining("--max-request-bytes") as unknown }],
+  });
+});
+
+test("idempotency records that fill the quota are trimmed without an operator", async () => {
+  const quotaBytes = 2_000_000;
+  const own = await startQuorate({ flags: [`--quota-backend-bytes=${quotaBytes}`] });
+  const etcd = new EtcdClient(new GrpcChannel(own.addresses[0] ?? ""));
+  onTestFinished(async () => {
+    etcd.close();
+    await own.stop();
+  });
+  await using store = connect({
+    endpoints: [`http://${own.addresses[0]}`],
+    timeoutMilliseconds: 30_000,
+  });
+  await store.put("large", "v".repeat(3000));
+  // Each leaves a record of its response, and nothing else.
+  const write = () => store.txn({ if: [], do: [get("large"), remove("none")], else: [] });
+  await Promise.all(Array.from({ length: 1000 }, write));
+  const usedBytes = async () => Number((await etcd.status()).dbSizeInUse);
+  await expect.poll(usedBytes, { timeout: 30_000 }).toBeLessThan(quotaBytes / 2);
+  await store.put("next", "v");
 });
 
 test("a member's quota covers writes made through others (2 members, one with a small quota)", async () => {

@@ -1,14 +1,19 @@
 /** An app with an embedded store, in the forms that `docs/serverless/own-worker.md` promises besides the example's. */
 import { DurableObject, env as globalEnv } from "cloudflare:workers";
 import { Hono } from "hono";
-import { Mutex } from "../../shared/sdk/client/index.ts";
+import { Mutex, Quotas } from "../../shared/sdk/client/index.ts";
+import type { StoreEntrypoint } from "../../worker/binding/store-entrypoint.ts";
 import { createApp, openStore } from "../../worker/edge.ts";
 
+export { StoreEntrypoint } from "../../worker/binding/store-entrypoint.ts";
 export { PeerObject } from "../../worker/edge.ts";
 
 interface Env {
   readonly PEER: DurableObjectNamespace;
   readonly FOLLOWER: DurableObjectNamespace<Follower>;
+  /** A binding whose props allow only the keys below `acme/`. */
+  readonly TENANT: Service<typeof StoreEntrypoint>;
+  readonly LIMITER: RateLimit;
 }
 
 /** Opened while the module loads, and shared by all requests. */
@@ -47,6 +52,24 @@ app.post("/follow", async (context) => {
 app.get("/seen", async (context) =>
   Response.json(await context.env.FOLLOWER.getByName("follower").seen()),
 );
+app.post("/quota", async (context) => {
+  const { TENANT } = context.env;
+  const quotas = new Quotas(store);
+  await quotas.set("acme/", { keysMax: 1 });
+  await TENANT.put("acme/1", "x", { ttl: 600 });
+  const secondsLeft = await TENANT.secondsLeft("acme/1");
+  const refusals = [
+    await store.put("acme/2", "x").then(String, String),
+    await TENANT.put("acme/2", "x").then(String, String),
+  ];
+  await store.delete("acme/1");
+  await store.put("acme/2", "xyz");
+  return context.json({ secondsLeft, refusals, usage: await quotas.get("acme/") });
+});
 app.mount("/store", createApp().fetch);
+const limited = createApp();
+app.mount("/limited", (request, env: Env, context: ExecutionContext) =>
+  limited.fetch(request, { ...env, RATE_LIMITER: env.LIMITER }, context),
+);
 
 export default app;

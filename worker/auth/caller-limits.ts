@@ -27,6 +27,7 @@ export interface Arrival {
 
 /** A client that reconnects opens all its watches at once, and a refused one would end for good. */
 const UPKEEP_BURST_MIN = 1000;
+const RATE_SETTING = "QUORATE_RATE_PER_SECOND";
 const UNCOUNTED: WatchHold = { take: () => undefined, release: () => undefined };
 
 /** The counts of all callers. */
@@ -78,15 +79,16 @@ export class CallerMeter {
   }
 
   async request(): Promise<void> {
-    if (this.#limits.requests?.take(this.#key, Date.now()) === false) throw tooManyRequests();
+    if (this.#limits.requests?.take(this.#key, Date.now()) === false)
+      throw tooManyRequests(RATE_SETTING);
     const limited = await this.#rateLimiter?.limit({ key: this.#key });
-    if (limited?.success === false) throw tooManyRequests();
+    if (limited?.success === false) throw tooManyRequests("RATE_LIMITER");
   }
 
   /** Counts a message on a socket that renews leases or creates a watch. */
   upkeep(kind: "renewal" | "watch"): void {
     const isAllowed = this.#limits.upkeep?.take(`${kind}\n${this.#key}`, Date.now());
-    if (isAllowed === false) throw tooManyRequests();
+    if (isAllowed === false) throw tooManyRequests(RATE_SETTING);
   }
 
   /** Counts the bytes that a request may write. Reads and deletes count nothing. */
@@ -114,6 +116,7 @@ export function arrivalOf(
 }
 
 /** A 429: the request had no effect, and may succeed a second later. */
-function tooManyRequests(): RpcError {
-  return new RpcError("resourceExhausted", "too many requests: wait a second and try again");
+function tooManyRequests(setting: string): RpcError {
+  const text = `too many requests: wait a second and try again, or raise ${setting}`;
+  return new RpcError("resourceExhausted", text);
 }

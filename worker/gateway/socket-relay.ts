@@ -13,10 +13,13 @@ export type Frame = string | Bytes;
 /** These close codes are reserved, and must not be sent. */
 const UNSENDABLE_CODES: ReadonlySet<number> = new Set([1004, 1005, 1006, 1015]);
 
+/** The room for a reason in a close frame (RFC 6455, 5.5). */
+const REASON_BYTES_MAX = 123;
+
 /** Relays one direction, until either side closes or `pass` throws. */
 export function relay(from: ServerSocket, to: ServerSocket, pass: (frame: Frame) => Frame): void {
   const endBoth = (code: number, text: string): void => {
-    const reason = text.slice(0, 40);
+    const reason = text.replace(/[^ -~]/g, "?").slice(0, REASON_BYTES_MAX);
     from.close(code, reason);
     to.close(code, reason);
   };

@@ -2,7 +2,8 @@
  * One gRPC call on a `GrpcConnection`: message framing, status, and backpressure. The server's window
  * is opened again only when the reader has taken the messages that arrived.
  */
-import { RpcError } from "../../../shared/api/errors.ts";
+import { RpcError, errorCodeOf } from "../../../shared/api/errors.ts";
+import { LIMIT_TRAILER, LimitError } from "../../../shared/api/limit-error.ts";
 import { statusNameOf } from "./connection.ts";
 import type { MessageStream } from "./connection.ts";
 
@@ -102,8 +103,11 @@ export class GrpcStream implements MessageStream {
     const code = this.headers.get("grpc-status");
     if (code === "0") return undefined;
     if (code !== undefined) {
-      const status = statusNameOf(Number(code));
-      return new RpcError(status ?? "unknown", decoded(this.headers.get("grpc-message") ?? ""));
+      const message = decoded(this.headers.get("grpc-message") ?? "");
+      const limit = this.headers.get(LIMIT_TRAILER);
+      const known = limit === undefined ? undefined : errorCodeOf(message);
+      if (limit !== undefined && known !== undefined) return new LimitError(known, decoded(limit));
+      return new RpcError(statusNameOf(Number(code)) ?? "unknown", message);
     }
     const text = Buffer.concat(this.#in).toString("utf8", 0, QUOTED_BYTES_MAX).trim();
     return new RpcError(

@@ -120,8 +120,11 @@ async function report(
   );
   if (!isExpected) throw error;
   const { message, cause } = error as Error;
-  output.err(`Error: ${message}\n`);
   const rpcError = [error, cause].find((each) => each instanceof RpcError);
+  const { LimitError } = await import("../../../shared/api/limit-error.ts");
+  // It comes first, because scripts expect etcdctl's error in the last line.
+  if (rpcError instanceof LimitError) output.err(`Limit: ${rpcError.detail}\n`);
+  output.err(`Error: ${message}\n`);
   if (rpcError !== undefined && parsed !== undefined) {
     output.err((await import("./advice.ts")).adviceFor(rpcError, parsed));
   }

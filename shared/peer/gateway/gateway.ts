@@ -9,6 +9,7 @@ import { toJson, type JsonValue, type Message } from "@bufbuild/protobuf";
 import { RpcError, STATUS } from "../../api/errors.ts";
 import { parseTimeout } from "../../api/grpc-timeout.ts";
 import { HTTP_STATUS } from "../../api/http-status.ts";
+import { LimitError } from "../../api/limit-error.ts";
 import { requestFromJson } from "../../api/message-json.ts";
 import { RefusalPacer, isRefusal } from "../../api/refusal-pacer.ts";
 import { textOf } from "../../base/bytes.ts";
@@ -275,9 +276,12 @@ export function rpcErrorOf(error: unknown): RpcError {
   return new RpcError("unknown", messageOf(error));
 }
 
-/** Returns the error as the JSON of google.rpc.Status. */
+/** Returns the error as the JSON of google.rpc.Status. Its details name an exceeded limit. */
 function statusOf(error: RpcError) {
-  return { code: STATUS[error.status], message: shortened(error.message), details: [] };
+  const type = "type.googleapis.com/google.rpc.LocalizedMessage";
+  const details =
+    error instanceof LimitError ? [{ "@type": type, locale: "en", message: error.detail }] : [];
+  return { code: STATUS[error.status], message: shortened(error.message), details };
 }
 
 /**

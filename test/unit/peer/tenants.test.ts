@@ -9,7 +9,7 @@ import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
 import { READ_LEASES, decodeReadLease, encodeReadLease } from "../../../shared/wire/read-lease.ts";
 import type { ReadLease } from "../../../shared/wire/read-lease.ts";
-import { deleteOp, get, put, putOp, startDriven, txnOp } from "./driven-cluster.ts";
+import { compare, deleteOp, get, put, putOp, startDriven, txnOp } from "./driven-cluster.ts";
 
 const READ = { serializable: false };
 const READ_LEASES_END = prefixEnd(READ_LEASES) ?? EMPTY;
@@ -55,6 +55,10 @@ async function start(config: Partial<PeerConfig> = {}) {
 
 const as = (certificateName: string): CallContext => ({ ...OWN_CALL, caller: { certificateName } });
 const [ann, bob, root] = [as("ann"), as("bob"), as("root")];
+const viaEdge = (tenant: number, lane = 0): CallContext => ({
+  ...root,
+  identity: { client: utf8(`${tenant} ${lane}`), sequence: 1, floor: 0, tenant },
+});
 
 describe("read leases", () => {
   test("a user can't see, release or renew another's, also after a restart", async () => {
@@ -190,16 +194,27 @@ describe("limits per caller", () => {
     await settled(kv.put(putOp("a/k", large), ann));
   });
 
-  test("one user's writes in flight leave room for another's", async () => {
+  const mebibyte = new Uint8Array(1024 * 1024);
+  const largePut = txnOp([], [putOp("a/k", "", { value: mebibyte })]);
+  const largeCompare = txnOp(
+    [compare("a/k", "value", "equal", "x".repeat(mebibyte.length))],
+    [deleteOp("a/k")],
+  );
+  test.each([
+    ["user's puts", largePut, () => ann],
+    ["user's comparisons", largeCompare, () => ann],
+    ["tenant's puts", largePut, (lane: number) => viaEdge(1, lane)],
+  ])("one %s in flight leave room for another's writes", async (_, op, caller) => {
     const { settled, services } = await start();
     const { kv } = services();
-    const op = putOp("a/k", "", { value: new Uint8Array(1024 * 1024) });
-    const flood = Promise.allSettled(Array.from({ length: 200 }, () => kv.put(op, ann)));
+    const flood = Promise.allSettled(
+      Array.from({ length: 200 }, (_each, lane) => kv.txn(op, READ, caller(lane))),
+    );
     await settled(kv.put(putOp("b/k", "v"), bob));
     expect((await settled(flood)).at(-1)).toMatchObject({
       reason: { status: "resourceExhausted" },
     });
-    await settled(kv.put(op, ann));
+    await settled(kv.txn(op, READ, caller(200)));
   });
 
   test("leases are counted by user and by an edge's tenant, also after a restart", async () => {
@@ -243,10 +258,6 @@ describe("limits per caller", () => {
 });
 
 describe("a backlog of expiries", () => {
-  const viaEdge = (tenant: number): CallContext => ({
-    ...root,
-    identity: { client: utf8(`${tenant}`), sequence: 1, floor: 0, tenant },
-  });
   const [TENANT_A, TENANT_B] = [7n << 32n, 9n << 32n];
   const FLOOD = 4000;
   const scattered = (place: number): bigint => BigInt(place + 10) << 32n;
@@ -273,7 +284,7 @@ describe("a backlog of expiries", () => {
 
   test.each([
     ["users", () => ann, bob],
-    ["an edge's tenants", (at: number) => ({ ...root, identity: lane(at) }), viaEdge(2)],
+    ["an edge's tenants", (lane: number) => viaEdge(1, lane), viaEdge(2)],
   ])("delays no other key with the same TTL, among %s", async (_, flooder, modest) => {
     const { clock, settled, services, has } = await start();
     const { kv } = services();
@@ -289,10 +300,6 @@ describe("a backlog of expiries", () => {
     const rest = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
     expect((await settled(kv.range(rest, READ, root))).count).toBeGreaterThan(5000);
   });
-
-  function lane(at: number) {
-    return { client: utf8(`lane ${at}`), sequence: 1, floor: 0, tenant: 1 };
-  }
 
   test("holds a new leader's requests back only for its start", async () => {
     const { member, clock, settled, services, has } = await start();

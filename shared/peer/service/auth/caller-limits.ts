@@ -15,8 +15,12 @@ import { type LeaseHolder, tenantTag } from "../../../lease/lease-layout.ts";
 import type { Author, Command } from "../../../wire/command.ts";
 import type { Host } from "../../host.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
+import { requestBytes } from "../kv/request-size.ts";
 import { tooManyLeases, tooManyWatches, writesTooFast, writtenBytes } from "./named-limits.ts";
 import type { CallerLimitsConfig, NamedLimit } from "./named-limits.ts";
+
+/** A larger transaction counts against the writes in flight even if it only deletes. */
+const SMALL_REQUEST_BYTES = 64 * 1024;
 
 export class CallerLimits {
   readonly #host: Pick<Host, "now">;
@@ -40,13 +44,16 @@ export class CallerLimits {
    * be called once the write is over.
    */
   beginWrite(command: Command, caller: number, isUser: boolean): (() => void) | undefined {
-    const bytes = writtenBytes(command);
-    if (bytes === 0) return undefined;
+    const written = writtenBytes(command);
+    const size = command.kind === "txn" ? requestBytes(command) : 0;
+    if (written === 0 && size <= SMALL_REQUEST_BYTES) return undefined;
+    const bytes = Math.max(written, size);
     if (!this.#bytesInFlight.hasShare(caller, LIMITS.uncommittedBytesMax)) {
       const text = "this caller has its share of the writes in flight: wait for their responses";
       throw new RpcError("resourceExhausted", text);
     }
-    if (isUser && this.#writeRates?.take(String(caller), this.#host.now(), bytes) === false) {
+    const rates = isUser && written > 0 ? this.#writeRates : undefined;
+    if (rates?.take(String(caller), this.#host.now(), written) === false) {
       throw writesTooFast(this.#config.writeBytesPerSecond as NamedLimit);
     }
     this.#bytesInFlight.add(caller, bytes);

@@ -16,6 +16,16 @@ export interface CallerLimitsConfig {
   readonly watches?: NamedLimit | undefined;
 }
 
+/**
+ * The members' default limits. One user may be a whole application, or an edge with all its tenants,
+ * so they are of the order of what one member can serve.
+ */
+export const CALLER_DEFAULTS = {
+  watches: 250_000,
+  leases: 1_000_000,
+  writeBytesPerSecond: 256 * 1024 * 1024,
+} as const;
+
 /** Returns what a request counts against a limit of written bytes: its cost against the quota. */
 export function writtenBytes(request: Command | Op): number {
   if (request.kind === "put") return putCost(request);

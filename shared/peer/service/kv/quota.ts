@@ -36,6 +36,7 @@ export class AlarmQuota implements Quota {
   #measuredAt = Number.NEGATIVE_INFINITY;
   /** The number of applied writes at the last comparison with the quota. */
   #reviewedWrites = 0;
+  #reviewedIndex = 0;
   #isRaising = false;
   #isTrimming = false;
   #hasWarned = false;
@@ -73,24 +74,23 @@ export class AlarmQuota implements Quota {
   }
 
   /**
-   * Only a write that can grow the store leads to a check. So an operator may disarm the alarm first
-   * and make room afterwards, as with etcd.
+   * Only a write that can grow the store raises the alarm. So an operator may disarm it first and
+   * make room afterwards, as with etcd.
    */
   review(): void {
     const limit = this.limitBytes;
-    const { puts, grants } = this.#context.state.counts;
-    const writes = puts + grants;
-    if (limit === 0 || writes === this.#reviewedWrites) return;
-    const { consensus, config } = this.#context;
+    const { consensus, config, state } = this.#context;
+    if (limit === 0 || state.appliedIndex === this.#reviewedIndex) return;
     // Without a leader the member may be replaying its log, and later entries may have made room.
     if (consensus.leadership.leader === undefined || !this.#measure(config.tickMilliseconds))
       return;
+    this.#reviewedIndex = state.appliedIndex;
+    if (this.#usedBytes >= limit / 2) this.#trimDedupTable();
+    const writes = state.counts.puts + state.counts.grants;
+    if (writes === this.#reviewedWrites) return;
     this.#reviewedWrites = writes;
     if (this.#usedBytes >= limit) this.#raiseAlarm();
-    else if (this.#usedBytes >= limit / 2) {
-      this.#trimDedupTable();
-      this.#warnOfHistory();
-    }
+    else if (this.#usedBytes >= limit / 2) this.#warnOfHistory();
   }
 
   /** Without compaction, the default, even a few keys fill any quota in the end. */
