@@ -325,6 +325,20 @@ export function findRow(
   key: Bytes,
   revision?: number,
 ): FoundRow | undefined {
+  let found: FoundRow | undefined;
+  const options = newestRowScan(key, revision);
+  reader.scan("key", options, (row, value) => {
+    assert(
+      row.length === options.end.length - 2 + SUFFIX_BYTES,
+      "only the key's own rows lie in between",
+    );
+    found = { row, value };
+    return false;
+  });
+  return found;
+}
+
+function newestRowScan(key: Bytes, revision: number | undefined) {
   // Exactly this key's rows lie between the escaped key followed by 00 and by 00 ff.
   const end = escapeKey(key, 2);
   end[end.length - 1] = 0xff;
@@ -332,14 +346,19 @@ export function findRow(
   // heap.
   const start =
     revision === undefined ? end.slice(0, end.length - 1) : keyRowsAtMost(key, revision);
-  let found: FoundRow | undefined;
-  const options = { start, end, firstOnly: true, newestFirst: true };
-  reader.scan("key", options, (row, value) => {
-    assert(row.length === end.length - 2 + SUFFIX_BYTES, "only the key's own rows lie in between");
-    found = { row, value };
+  return { start, end, firstOnly: true, newestFirst: true };
+}
+
+/** Like `findKeyValue`, without a copy of the value, which is valid only during `visit`. */
+export function lendKeyValue(
+  reader: BackendReader,
+  { key, revision }: { readonly key: Bytes; readonly revision: number },
+  visit: (kv: KeyValue) => void,
+): void {
+  reader.scan("key", { ...newestRowScan(key, revision), lent: true }, (row, value) => {
+    if (!isTombstoneRow(row)) visit(decodeKeyValue(row, value, key));
     return false;
   });
-  return found;
 }
 
 /**

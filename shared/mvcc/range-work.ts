@@ -13,7 +13,7 @@ import { type Bytes, compareBytes, EMPTY } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
 import { SteppedSort } from "../base/stepped-sort.ts";
 import type { BackendReader } from "../backend/backend.ts";
-import { decodeKeyValue, findKeyValue, keyOfRow } from "./key-layout.ts";
+import { decodeKeyValue, findKeyValue, keyOfRow, lendKeyValue } from "./key-layout.ts";
 import { isOpenEnd, KeyWalk, UNBOUNDED } from "./key-walk.ts";
 import { ReverseKeyWalk } from "./reverse-key-walk.ts";
 import type { CountWork, KeyCounts } from "./key-counts.ts";
@@ -74,11 +74,7 @@ export class RangeWork {
       this.#sort = new SteppedSort(order, limit > 0 ? limit : Infinity);
     }
     if (query.rangeEnd.length === 0) {
-      const kv = findKeyValue(reader, query.key, revision);
-      if (kv !== undefined) {
-        this.#walked = 1;
-        if (this.#keepMax > 0) this.#keep(kv);
-      }
+      this.#readPoint(reader);
       return;
     }
     if (this.#keepMax !== Infinity && help !== undefined) {
@@ -99,6 +95,17 @@ export class RangeWork {
         this.#walk = new KeyWalk(reader, { key: first, rangeEnd, revision, lent }, wantsValues);
       }
     }
+  }
+
+  #readPoint(reader: BackendReader): void {
+    const [{ key }, revision] = [this.#query, this.#revision];
+    const visit = (kv: KeyValue): void => {
+      this.#walked = 1;
+      if (this.#keepMax > 0) this.#keep(kv);
+    };
+    if (this.#taker !== undefined) return lendKeyValue(reader, { key, revision }, visit);
+    const kv = findKeyValue(reader, key, revision);
+    if (kv !== undefined) visit(kv);
   }
 
   advance(budget: StepBudget): boolean {
