@@ -23,6 +23,7 @@ import { PEER_PATH } from "../shared/peer/member-links/frame-link.ts";
 import { serveMember } from "./durable/member-route.ts";
 import { openApi } from "./openapi.ts";
 import { HttpError, problemResponse } from "./http/problem.ts";
+import { paceError } from "./http/refusals.ts";
 import { arrivalOf, CallerMeter } from "./auth/caller-limits.ts";
 import { PASSED_ON, ROUTES } from "./routes.ts";
 import type { Route } from "./routes.ts";
@@ -140,7 +141,7 @@ export function createApp(options: AppOptions = {}): Hono<AppTypes> {
       await next();
     } catch (error) {
       // The error is handled here so that it gets CORS headers, and pages can read it.
-      context.res = refusal(error, context);
+      context.res = await refusal(error, context);
     }
     if (context.res.status === 101) return undefined;
     for (const [name, value] of Object.entries(corsHeaders(origin))) context.header(name, value);
@@ -179,11 +180,12 @@ async function authenticate(context: EdgeContext): Promise<void> {
   context.set("grant", grant);
 }
 
-function refusal(error: unknown, context: EdgeContext): Response {
+async function refusal(error: unknown, context: EdgeContext): Promise<Response> {
   // Any other error is a bug in the edge, so it is logged for the operator.
   const known = error instanceof RpcError || error instanceof HttpError;
   if (!known) console.error(error);
   const request = context.req.raw;
+  await paceError(error, request);
   if (/^\/link\/?$/.test(context.req.path)) {
     return refusedLink(request, error) ?? problemResponse(error);
   }

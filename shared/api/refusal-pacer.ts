@@ -8,11 +8,16 @@
  */
 import { STATUS } from "./errors.ts";
 
+const MIB = 1024 * 1024;
 /** A smaller request costs about as much as an ordinary one. */
 const LARGE_BYTES = 64 * 1024;
-/** The largest request takes a few milliseconds, so refused ones take about 1 % of the time. */
-const INTERVAL_MILLISECONDS = 250;
-const BURST = 4;
+/**
+ * Reading a MiB blocks the event loop for about 2 ms, and so do the items that a smaller request may
+ * have. At this rate, refused requests take about 1 % of the time.
+ */
+const MILLISECONDS_PER_MIB = 250;
+/** The time that a quiet period saves up, so that a single mistake gets its error at once. */
+const CREDIT_MILLISECONDS = 1000;
 /** The error must still arrive well within any client's default timeout. */
 const DELAY_MILLISECONDS_MAX = 1000;
 
@@ -43,8 +48,8 @@ export class RefusalPacer {
   delay(request: { readonly bytes: number; readonly deadline?: number }, now: number): number {
     const { bytes, deadline = Infinity } = request;
     if (bytes < LARGE_BYTES) return 0;
-    const earliest = now - (BURST - 1) * INTERVAL_MILLISECONDS;
-    const next = Math.max(this.#dueAt + INTERVAL_MILLISECONDS, earliest);
+    const cost = Math.min(Math.max(1, bytes / MIB) * MILLISECONDS_PER_MIB, CREDIT_MILLISECONDS);
+    const next = Math.max(this.#dueAt, now - CREDIT_MILLISECONDS) + cost;
     this.#dueAt = Math.min(next, now + DELAY_MILLISECONDS_MAX);
     return Math.max(0, Math.min(this.#dueAt - now, (deadline - now) / 2));
   }

@@ -3,7 +3,7 @@
  * gets in turns at a fixed rate, and each latency counts from when its request was due. One member
  * with users serves both tenants, directly or through the edge in local workerd.
  *
- *     npx node test/bench/tenants.ts [--rounds 3] [--seconds 3] [--only PATTERN] [--write]
+ *     npx node test/bench/tenants.ts [--rounds 3] [--seconds 5] [--only PATTERN] [--write]
  *
  * A round measures each habit once, and the idle latency before, amid and after them. A row has the
  * median over its measurements. `--only` is a regular expression for "member: HABIT" or "edge: HABIT".
@@ -117,7 +117,7 @@ async function beside(
 const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "3" },
+    seconds: { type: "string", default: "5" },
     only: { type: "string", default: "" },
     write: { type: "boolean", default: false },
   },

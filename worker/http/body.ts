@@ -19,6 +19,19 @@ import { HttpError } from "./problem.ts";
  * rejected may see a broken connection instead of the error.
  */
 const OVERRUN_BYTES_MAX = 4 * 1024 * 1024;
+/**
+ * workerd delivers a body in parts of 4 KiB without serving other requests in between, which takes
+ * about 1 ms for this many bytes. So discarding pauses after each such slice.
+ */
+const DISCARD_SLICE_BYTES = 128 * 1024;
+
+/** The bytes that were read from bodies as a stream, since those may have no Content-Length. */
+const streamedBytes = new WeakMap<Request, number>();
+
+/** The size of the request's body, as far as it was announced or read. */
+export function bodyBytes(request: Request): number {
+  return streamedBytes.get(request) ?? (Number(request.headers.get("content-length")) || 0);
+}
 
 /** The remedy that a 413 suggests. */
 export const LIMIT_ADVICE =
@@ -77,13 +90,18 @@ async function readStream(
     const before = length;
     length += value.length;
     if (length > max) refusal ??= { error: tooLarge(max, advice) };
-    if (refusal !== undefined) continue;
+    if (refusal !== undefined) {
+      const isSliceOver = (before % DISCARD_SLICE_BYTES) + value.length >= DISCARD_SLICE_BYTES;
+      if (isSliceOver) await new Promise((resolve) => setTimeout(resolve, 2));
+      continue;
+    }
     parts.push(value);
     if (start === undefined || before > start.bytes || length <= start.bytes) continue;
     await start.check(concatAll(parts).subarray(0, start.bytes)).catch((error: unknown) => {
       refusal = { error };
     });
   }
+  streamedBytes.set(request, length);
   if (refusal === undefined) return concatAll(parts);
   await reader.cancel();
   throw refusal.error;

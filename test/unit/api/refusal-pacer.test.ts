@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { RefusalPacer } from "../../../shared/api/refusal-pacer.ts";
 
-const LARGE = { bytes: 2_000_000 };
+const LARGE = { bytes: 100_000 };
 
 test("a few errors are sent at once, the next ones four a second, and none over a second late", () => {
   const pacer = new RefusalPacer();
@@ -14,9 +14,15 @@ test("a few errors are sent at once, the next ones four a second, and none over 
   expect(pacer.delay(LARGE, 6250)).toBe(0);
 });
 
-test("a caller that repeats its request after each error gets four a second", () => {
+test.each([
+  [1, 44],
+  [2, 22],
+  [64, 11],
+])("a caller that repeats %i MiB after each error sends it %i times in 10 s", (mib, times) => {
   const pacer = new RefusalPacer();
+  const request = { bytes: mib * 1024 * 1024 };
+  expect(new RefusalPacer().delay(request, 0)).toBe(0);
   let requests = 0;
-  for (let now = 0; now < 10_000; now += 3 + pacer.delay(LARGE, now)) requests += 1;
-  expect(requests).toBe(44);
+  for (let now = 0; now < 10_000; now += 3 + pacer.delay(request, now)) requests += 1;
+  expect(requests).toBe(times);
 });

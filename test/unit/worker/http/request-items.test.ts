@@ -71,12 +71,15 @@ test("other bodies have few items, and a long name is not echoed whole", async (
 });
 
 test("a link's large batch is refused by its hello, whatever follows", async () => {
+  const begun = performance.now();
   const garbage = new Uint8Array(1e6).fill(0xff);
   expect((await post("/link", joinFrames([hello("wrong"), garbage]))).status).toBe(401);
   expect((await post("/link", joinFrames([hello(token), garbage]))).status).toBe(400);
   const oversized = concatBytes(joinFrames([hello(token)]), new Uint8Array(5e6));
   expect((await post("/link", oversized)).status).toBe(413);
   expect((await post("/link", encodeCbor(Array<Bytes>(1e5).fill(EMPTY)))).status).toBe(400);
+  // These bodies have no Content-Length, and their errors are paced all the same.
+  expect(performance.now() - begun).toBeGreaterThan(700);
 });
 
 test("each call of a large batch is authorized and counted on its own", async () => {
