@@ -13,6 +13,8 @@ export interface MessageSink {
    * error.
    */
   message(bytes: Buffer, flag: number): void;
+  /** Shows the start of a plain message of `length` bytes, before its buffer grows. It may `stop`. */
+  began?(start: Buffer, length: number): void;
   /** Reports a message whose announced length exceeds the limit. It won't be read. */
   tooLarge(length: number): void;
   /** Accounts for bytes held for an incomplete message. Returning false stops the reader. */
@@ -131,6 +133,10 @@ export class MessageReader {
   }
 
   #grow(partial: Buffer, whole: number): Buffer | undefined {
+    if (partial[0] === 0 && this.#length > PREFIX_BYTES) {
+      this.#sink.began?.(partial.subarray(PREFIX_BYTES, this.#length), whole - PREFIX_BYTES);
+    }
+    if (this.#isStopped) return undefined;
     this.#partial = this.#grown(partial, Math.max(GROWTH * partial.length, FIRST_CAPACITY), whole);
     return this.#partial;
   }

@@ -16,7 +16,10 @@ export type Methods = Readonly<Record<string, Method>>;
 export type Method = UnaryMethod<unknown, unknown> | StreamMethod<unknown, unknown>;
 
 export interface Codec<Request, Response> {
-  /** Called before `decode`. An `RpcError` refuses the request; any other means it is malformed. */
+  /**
+   * Called before `decode`, and earlier with the start of a large unary request. An `RpcError` refuses
+   * the request; any other means that these bytes are malformed or incomplete.
+   */
   screen?(bytes: Bytes, call: CallContext): void;
   /** Throws if the bytes are malformed. They are a view of the caller's chunk: copy what you keep. */
   decode(bytes: Bytes): Request;

@@ -1,5 +1,5 @@
 /** A unary call: one complete, half-closed request, then one response or an error. */
-import { STATUS } from "../../shared/api/errors.ts";
+import { RpcError, STATUS } from "../../shared/api/errors.ts";
 import { isRefusal } from "../../shared/api/refusal-pacer.ts";
 import { lengthOf, type BytesInParts } from "../../shared/base/bytes.ts";
 import { Call } from "./call.ts";
@@ -9,8 +9,23 @@ import type { Failure } from "./status.ts";
 
 export class UnaryCall extends Call {
   #request: Buffer | undefined;
-  /** The size of the request, once it is complete. */
+  /** The size of the request, once it is complete or refused. */
   #requestBytes = 0;
+  /** Why the start of the request was refused. Some clients read no response until they have sent all. */
+  #refusal: RpcError | undefined;
+
+  /** Screens a large request as it arrives, so that the rest of a refused one isn't buffered. */
+  began(start: Buffer, length: number): void {
+    try {
+      this.method.screen?.(start, this);
+    } catch (error) {
+      // Any other error may come from the missing rest.
+      if (!(error instanceof RpcError)) return;
+      this.#refusal = error;
+      this.#requestBytes = length;
+      this.reader.stop();
+    }
+  }
 
   protected override request(bytes: Buffer): void {
     if (this.#request !== undefined) {
@@ -24,6 +39,7 @@ export class UnaryCall extends Call {
   override onEnd(): void {
     const bytes = this.#request;
     if (this.isOver) return;
+    if (this.#refusal !== undefined) return this.failWith(this.#refusal);
     if (bytes === undefined || !this.reader.isAtBoundary) {
       this.fail({ code: STATUS.internal, message: "unexpected EOF" });
       return;

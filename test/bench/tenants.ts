@@ -34,6 +34,8 @@ const REQUESTS_PER_SECOND = 200;
 const WARM_UP = { callers: 6, requests: 900, pauseMilliseconds: 1000 };
 /** The careless tenant stands for another machine, so it runs only on a core that is idle. */
 const ON_IDLE_CORES = { execPath: "chrt", execArgv: ["--idle", "0", process.execPath] };
+/** The member closes a tenant's streams in this time, which the next row mustn't measure. */
+const CLEAN_UP_MILLISECONDS = 250;
 const SHOWN_CHARACTERS = 50;
 
 /** Enables authentication, with the users `a` and `b` who each have their prefix. */
@@ -111,6 +113,7 @@ async function beside(
   } finally {
     careless.kill();
     await exited;
+    await sleep(CLEAN_UP_MILLISECONDS);
   }
 }
 

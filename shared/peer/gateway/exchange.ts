@@ -49,20 +49,45 @@ export interface PushedResponse {
   onAbort(callback: () => void): void;
 }
 
+/** The densest JSON exceeds the default limit of items within this many bytes. */
+const START_BYTES = 256 * 1024;
+
+export interface BodyObserver {
+  /** Reports the bytes that have arrived so far, including discarded ones. */
+  received(bytes: number): void;
+  /** Sees the start of a large body. If it throws, the rest is discarded and `readBody` rejects. */
+  screen(start: Bytes): void;
+}
+
 /** Reads the whole body; undefined if it exceeds `bytesMax`. Rejects if the client disconnects. */
-export function readBody(request: PushedRequest, bytesMax: number): Promise<Bytes | undefined> {
+export function readBody(
+  request: PushedRequest,
+  bytesMax: number,
+  observer?: BodyObserver,
+): Promise<Bytes | undefined> {
   return new Promise((resolve, reject) => {
     const body = new Gathered();
-    let isRefused = false;
+    let received = 0;
+    let isTooLong = false;
+    let refusal: { readonly error: unknown } | undefined;
     request.receive({
       data(chunk) {
-        if (isRefused) return;
-        isRefused = body.length + chunk.length > bytesMax || !request.hold(chunk.length);
-        if (!isRefused) return body.add(chunk);
-        body.drop(body.length);
-        resolve(undefined);
+        if (isTooLong) return;
+        received += chunk.length;
+        observer?.received(received);
+        isTooLong = received > bytesMax || !request.hold(chunk.length);
+        if (isTooLong) resolve(undefined);
+        else if (refusal === undefined) body.add(chunk);
+        try {
+          if (body.length >= START_BYTES && received - chunk.length < START_BYTES) {
+            observer?.screen(body.bytes);
+          }
+        } catch (error) {
+          refusal = { error };
+        }
+        if (isTooLong || refusal !== undefined) body.drop(body.length);
       },
-      end: () => resolve(body.bytes),
+      end: () => (refusal === undefined ? resolve(body.bytes) : reject(refusal.error)),
       aborted: () => reject(new Error("the client is gone")),
     });
   });

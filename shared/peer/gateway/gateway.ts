@@ -139,9 +139,14 @@ class GatewayCall {
     };
   }
 
+  /** Throws `RpcError` if a request that begins with this text is refused. */
+  screen(method: ProtoMethod, text: string): void {
+    method.screen?.(text, callOf(this.request, this.response, this.runtime));
+  }
+
   /** Screens and parses one request. Throws `RpcError`. */
   decode(method: ProtoMethod, text: string): Message {
-    method.screen?.(text, callOf(this.request, this.response, this.runtime));
+    this.screen(method, text);
     return requestFromJson(method.input, text);
   }
 
@@ -159,8 +164,10 @@ async function serveUnary(
   const { request, response, runtime, jsonBytesMax, deadline } = call;
   let bytes = 0;
   try {
-    const body = await readBody(request, jsonBytesMax);
-    bytes = body?.length ?? jsonBytesMax;
+    const body = await readBody(request, jsonBytesMax, {
+      received: (total) => (bytes = total),
+      screen: (start) => call.screen(method, textOf(start)),
+    });
     if (body === undefined) {
       const text = `the request is longer than ${jsonBytesMax} bytes`;
       throw new RpcError("resourceExhausted", text);

@@ -21,7 +21,7 @@ interface Common<Input extends DescMessage, Output extends DescMessage, Answer> 
   readonly output: Output;
   /**
    * Throws an `RpcError` if the request must not be decoded (`request-guard.ts`). A string is JSON.
-   * Every protocol calls this first.
+   * Every protocol calls this first, and may also call it with the start of a large request.
    */
   screen?(request: Bytes | string, call: CallContext): void;
   /** Throws on malformed bytes. */

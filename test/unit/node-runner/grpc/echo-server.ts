@@ -75,6 +75,14 @@ function echoServices(events: EchoEvents): Services {
   return {
     "test.Echo": {
       Echo: unary((request) => request),
+      /** Its screen refuses a 1, and takes any request that doesn't end in 2 for malformed. */
+      Screened: {
+        ...unary((request) => request),
+        screen(bytes) {
+          if (bytes.includes(1)) throw new RpcError("invalidArgument", `${bytes.length}`);
+          if (bytes.at(-1) !== 2) throw new Error("malformed");
+        },
+      },
       InParts: { ...unary((request) => request), encode: partsOf },
       Later: unary((request) => new Promise((resolve) => setImmediate(resolve, request))),
       Refuse: unary((request) => {

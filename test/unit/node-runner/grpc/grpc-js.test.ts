@@ -51,6 +51,14 @@ describe("unary calls", () => {
     }
   });
 
+  test("a large message is refused by its start, unless that is only incomplete", async () => {
+    const request = Buffer.alloc(2_000_000).fill(2, 1_999_999);
+    expect((await unary(client, "Screened", request)).code).toBe(0);
+    const { code, details } = await unary(client, "Screened", request.fill(1, 100_000, 100_001));
+    expect(code).toBe(3);
+    expect(Number(details)).toBeLessThan(300_000);
+  });
+
   test("a message above the limit is refused with grpc-go's text", async () => {
     const { code, details } = await unary(client, "Echo", Buffer.alloc(2_097_153));
     expect(code).toBe(8);
