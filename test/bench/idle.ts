@@ -3,6 +3,7 @@
  * lease once. It measures anonymous memory per connection, and then the members' CPU time, log
  * entries and bytes written while nothing happens.
  */
+import { readFileSync, readdirSync } from "node:fs";
 import { GrpcConnection, type Call } from "./grpc-connection.ts";
 import { keepAliveRequest } from "./messages.ts";
 import { usageOfAll } from "./process-usage.ts";
@@ -32,6 +33,14 @@ const SETTLE_MILLISECONDS = 3000;
 /** After any load, V8 goes on compiling and shrinking its heap for about this long. */
 const CALM_MILLISECONDS = 25_000;
 const LEASE_TTL_SECONDS = 3600n;
+
+/** The CPU time of the processes' threads. `usageOfAll` counts ticks of 10 ms, too coarse for idleness. */
+function scheduledSeconds(pids: readonly number[]): number {
+  const threads = pids.flatMap((pid) =>
+    readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`),
+  );
+  return threads.reduce((sum, path) => sum + parseInt(readFileSync(path, "utf8"), 10) / 1e9, 0);
+}
 
 /** Opens a connection with one keepalive stream, and waits for its first response. */
 async function openKeepAlive(address: string, id: bigint): Promise<GrpcConnection> {
@@ -70,9 +79,10 @@ export async function measureIdle(side: Side, options: IdleOptions): Promise<Idl
     const entries = await logEntries(server);
     await sleep(CALM_MILLISECONDS);
     const connected = usageOfAll(server.pids);
+    const cpuBefore = scheduledSeconds(server.pids);
     await sleep(options.seconds * 1000);
     const after = usageOfAll(server.pids);
-    const cpuSeconds = after.cpuSeconds - connected.cpuSeconds;
+    const cpuSeconds = scheduledSeconds(server.pids) - cpuBefore;
     return {
       connections: options.connections,
       bytesPerConnection: (anonymousBytes - before.anonymousBytes) / options.connections,

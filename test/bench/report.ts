@@ -82,7 +82,7 @@ export function idleTable(rows: readonly IdleRow[]): string {
         side,
         String(result.connections),
         (result.bytesPerConnection / 1000).toFixed(1),
-        result.cpuPercent.toFixed(1),
+        result.cpuPercent.toFixed(2),
         String(result.logEntries),
         String(result.storageBytes),
         String(result.seconds),
