@@ -1,7 +1,7 @@
 /**
  * Benchmark of continuous backup to a directory: what it costs puts, and how long a restore takes.
  *
- *     npx node test/bench/backup.ts puts [--pairs 4] [--rounds 20] [--seconds 0.5] [--control]
+ *     npx node test/bench/backup.ts puts [--pairs 4] [--rounds 10] [--seconds 4] [--control]
  *     npx node test/bench/backup.ts restore [--keys 1000000] [--log 864000]
  *
  * With `--control` neither member has a backup, which shows the method's own error.
@@ -26,7 +26,8 @@ import { BACKUP_SIZES } from "../../shared/peer/backup/settings.ts";
 import type { Entry } from "../../shared/raft/types.ts";
 import { encodeCommand } from "../../shared/wire/command-codec.ts";
 import { MAIN, startQuorate } from "../support/processes/cluster.ts";
-import type { Cluster } from "../support/processes/cluster.ts";
+import type { Child } from "../support/processes/child.ts";
+import type { Cluster, Member } from "../support/processes/cluster.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { runLoad } from "./load.ts";
 import { usageOfAll } from "./process-usage.ts";
@@ -35,18 +36,18 @@ const VALUE = new Uint8Array(100).fill(118);
 const PUTS_PER_BATCH = 1000;
 /** A day of uploads every five seconds. */
 const SEGMENTS = 17_280;
-/** V8 compiles during these rounds, which don't count. */
-const WARM_UP_ROUNDS = 3;
-/** After its turn a member finishes its commits and uploads, which count as its CPU time. */
-const PAUSE_MILLISECONDS = 100;
+/** V8 compiles during this time, which doesn't count. */
+const WARM_UP_MILLISECONDS = 6000;
+/** Shorter than most of a machine's noise, and much longer than a put or a sync. */
+const TURN_MILLISECONDS = 125;
 
 const text = (fallback: string) => ({ type: "string", default: fallback }) as const;
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     pairs: text("4"),
-    rounds: text("20"),
-    seconds: text("0.5"),
+    rounds: text("10"),
+    seconds: text("4"),
     control: { type: "boolean", default: false },
     keys: text("1000000"),
     log: text("864000"),
@@ -61,40 +62,85 @@ interface Cost {
   readonly cpu: number;
 }
 
-/** Loads one member with 100 clients for one turn. */
-async function measureTurn({ addresses, members }: Cluster, seed: number): Promise<Cost> {
-  const cpuSeconds = (): number => usageOfAll(members.map(({ child }) => child.pid)).cpuSeconds;
-  const before = cpuSeconds();
-  const { windows, errors, firstError } = await runLoad({
-    addresses,
-    clients: 100,
-    connections: 10,
-    workload: "put",
-    seed,
-    windows: [{ waitMilliseconds: 0, measureMilliseconds: 1000 * Number(values.seconds) }],
-  });
-  await sleep(PAUSE_MILLISECONDS);
-  const [window] = windows;
-  if (errors > 0 || window === undefined) throw new Error(firstError);
-  return { rate: window.callsPerSecond, cpu: (1e6 * (cpuSeconds() - before)) / window.calls };
+interface Round {
+  readonly off: Cost;
+  readonly on: Cost;
 }
 
-/** Starts a member with backup and one without, which take turns so that both meet the same noise. */
-async function measurePair(pair: number): Promise<{ on: Cost; off: Cost }[]> {
+/** A member under load that runs only during its turns, and is stopped by a signal in between. */
+class SlicedMember {
+  readonly #cluster: Cluster;
+  readonly #child: Child;
+  #runMilliseconds = 0;
+  #turnStartedAt: number | undefined;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#child = (cluster.members[0] as Member).child;
+    this.#child.kill("SIGSTOP");
+  }
+
+  async takeTurn(): Promise<void> {
+    this.#turnStartedAt = performance.now();
+    this.#child.kill("SIGCONT");
+    await sleep(TURN_MILLISECONDS);
+    this.#child.kill("SIGSTOP");
+    this.#runMilliseconds = this.#clock();
+    this.#turnStartedAt = undefined;
+  }
+
+  /** Returns the cost in each round, under 100 clients. */
+  async measure(): Promise<Cost[]> {
+    const samples: { readonly seconds: number; readonly cpu: number }[] = [];
+    const { windows, errors, firstError } = await runLoad({
+      addresses: this.#cluster.addresses,
+      clients: 100,
+      connections: 10,
+      workload: "put",
+      seed: 1,
+      windows: Array.from({ length: Number(values.rounds) }, (_, round) => ({
+        waitMilliseconds: round === 0 ? WARM_UP_MILLISECONDS : 0,
+        measureMilliseconds: 1000 * Number(values.seconds),
+      })),
+      onWindow: () => {
+        const cpu = usageOfAll([this.#child.pid]).cpuSeconds;
+        samples.push({ seconds: this.#clock() / 1000, cpu });
+      },
+    });
+    if (errors > 0) throw new Error(firstError);
+    return windows.map(({ calls }, round) => {
+      const spent = (what: "seconds" | "cpu"): number =>
+        (samples[2 * round + 1]?.[what] ?? NaN) - (samples[2 * round]?.[what] ?? NaN);
+      return { rate: calls / spent("seconds"), cpu: (1e6 * spent("cpu")) / calls };
+    });
+  }
+
+  stop(): Promise<void> {
+    this.#child.kill("SIGCONT");
+    return this.#cluster.stop();
+  }
+
+  /** How long the member has run. */
+  #clock(): number {
+    const now = performance.now();
+    return this.#runMilliseconds + now - (this.#turnStartedAt ?? now);
+  }
+}
+
+/** Starts a member with backup and one without, which take short turns so that both meet the same noise. */
+async function measurePair(pair: number): Promise<Round[]> {
   const url = pathToFileURL(join(work, `bucket-${pair}`)).href;
   const flags = values.control ? [] : [`--backup-url=${url}`];
-  const [off, on] = await Promise.all([startQuorate({}), startQuorate({ flags })]);
-  const rounds = [];
-  for (let round = 0; round < WARM_UP_ROUNDS + Number(values.rounds); round += 1) {
-    const turn = (cluster: Cluster): Promise<Cost> => measureTurn(cluster, round + 1);
-    rounds.push(
-      (pair + round) % 2 === 0
-        ? { off: await turn(off), on: await turn(on) }
-        : { on: await turn(on), off: await turn(off) },
-    );
-  }
+  const clusters = await Promise.all([startQuorate({}), startQuorate({ flags })]);
+  const [off, on] = [new SlicedMember(clusters[0]), new SlicedMember(clusters[1])];
+  const load = { isRunning: true };
+  const costs = Promise.all([off.measure(), on.measure()]);
+  // An error is thrown below, once no member is left stopped.
+  void Promise.allSettled([costs]).then(() => (load.isRunning = false));
+  while (load.isRunning) for (const member of [off, on]) await member.takeTurn();
   await Promise.all([off.stop(), on.stop()]);
-  return rounds.slice(WARM_UP_ROUNDS);
+  const [without, withBackup] = await costs;
+  return without.map((cost, round) => ({ off: cost, on: withBackup[round] as Cost }));
 }
 
 function mean(numbers: readonly number[]): number {
@@ -102,7 +148,7 @@ function mean(numbers: readonly number[]): number {
 }
 
 /** Compares the means, and gives the standard error of the rounds' differences. */
-function comparison(rounds: readonly { on: Cost; off: Cost }[], figure: keyof Cost): string {
+function comparison(rounds: readonly Round[], figure: keyof Cost): string {
   const off = mean(rounds.map((round) => round.off[figure]));
   const differences = rounds.map((round) => round.on[figure] - round.off[figure]);
   const change = mean(differences);
@@ -113,8 +159,8 @@ function comparison(rounds: readonly { on: Cost; off: Cost }[], figure: keyof Co
 }
 
 async function comparePuts(): Promise<void> {
-  const all: { on: Cost; off: Cost }[] = [];
-  const print = (title: string, rounds: typeof all): void =>
+  const all: Round[] = [];
+  const print = (title: string, rounds: readonly Round[]): void =>
     console.log(
       `${title}: puts/s ${comparison(rounds, "rate")}; µs of CPU per put ${comparison(rounds, "cpu")}`,
     );
