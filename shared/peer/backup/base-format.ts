@@ -7,6 +7,7 @@ import type { PinnedReader, Row, Table } from "../../backend/backend.ts";
 import { ByteReader, MalformedError } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { EMPTY } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
 import { decodeChunk, encodeRows, SnapshotError } from "../state/snapshot-format.ts";
 import { ObjectError } from "./archive.ts";
 import type { Archive } from "./archive.ts";
@@ -25,20 +26,25 @@ export interface BaseUpload {
 
 export async function writeBase(archive: Archive, options: BaseUpload): Promise<UploadedBase> {
   const { upload, view, partBytes, nextTurn } = options;
-  const writer = new ByteWriter();
+  const prefix = new ByteWriter();
+  const pieces: Bytes[] = [];
+  let pendingBytes = 0;
   const names: string[] = [];
   let bytes = 0;
   const writePart = async (): Promise<void> => {
     const name = partName(upload, names.length);
     names.push(name);
-    bytes += await archive.write(name, writer.finish());
+    pendingBytes = 0;
+    bytes += await archive.write(name, ...pieces.splice(0));
   };
   try {
     for (const chunk of encodeRows(view)) {
-      writer.bytes(chunk);
-      await (writer.length >= partBytes ? writePart() : nextTurn());
+      prefix.varint(chunk.length);
+      pieces.push(prefix.finish(), chunk);
+      pendingBytes += chunk.length;
+      await (pendingBytes >= partBytes ? writePart() : nextTurn());
     }
-    if (writer.length > 0) await writePart();
+    if (pendingBytes > 0) await writePart();
   } catch (error) {
     // Repeated attempts must not fill the bucket. What this misses, retention removes.
     await deleteAll(archive, names).catch(() => undefined);

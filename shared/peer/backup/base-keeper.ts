@@ -45,7 +45,10 @@ export class BaseKeeper {
     // The base may be from the future, if a clock was wrong.
     const age = Math.abs(context.host.wallClock() - base.time);
     if (age >= baseInterval(retentionMilliseconds)) return true;
-    return logBytes >= Math.max(sizes.logBytesPerBase, 2 * base.bytes);
+    // The store's current size is what a base costs. One that only grows needs none before the daily one.
+    return (
+      logBytes >= sizes.logBytesPerBase && logBytes >= 2 * context.state.backend.sizes().inUseBytes
+    );
   }
 
   /** Starts to upload the current state, which `upload` must describe. */

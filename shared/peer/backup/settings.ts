@@ -18,7 +18,7 @@ export interface BackupSettings {
 export interface BackupSizes {
   /** The size at which a segment or a part of a base ends. Each is in memory several times over. */
   readonly objectBytes: number;
-  /** A new base is due once the log since the last one is this large, and twice as large as that base. */
+  /** A new base is due once the log since the last one is this large, and twice as large as the store. */
   readonly logBytesPerBase: number;
 }
 

@@ -17,6 +17,8 @@ const FREE_BYTES = 50;
 export class FaultyBucket {
   stored = new MemoryBucket();
   state: BucketState = "healthy";
+  /** A locked bucket refuses deletes. */
+  isLocked = false;
   readonly counts = { calls: 0, puts: 0, failedCalls: 0, deletedObjects: 0 };
   /** Called when a put has taken effect, before its caller hears of it. */
   onPut: (name: string, process: SimProcess) => void = () => {};
@@ -52,7 +54,8 @@ export class FaultyBucket {
       get: (name) => this.#call(process, `get ${name}`, () => this.stored.get(name)),
       list: (range) => this.#call(process, `list ${range.folder}`, () => this.stored.list(range)),
       delete: (names) =>
-        this.#call(process, `delete ${names.join()}`, () => {
+        this.#call(process, `delete ${names.join()}`, async () => {
+          if (this.isLocked) throw new BackupError("locked");
           this.counts.deletedObjects += names.length;
           return this.stored.delete(names);
         }),

@@ -89,8 +89,8 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   ]),
   mutant("baseBeforeParts", "a base counts although a part's upload failed", BUCKET_FAULTS, [
     "base-format.ts",
-    "await archive.write(name, writer.finish());",
-    "await archive.write(name, writer.finish()).catch(() => 0);",
+    "await archive.write(name, ...pieces.splice(0));",
+    "await archive.write(name, ...pieces.splice(0)).catch(() => 0);",
   ]),
   mutant("prunesNeededBase", "retention keeps only the newest base", RETENTION, [
     "retention.ts",

@@ -167,8 +167,11 @@ async function clockJump(world: World): Promise<Run> {
 
 /** Segments and bases are cut while members are in the middle of deletes and revocations. */
 async function steps(world: World): Promise<Run> {
-  const run = new BackedUpCluster(world, { size: world.prng.pick([1, 3]), isStepped: true });
+  const size = world.prng.pick([1, 3]);
+  // Each round uploads a base, and all of them stay to be verified.
+  const run = new BackedUpCluster(world, { size, isStepped: true, retentionMilliseconds: 1000 });
   const { bucket, auditor, cluster } = run;
+  bucket.isLocked = true;
   await run.write(22_000);
   await run.settle();
   if (cluster.stepFaults?.steps === 0) world.fail("no write took several steps");
