@@ -123,6 +123,8 @@ export const LIMITS = {
    * maxGapBetweenApplyAndCommitIndex).
    */
   applyGapMax: 5000,
+  /** The same for a user or tenant with little in flight, so that another's backlog refuses it last. */
+  modestApplyGapMax: 50_000,
 
   /**
    * An event-loop iteration that has applied entries for this long leaves the rest to the next one.

@@ -235,11 +235,14 @@ export class Consensus {
     options: {
       timeoutMilliseconds?: number | undefined;
       identity?: WriteIdentity | undefined;
+      /** The caller has little in flight, so a backlog of unapplied entries is not its own. */
+      isModest?: boolean;
     } = {},
     author?: Author,
   ): void {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
-    if (this.#applier.waitingCount > LIMITS.applyGapMax || this.#proposals.isFull) {
+    const gapMax = options.isModest === true ? LIMITS.modestApplyGapMax : LIMITS.applyGapMax;
+    if (this.#applier.waitingCount > gapMax || this.#proposals.isFull) {
       return owner.failed(rpcError("requestTooManyRequests"));
     }
     const { version } = this.#state.members;

@@ -11,7 +11,7 @@ import type { PeerConfig } from "../peer.ts";
 import type { CallContext, Header, OpResult, ReadLevel } from "../services.ts";
 import type { Outcome, StateMachine } from "../state/state-machine.ts";
 import { SHARES_SINCE, STORED_EXPIRY_SINCE } from "../../wire/command-codec.ts";
-import type { Author, Command } from "../../wire/command.ts";
+import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
 import type { Freshness } from "../../wire/link.ts";
 import type { Access, Need } from "./auth/access.ts";
 import { CallerLimits } from "./auth/caller-limits.ts";
@@ -134,15 +134,18 @@ export class ServiceContext {
     owner.audit = this.host.auditor?.begins(command, { user: author?.user, from: call.from });
     owner.note = call.note;
     call.note?.(PROPOSED);
-    this.consensus.propose(command, owner, this.#readableByAll(call), author);
+    if (caller === undefined) return this.consensus.propose(command, owner, call, author);
+    const { identity, timeoutMilliseconds } = call;
+    const isModest = this.callerLimits.isModest(caller);
+    const options = { identity: this.#readableByAll(identity), timeoutMilliseconds, isModest };
+    this.consensus.propose(command, owner, options, author);
   }
 
   /** Leaves out an edge's tenant while the cluster has members that can't read it in the log. */
-  #readableByAll(call: CallContext): Pick<CallContext, "identity" | "timeoutMilliseconds"> {
-    const { identity } = call;
-    if (identity?.tenant === undefined || this.state.members.version >= SHARES_SINCE) return call;
+  #readableByAll(identity: WriteIdentity | undefined): WriteIdentity | undefined {
+    if (identity === undefined || this.state.members.version >= SHARES_SINCE) return identity;
     const { client, sequence, floor } = identity;
-    return { identity: { client, sequence, floor }, timeoutMilliseconds: call.timeoutMilliseconds };
+    return { client, sequence, floor };
   }
 
   /**

@@ -217,6 +217,22 @@ describe("limits per caller", () => {
     await settled(kv.txn(op, READ, caller(200)));
   });
 
+  test("one user's unapplied writes get only its own refused", async () => {
+    const { member, clock, settled, services } = await start();
+    const { kv } = services();
+    let isStalled = true;
+    Object.defineProperty(member.backend, "congested", { get: () => isStalled });
+    const flood = Array.from({ length: LIMITS.applyGapMax + 100 }, () =>
+      kv.deleteRange(deleteOp("a/k"), ann),
+    );
+    await clock.advance(200);
+    await expect(settled(kv.put(putOp("a/k", "v"), ann))).rejects.toThrow("too many requests");
+    const modest = kv.put(putOp("b/k", "v"), bob);
+    await clock.advance(10);
+    isStalled = false;
+    await settled(Promise.all([modest, ...flood]));
+  });
+
   test("leases are counted by user and by an edge's tenant, also after a restart", async () => {
     const { clock, settled, services, grant, restart } = await start({
       callerLimits: { leases: limit(2) },

@@ -1,7 +1,7 @@
 /**
  * The limits per caller at a member: written bytes per second, leases, watches, and a fair share of
- * the writes in flight. A caller is a user without the role root. Reads, deletes and revocations are
- * never refused here, so a caller that is over a limit can get below it again.
+ * the writes in flight. A caller is a user without the role root. Reads, revocations and small deletes
+ * are never refused here, so a caller that is over a limit can get below it again.
  *
  * Leases are counted in the store, so that limit holds for the cluster. It also applies to an edge's
  * tenants, as does the share of the writes in flight. The other counts protect this member's memory
@@ -15,12 +15,12 @@ import { type LeaseHolder, tenantTag } from "../../../lease/lease-layout.ts";
 import type { Author, Command } from "../../../wire/command.ts";
 import type { Host } from "../../host.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
-import { requestBytes } from "../kv/request-size.ts";
+import { PUT_OVERHEAD_BYTES, requestBytes } from "../kv/request-size.ts";
 import { tooManyLeases, tooManyWatches, writesTooFast, writtenBytes } from "./named-limits.ts";
 import type { CallerLimitsConfig, NamedLimit } from "./named-limits.ts";
 
-/** A larger transaction counts against the writes in flight even if it only deletes. */
-const SMALL_REQUEST_BYTES = 64 * 1024;
+/** So few bytes in flight burden nobody. A larger transaction may be refused even if it only deletes. */
+const MODEST_BYTES = 64 * 1024;
 
 export class CallerLimits {
   readonly #host: Pick<Host, "now">;
@@ -43,12 +43,12 @@ export class CallerLimits {
    * Accounts for a write of the user or tenant with this tag, or throws. The returned function must
    * be called once the write is over.
    */
-  beginWrite(command: Command, caller: number, isUser: boolean): (() => void) | undefined {
+  beginWrite(command: Command, caller: number, isUser: boolean): () => void {
     const written = writtenBytes(command);
     const size = command.kind === "txn" ? requestBytes(command) : 0;
-    if (written === 0 && size <= SMALL_REQUEST_BYTES) return undefined;
-    const bytes = Math.max(written, size);
-    if (!this.#bytesInFlight.hasShare(caller, LIMITS.uncommittedBytesMax)) {
+    const bytes = Math.max(written, size, PUT_OVERHEAD_BYTES);
+    const mayBeRefused = written > 0 || size > MODEST_BYTES;
+    if (mayBeRefused && !this.#bytesInFlight.hasShare(caller, LIMITS.uncommittedBytesMax)) {
       const text = "this caller has its share of the writes in flight: wait for their responses";
       throw new RpcError("resourceExhausted", text);
     }
@@ -58,6 +58,10 @@ export class CallerLimits {
     }
     this.#bytesInFlight.add(caller, bytes);
     return () => this.#bytesInFlight.add(caller, -bytes);
+  }
+
+  isModest(caller: number): boolean {
+    return this.#bytesInFlight.of(caller) <= MODEST_BYTES;
   }
 
   /** Runs a grant, unless its user, or the tenant that a chosen id names, has reached the limit. */
