@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { attachLink } from "../../node-runner/listeners/link-listener.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { bundle } from "../../node-runner/start/edge.ts";
+import { callerTag } from "../../shared/wire/caller-tag.ts";
 import { MemoryServices } from "../support/peers/memory-services.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -133,6 +134,14 @@ test("a binding whose props list permissions has only those", async () => {
     everything: refused,
     mistyped: expect.stringContaining('props are invalid: "raed" is unknown') as unknown,
   });
+});
+
+test("a binding's writes name its tenant to the members", async () => {
+  const put = vi.spyOn(services.kv, "put");
+  await ask("/limited");
+  const identities = put.mock.calls.map(([, call]) => call.identity);
+  put.mockRestore();
+  expect(identities).toMatchObject([{ tenant: callerTag("tenant", "app"), isPooled: true }]);
 });
 
 test("a watch is an async iterator: each change once, resumable by id, closed with its loop", async () => {

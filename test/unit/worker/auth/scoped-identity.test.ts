@@ -1,0 +1,29 @@
+/** Tests that a link's idempotency keys reach the members with the tenant that the edge knows. */
+import { expect, test } from "vitest";
+import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
+import { callerTag } from "../../../../shared/wire/caller-tag.ts";
+import {
+  decodeCallBatch,
+  encodeCallFrame,
+  joinFrames,
+} from "../../../../shared/wire/link-codec.ts";
+import { CallerLimits, CallerMeter } from "../../../../worker/auth/caller-limits.ts";
+import { grantOfProps } from "../../../../worker/binding/props.ts";
+import { RestrictedLink } from "../../../../worker/link/restricted-link.ts";
+
+test("a caller can't name another tenant, or the edge's pool", () => {
+  const grant = grantOfProps({ write: ["a/"], tenant: "acme" });
+  const meter = new CallerMeter({ limits: new CallerLimits(0, {}) }, grant);
+  const op = { kind: "deleteRange", key: utf8("a/k"), rangeEnd: EMPTY, previousKv: false } as const;
+  const admitted = new RestrictedLink(grant, meter).admit({
+    kind: "call",
+    id: 1,
+    timeoutMilliseconds: 0,
+    requireLeader: false,
+    request: { method: "deleteRange", op },
+    identity: { client: utf8("c"), sequence: 1, floor: 2, tenant: 5, isPooled: true },
+  });
+  expect(decodeCallBatch(joinFrames([encodeCallFrame(admitted)]))).toMatchObject([
+    { identity: { sequence: 1, floor: 2, tenant: callerTag("tenant", "acme"), isPooled: false } },
+  ]);
+});
