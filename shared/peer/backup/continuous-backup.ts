@@ -42,9 +42,10 @@ export class ContinuousBackup {
     return this.#backlog.position?.index ?? (this.#isSupported ? 0 : Infinity);
   }
 
-  /** The age of the oldest write that can't be restored. */
+  /** The age of the oldest write that can't be restored. It is zero only if there is none, whatever the clock does. */
   get lagSeconds(): number {
-    return Math.max(0, this.#context.host.wallClock() - this.#backlog.behindSince) / 1000;
+    if (this.#backlog.behindSince === Infinity) return 0;
+    return Math.max(1, this.#context.host.wallClock() - this.#backlog.behindSince) / 1000;
   }
 
   /** True if some leader has work to do, so that a member must not sleep without an alarm. */
