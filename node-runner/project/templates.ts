@@ -20,7 +20,7 @@ import type { StoreEnv } from "quorate/edge";
 
 export { PeerObject } from "quorate/edge";
 
-const edge = createApp();
+const edge = createApp({ basePath: "/store" });
 
 export default {
   async fetch(request: Request, env: StoreEnv): Promise<Response> {
