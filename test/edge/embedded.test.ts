@@ -66,8 +66,14 @@ test("the mounted edge serves the same store, without LEASE_HUB or REPLICA", asy
 });
 
 test("the store is backed up, and a key is put back through the mounted edge", async () => {
+  const patient = { timeout: 60_000 };
+  const bucket = await runtime.getR2Bucket("QUORATE_BACKUP");
+  const names = async () => (await bucket.list()).objects.map(({ key }) => key).join();
+  // Only the revisions from the first base on can be restored.
+  await json("/count", "POST");
+  await expect.poll(names, patient).toContain("/base/");
   const count = await json("/count", "POST");
-  await expect.poll(() => backupLag(app.fetch("/store/metrics")), { timeout: 60_000 }).toBe(0);
+  await expect.poll(() => backupLag(app.fetch("/store/metrics")), patient).toBe(0);
   await using remote = connect({ edge: `${app.url}/store` });
   const revision = (await remote.get("counter"))?.modRevision;
   await remote.delete("counter");
