@@ -53,7 +53,9 @@ test("the commands set, list and delete quotas, and doctor names a full one", as
   );
   await atMember("quota set bolt/");
   await atMember("put acme/2 again");
-  expect(await atMember("put acme/3 more")).toMatch(/^failed: .*quota of a key prefix is exceeded/);
+  expect(await atMember("put acme/3 more")).toMatch(
+    /^failed: Limit: .*"acme\/" has 2 of 2 keys.*\nError: .*quota of a key prefix is exceeded/,
+  );
   expect(JSON.parse(await atMember("quota list -w json"))).toEqual([
     { prefix: "acme/", bytesMax: 1536, keysMax: 2, bytes: 22, keys: 2 },
     { prefix: "bolt/", bytes: 0, keys: 0 },
