@@ -206,13 +206,12 @@ export class ReplicaFeed {
       session.copying = this.#copy(session);
       await session.during(session.copying);
     }
-    this.#intake.begin(host.now());
     session.heardAt = host.now();
     const { key, rangeEnd } = this.#options;
     const create = {
       key,
       rangeEnd,
-      startRevision: store.revision + 1,
+      ...this.#intake.begin(host.now()),
       progressNotify: true,
       noPut: false,
       noDelete: false,
@@ -255,6 +254,7 @@ export class ReplicaFeed {
         const compacted = this.#lost?.compacted ?? false;
         this.#lost = undefined;
         this.#copies += 1;
+        this.#intake.reset();
         store.reload();
         // The source may now be another cluster, or an older state of the same one.
         const goesOn = this.clusterId === former.clusterId && store.revision >= former.revision;

@@ -6,11 +6,12 @@
  * The order of events is not trusted. Duplicates are skipped. An event that doesn't continue its
  * key's state means that something was lost, and the range must be copied again.
  */
+import type { Bytes } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { ReplicaStore } from "../mvcc/replica-store.ts";
 import type { Event, RevisionEvents } from "../mvcc/types.ts";
-import type { WatchedEvent, LinkWatchResponse } from "../wire/link.ts";
+import type { LinkWatchResponse, WatchCreate, WatchedEvent } from "../wire/link.ts";
 
 export type Taken =
   /** The response was applied. With `toHistory`, watchers must read it from history. */
@@ -27,8 +28,8 @@ export class Intake {
   readonly #store: ReplicaStore;
   readonly #noteMilliseconds: number;
   #notedAt = 0;
-  /** Whether fragments were added whose revision is not complete yet. */
-  #isPartial = false;
+  /** The last event of the fragments that were added, while their revision is not complete. */
+  #partial: { readonly revision: number; readonly key: Bytes } | undefined;
 
   constructor(backend: Backend, store: ReplicaStore, noteMilliseconds: number) {
     this.#backend = backend;
@@ -36,19 +37,31 @@ export class Intake {
     this.#noteMilliseconds = noteMilliseconds;
   }
 
-  /** Prepares for a new watch that starts after the watermark. */
-  begin(now: number): void {
-    this.#isPartial = false;
+  /**
+   * Returns where a new watch starts. It continues within a large revision, because a connection
+   * may never last for all of it.
+   */
+  begin(now: number): Pick<WatchCreate, "startRevision" | "afterKey"> {
     this.#notedAt = now;
-    this.#store.beginFeed();
+    if (this.#partial === undefined) return { startRevision: this.#store.revision + 1 };
+    return { startRevision: this.#partial.revision, afterKey: this.#partial.key };
+  }
+
+  /** Forgets the fragments so far, because the store is replaced. */
+  reset(): void {
+    this.#partial = undefined;
   }
 
   take(response: LinkWatchResponse, now: number): Taken {
     if (response.canceled) return endOf(response);
-    if (response.created) return TAKEN;
+    if (response.created) {
+      // Without `fragment`, the source sends the start revision from its first event.
+      if (!response.fragment) this.#store.beginFeed();
+      return TAKEN;
+    }
     if (response.events.length > 0) return this.#takeEvents(response, now);
     // Ignore progress notifications while a revision is incomplete.
-    if (!this.#isPartial) this.#advance(response.header.revision, now);
+    if (this.#partial === undefined) this.#advance(response.header.revision, now);
     return TAKEN;
   }
 
@@ -63,7 +76,7 @@ export class Intake {
 
   #takeEvents({ events, fragment }: LinkWatchResponse, now: number): Taken {
     const store = this.#store;
-    const last = (events.at(-1) as WatchedEvent).kv.modRevision;
+    const { modRevision: last, key } = (events.at(-1) as WatchedEvent).kv;
     const index = Math.max(this.#backend.visibleIndex, store.revision);
     const added: Event[] = [];
     let lost: WatchedEvent | undefined;
@@ -85,16 +98,16 @@ export class Intake {
       return { kind: "lost", reason, compacted: false };
     }
     if (fragment) {
-      this.#isPartial = true;
+      this.#partial = { revision: last, key: key.slice() };
       return TAKEN;
     }
     this.#notedAt = now;
-    if (!this.#isPartial) {
+    if (this.#partial === undefined) {
       store.watches.notify(byRevision(added));
       return TAKEN;
     }
     // A fragmented revision may be too large to hold in memory, so watchers read it from history.
-    this.#isPartial = false;
+    this.#partial = undefined;
     store.watches.reload();
     return { kind: "taken", toHistory: true };
   }

@@ -38,6 +38,8 @@ export class ScriptedCluster {
   isHeld = false;
   /** The most events in one response. More are sent as fragments. */
   fragmentEvents = Infinity;
+  /** False for a member that ignores a watch's `afterKey`. */
+  resumesWithin = true;
   /** Transforms each watch response in transit. */
   bend: (response: LinkWatchResponse) => readonly LinkWatchResponse[] = (response) => [response];
   /** Runs before a call is handled. It may wait, or throw to reject the call. */
@@ -176,14 +178,18 @@ class ScriptedLink implements Caller {
     const { store } = this.#cluster;
     const open: OpenWatch = { create, listener, watcher: undefined, held: [] };
     this.#watches.add(open);
-    this.#send(open, { created: true });
+    const { afterKey, startRevision } = create;
+    const resumes = afterKey !== undefined && this.#cluster.resumesWithin;
+    const startSub = resumes ? store.watches.subAfter(afterKey, startRevision) : undefined;
+    this.#send(open, { created: true, fragment: startSub !== undefined });
     if (create.startRevision > 0 && create.startRevision < store.compactRevision) {
       this.#send(open, { canceled: true, compactRevision: store.compactRevision });
     } else {
       open.watcher = store.watches.watch({
         key: create.key,
         rangeEnd: create.rangeEnd,
-        startRevision: create.startRevision,
+        startRevision,
+        startSub,
         filters: create,
         sink: {
           deliver: (_watcher, batch) => this.#deliver(open, batch),

@@ -165,6 +165,7 @@ describe("on the connection", () => {
     cluster.fragmentEvents = 2;
     for (let turn = 0; turn < 60; turn += 1) {
       let budget = prng.below(2) === 0 ? Infinity : 1 + prng.below(6);
+      cluster.resumesWithin = turn % 3 > 0;
       cluster.bend = (response) => {
         if (response.events.length === 0) return [response];
         budget -= 1;
@@ -187,6 +188,30 @@ describe("on the connection", () => {
     expect(reached.size).toBeGreaterThan(10);
     expect(watching.events).toEqual(historyOf(cluster, from));
     expect(cluster.watches).toBe(1);
+  });
+
+  test("a revision arrives although every connection ends after one fragment", async () => {
+    const replica = startReplica({ cluster: clusterOf(5) });
+    await caughtUp(replica);
+    const { cluster, clock } = replica;
+    const from = cluster.store.revision + 1;
+    const watching = new Watching(replica);
+    cluster.fragmentEvents = 2;
+    let isCut = false;
+    cluster.bend = (response) => {
+      if (response.created) isCut = false;
+      if (response.events.length === 0) return [response];
+      if (isCut) return [];
+      isCut = true;
+      clock.defer(() => cluster.cut());
+      return [response];
+    };
+    cluster.write((txn) => {
+      for (let place = 0; place < 9; place += 1) txn.put(utf8(`p/${place}`), utf8("new"), 0n);
+    });
+    await expectSame(replica);
+    expect(replica.replica.status.copies).toBe(1);
+    expect(watching.events).toEqual(historyOf(cluster, from));
   });
 
   test("a read from before the clock stepped back still gets a response or an error", async () => {
