@@ -8,13 +8,13 @@
  *
  * It exits with 1 if a put failed or a stall exceeded 50 ms.
  */
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { startQuorate, type Member } from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { putAll } from "./big-store.ts";
 import { runLoad } from "./load.ts";
+import { METERED_MEMBER, takeLongestStall } from "./metered-stalls.ts";
 import { loadLine, machineLine } from "./report.ts";
 import type { LoadResult, WindowResult } from "./run.ts";
 import { sleep } from "./run.ts";
@@ -23,7 +23,6 @@ const STALL_MILLISECONDS_MAX = 50;
 const WARMUP_MILLISECONDS = 2000;
 const SETTLE_MILLISECONDS = 3000;
 const CATCH_UP_MILLISECONDS_MAX = 300_000;
-const MEMBER = fileURLToPath(new URL("metered-member.ts", import.meta.url));
 
 const { values } = parseArgs({
   options: {
@@ -41,17 +40,6 @@ interface Phase {
   readonly stallMilliseconds: number;
 }
 
-let reports = 0;
-
-/** Returns the longest stall since the previous call. */
-async function takeLongestStall(member: Member): Promise<number> {
-  reports += 1;
-  const text = `stall ${reports}: `;
-  member.child.kill("SIGUSR2");
-  await member.child.logged(text, 10_000);
-  return Number.parseFloat(member.child.log.split(text)[1] ?? "");
-}
-
 async function measure(leader: Member, round: number): Promise<Phase> {
   await takeLongestStall(leader);
   const load = await runLoad({
@@ -62,7 +50,7 @@ async function measure(leader: Member, round: number): Promise<Phase> {
     seed: seed + round,
     windows: [{ waitMilliseconds: WARMUP_MILLISECONDS, measureMilliseconds: seconds * 1000 }],
   });
-  return { load, stallMilliseconds: await takeLongestStall(leader) };
+  return { load, stallMilliseconds: (await takeLongestStall(leader)).cpuMilliseconds };
 }
 
 /** Returns the milliseconds until the learner has everything that the leader has now. */
@@ -96,8 +84,7 @@ function phaseLine(name: string, { load, stallMilliseconds }: Phase): string {
 }
 
 console.log(`seed ${seed}; ${machineLine()}`);
-const program = { label: "quorate", command: process.execPath, args: [MEMBER] };
-const cluster = await startQuorate({ members: 1, program });
+const cluster = await startQuorate({ members: 1, program: METERED_MEMBER });
 try {
   const [leader] = cluster.members as [Member];
   await putAll(leader.address, { keys, seed });

@@ -1,9 +1,10 @@
 /**
  * Benchmark of a member's longest event-loop stalls: first under the largest possible reads, and
- * then under large atomic writes. Meanwhile a probe thread repeats a serializable read of one key,
- * and its slowest response is the stall. It also renews a lease of two seconds. CPU time is that of
- * the leader's whole process, including the garbage collector and LMDB's writer. The term shows
- * whether the leader was deposed.
+ * then under large atomic writes. The stall is the longest iteration of any member's event loop
+ * (`metered-member.ts`). Meanwhile a probe thread repeats a serializable read of one key at the
+ * leader; its slowest response also includes the waits for a processor. It also renews a lease of two
+ * seconds. CPU time is that of the leader's whole process, including the garbage collector and
+ * LMDB's writer. The term shows whether the leader was deposed.
  *
  *     node test/bench/stalls.ts [--members 3] [--keys 1000000] [--lease-keys 100000] [--heap 256] [--reads | --writes]
  *
@@ -23,6 +24,7 @@ import {
 } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { startQuorate, type Member } from "../support/processes/cluster.ts";
+import { METERED_MEMBER, type Stall, takeLongestStall } from "./metered-stalls.ts";
 import { usageOfAll } from "./process-usage.ts";
 import { EtcdClient, type TxnInit } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -34,7 +36,7 @@ const VALUE = utf8("v".repeat(16));
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
 
 interface Probed {
-  readonly stallMilliseconds: number;
+  readonly slowestMilliseconds: number;
   readonly isLeaseLost: boolean;
 }
 
@@ -60,8 +62,8 @@ async function probe(address: string): Promise<void> {
   let slowest = 0;
   let started = performance.now();
   parentPort?.on("message", () => {
-    const stallMilliseconds = Math.max(slowest, performance.now() - started);
-    parentPort?.postMessage({ stallMilliseconds, isLeaseLost } satisfies Probed);
+    const slowestMilliseconds = Math.max(slowest, performance.now() - started);
+    parentPort?.postMessage({ slowestMilliseconds, isLeaseLost } satisfies Probed);
     slowest = 0;
   });
   for (;;) {
@@ -102,7 +104,12 @@ async function measureAll(options: {
   const flags = ["--max-txn-ops=1000"];
   const { heapMebibytes: heap } = options;
   const env = heap === undefined ? {} : { NODE_OPTIONS: `--max-old-space-size=${heap}` };
-  const cluster = await startQuorate({ members: options.members, flags, env });
+  const cluster = await startQuorate({
+    members: options.members,
+    program: METERED_MEMBER,
+    flags,
+    env,
+  });
   const statuses = await Promise.all(
     cluster.addresses.map((address) => new EtcdClient(new GrpcChannel(address)).status()),
   );
@@ -111,6 +118,10 @@ async function measureAll(options: {
   const pid = (cluster.members[leads] as Member).child.pid;
   const channel = new GrpcChannel(address);
   const client = new EtcdClient(channel);
+  const others = cluster.addresses
+    .filter((each) => each !== address)
+    .map((each) => new EtcdClient(new GrpcChannel(each)));
+  const patience = { timeoutMilliseconds: PATIENCE_MILLISECONDS };
   const thread = new Worker(new URL(import.meta.url), { workerData: { probe: address } });
   const slowest = (): Promise<Probed> =>
     new Promise((resolve) => {
@@ -119,18 +130,24 @@ async function measureAll(options: {
     });
   const measure = async (what: string, run: () => Promise<unknown>): Promise<void> => {
     const term = (await client.status()).raftTerm;
-    await slowest();
+    await Promise.all([slowest(), ...cluster.members.map(takeLongestStall)]);
     const cpu = usageOfAll([pid]).cpuSeconds;
     const started = performance.now();
     await run();
     const milliseconds = performance.now() - started;
+    // A linearizable read returns once its member has applied the write too.
+    await Promise.all(others.map((other) => other.range({ key: utf8("probe") }, patience)));
     await new Promise((resolve) => setTimeout(resolve, 500));
-    const { stallMilliseconds, isLeaseLost } = await slowest();
+    const stalls = await Promise.all(cluster.members.map(takeLongestStall));
+    const longest = (figure: keyof Stall): string =>
+      Math.max(...stalls.map((each) => each[figure])).toFixed(0);
+    const { slowestMilliseconds, isLeaseLost } = await slowest();
     const cpuMilliseconds = (usageOfAll([pid]).cpuSeconds - cpu) * 1000;
     const leaderChanged = (await client.status()).raftTerm !== term;
     console.log(
       `${what}: ${milliseconds.toFixed(0)} ms, ` +
-        `longest stall ${stallMilliseconds.toFixed(0)} ms, ` +
+        `longest stall ${longest("blockedMilliseconds")} ms (${longest("cpuMilliseconds")} of CPU), ` +
+        `slowest read ${slowestMilliseconds.toFixed(0)} ms, ` +
         `CPU ${cpuMilliseconds.toFixed(0)} ms${leaderChanged ? ", leader changed" : ""}` +
         (isLeaseLost ? ", lease lost" : ""),
     );
@@ -147,7 +164,6 @@ async function measureAll(options: {
     await measure(`fill ${keys} keys, ${PUTS_PER_TXN} a transaction`, () =>
       fill(client, "k", keys),
     );
-    const patience = { timeoutMilliseconds: PATIENCE_MILLISECONDS };
     if (!options.onlyWrites) {
       const all = toBinary(RangeRequestSchema, create(RangeRequestSchema, ALL));
       await measure("range of all of them", () => raw("/etcdserverpb.KV/Range", all));
@@ -186,7 +202,7 @@ async function measureAll(options: {
     });
   } finally {
     await thread.terminate();
-    client.close();
+    for (const each of [client, ...others]) each.close();
     await cluster.stop();
   }
 }
