@@ -6,6 +6,7 @@ import type { GatewayRuntime, PushedRequest } from "../../shared/peer/gateway/ex
 import { serveGateway } from "../../shared/peer/gateway/gateway.ts";
 import type { Gateway } from "../../shared/peer/gateway/gateway.ts";
 import type { ProtoServices } from "../../shared/peer/proto/methods.ts";
+import { connectionOf } from "../http2/connection.ts";
 import { addressOf } from "../listeners/address-of.ts";
 
 export type NodeGatewayRequest = PushedRequest & { readonly socket: Socket };
@@ -19,7 +20,7 @@ export const NODE_RUNTIME: GatewayRuntime<NodeGatewayRequest> = {
   nextTurn: () => nextTurn(),
   base64: (bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64"),
   addressOf: ({ socket }) => addressOf(socket),
-  connectionOf: ({ socket }) => socket,
+  connectionOf: ({ socket }) => connectionOf(socket),
 };
 
 /** `requestBytesMax` is the limit that the services enforce. */

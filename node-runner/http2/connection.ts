@@ -42,6 +42,13 @@ const KEEPALIVE_PING = Buffer.from("quorate?", "latin1");
 /** The ack of this ping proves that the client has read the preceding GOAWAY. */
 const GOAWAY_PING = Buffer.from("quorate!", "latin1");
 
+const BY_SOCKET = new WeakMap<Socket, Http2Connection>();
+
+/** Returns a call's connection as the services see it: for HTTP/1.1, that is the socket itself. */
+export function connectionOf(socket: Socket): object {
+  return BY_SOCKET.get(socket) ?? socket;
+}
+
 export class Http2Connection implements FrameSink, StreamOwner {
   readonly socket: Socket;
   readonly sender: Sender;
@@ -82,6 +89,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
 
   constructor(socket: Socket, options: ConnectionOptions) {
     this.socket = socket;
+    BY_SOCKET.set(socket, this);
     this.#options = options;
     this.#outbox = new Outbox(socket);
     this.sender = new Sender(this.#outbox);
@@ -112,6 +120,10 @@ export class Http2Connection implements FrameSink, StreamOwner {
   }
 
   /* Input. */
+
+  get unsentBytes(): number {
+    return this.socket.destroyed ? 0 : this.#outbox.bytes + this.sender.queuedBytes;
+  }
 
   receive(chunk: Buffer): void {
     this.#idleSeconds = 0;

@@ -9,6 +9,7 @@ import type { CallContext as ServiceCall, Credentials } from "../../shared/peer/
 import { presentedCredentials } from "../../shared/peer/presented-credentials.ts";
 import { addressOf } from "./address-of.ts";
 import type { CallContext, Method, Services } from "../grpc/service.ts";
+import { connectionOf } from "../http2/connection.ts";
 import { commonNameOf } from "../auth/credentials.ts";
 
 /** With `knowsNames` (--client-cert-auth), a client certificate's common name identifies the user. */
@@ -70,7 +71,7 @@ class GrpcCall implements ServiceCall {
   }
 
   get connection(): object {
-    return this.#call.socket;
+    return connectionOf(this.#call.socket);
   }
 
   get traceparent(): string | undefined {

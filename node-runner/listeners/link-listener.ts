@@ -226,6 +226,9 @@ export class LinkListener {
           }
           return !full;
         },
+        // A WebSocket frame's header takes up to 14 bytes.
+        messageBytesMax: LIMITS.linkUnsentBytesMax - 14,
+        unsentBytes: () => link.bufferedAmount,
         close: (code, reason) => link.close(code, reason),
         defer: (callback) => void setImmediate(callback),
       },

@@ -49,6 +49,11 @@ export interface NewPassword extends NameAndPassword {
   readonly hashedPassword?: string;
 }
 
+export interface Connection {
+  /** The bytes of responses that the member still holds for it, if its protocol can tell. */
+  readonly unsentBytes?: number;
+}
+
 export interface CallContext {
   /**
    * The caller. If absent, it is anonymous and may do nothing while authentication is enabled.
@@ -58,7 +63,7 @@ export interface CallContext {
   /** The caller's address and port for the audit log, if known. */
   readonly from?: string | undefined;
   /** The same object for all calls on one connection. If absent, the call has its own. */
-  readonly connection?: object | undefined;
+  readonly connection?: Connection | undefined;
   /** The caller's remaining timeout. If undefined, only the member's own applies. */
   readonly timeoutMilliseconds: number | undefined;
   /** etcd's `hasleader` metadata: refuse at once, and end streams, when there is no leader. */
@@ -189,6 +194,15 @@ export interface WatchResponse extends Omit<LinkWatchResponse, "header"> {
   readonly encoded: Map<string, unknown>;
 }
 
+/** Sends the fragments of one large revision as one response. */
+export interface RevisionJoiner {
+  readonly bytesMax: number;
+  /** Returns false if the response would exceed `bytesMax`. */
+  add(fragment: WatchResponse): boolean;
+  /** Sends what was added, with the last fragment's header. Returns false on backpressure. */
+  send(last: WatchResponse): boolean;
+}
+
 export interface WatchSink {
   /**
    * Accepts the response. Returns false on backpressure; the stream then pauses until
@@ -196,10 +210,10 @@ export interface WatchSink {
    */
   send(response: WatchResponse): boolean;
   /**
-   * If true, a revision is never split across responses unless the watcher asked for fragments or is
-   * resumable. Otherwise it is split above `LIMITS.streamedBytesMax`.
+   * If present, a revision is never split across responses unless the watcher asked for fragments or
+   * is resumable. Otherwise it is split above `LIMITS.streamedBytesMax`.
    */
-  readonly wholeRevisions?: boolean;
+  joinRevision?(): RevisionJoiner;
   /**
    * Checked before events are sent. If true, the stream tries again shortly or at
    * `WatchStream.resume`.

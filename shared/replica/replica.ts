@@ -22,7 +22,8 @@ import { monotonicNow } from "../base/monotonic-now.ts";
 import type { Caller } from "../sdk/client/caller.ts";
 import { ReplicaStore } from "../mvcc/replica-store.ts";
 import type { RangeQuery } from "../mvcc/types.ts";
-import { readRange } from "../peer/service/kv/range-reader.ts";
+import { firstStepBytes, RangeCaller, readRange } from "../peer/service/kv/range-reader.ts";
+import { agedBy, ReadPacer } from "../peer/service/kv/read-pacer.ts";
 import { ReadScheduler } from "../peer/service/kv/read-scheduler.ts";
 import { OpenStreams } from "../peer/service/open-streams.ts";
 import { WatchStreams } from "../peer/service/watch/watch-service.ts";
@@ -99,6 +100,7 @@ export class Replica implements WatchContext {
   readonly #points: ReadPoints;
   readonly #lease: RangeLease | undefined;
   readonly #scheduler: ReadScheduler;
+  readonly #pacer: ReadPacer;
   readonly #openStreams: OpenStreams;
   #streams: WatchStreams;
   #cancelTick: (() => void) | undefined;
@@ -111,6 +113,7 @@ export class Replica implements WatchContext {
     this.host = { ...host, now: monotonicNow(() => host.now()) };
     this.#followed = new KeyRanges([{ key, rangeEnd }]);
     this.#scheduler = new ReadScheduler(this.host);
+    this.#pacer = new ReadPacer(this.host);
     this.#incarnation = new Incarnation(backend, options.incarnation);
     const { historyEvents } = options;
     const store = new ReplicaStore(backend, historyEvents === undefined ? {} : { historyEvents });
@@ -226,9 +229,10 @@ export class Replica implements WatchContext {
       const atLeastRevision = Math.max(level.fresh?.atLeastRevision ?? 0, query.revision);
       const fresh = { ...level.fresh, atLeastRevision };
       const serve = (ageMilliseconds: number | undefined, byLease?: true): void => {
-        const how = { ageMilliseconds, byLease };
+        const read = (waited: number): RangeAnswer | Promise<RangeAnswer> =>
+          this.#read(query, call, { ageMilliseconds: agedBy(ageMilliseconds, waited), byLease });
         try {
-          resolve(this.#read(query, how));
+          resolve(this.#pacer.mustWait(call) ? this.#pacer.wait(call, read) : read(0));
         } catch (error) {
           reject(error);
         }
@@ -253,11 +257,14 @@ export class Replica implements WatchContext {
 
   #read(
     query: RangeQuery,
+    call: CallContext,
     how: Pick<RangeAnswer, "ageMilliseconds" | "byLease">,
   ): RangeAnswer | Promise<RangeAnswer> {
     this.#guard();
     const header = this.header();
-    const found = readRange(query, this.state, this.#scheduler);
+    const caller = query.rangeEnd.length === 0 ? undefined : new RangeCaller(call);
+    const found = readRange(query, this.state, this.#scheduler, caller);
+    this.#pacer.count(call, firstStepBytes(found, caller), found);
     if (found instanceof Promise) {
       return found.then((result) => {
         this.#guard();

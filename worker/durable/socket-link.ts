@@ -50,6 +50,7 @@ export class SocketLink implements RoomLink {
           this.#queuedBytes += bytes;
           room.add(bytes);
         },
+        unsentBytes: () => this.#buffered,
         isCrowded: () => room.isCrowdedFor(this),
         close: (code, reason) => this.close(code, reason),
         defer: (run) => room.timers.defer(run),

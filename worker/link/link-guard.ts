@@ -74,7 +74,8 @@ export class LinkGuard {
     }
     this.#meter = new CallerMeter(this.#config, this.#grant, this.#arrival);
     if (!this.#grant.admin) this.#restricted = new RestrictedLink(this.#grant, this.#meter);
-    return { ...frame, token: this.#config.credentials };
+    // The role tells the member that its messages must fit the edge's runtime.
+    return { ...frame, role: "edge", token: this.#config.credentials };
   }
 
   /** Authorizes and counts the frames after the hello. Throws 401 once the token has expired. */

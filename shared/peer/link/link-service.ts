@@ -25,11 +25,13 @@ import { LINK_VERSION, isLinkWrite } from "../../wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, PresentedToken } from "../../wire/link.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
 import { batchParts } from "./batch-parts.ts";
+import { JoinedRevision, WORKER_MESSAGE_BYTES_MAX } from "./joined-revision.ts";
 import { linkFailure, performLinkCall } from "./link-calls.ts";
 import { learnerRefusal } from "../learner-rules.ts";
 import { presentedInHello } from "../presented-credentials.ts";
 import type {
   CallContext,
+  Connection,
   Credentials,
   Header,
   SavedWatchStream,
@@ -53,6 +55,10 @@ export interface LinkPort {
    * `LinkSession.drained`.
    */
   send(batch: Bytes): boolean;
+  /** The largest batch that it can send, if that is more than a Worker receives. */
+  readonly messageBytesMax?: number;
+  /** Returns the bytes of sent batches that the host still holds. */
+  unsentBytes?(): number;
   /** Reports bytes queued for the next batch. */
   queued?(bytes: number): void;
   /** True while the connection is congested: no events are queued until `LinkSession.drained`. */
@@ -131,8 +137,7 @@ class Call implements CallContext {
   readonly requireLeader: boolean;
   readonly identity: WriteIdentity | undefined;
   readonly traceparent: string | undefined;
-  /** Set for watch streams. */
-  connection: object | undefined;
+  connection: Connection | undefined;
   #onCancel: (() => void)[] = [];
 
   constructor(
@@ -180,6 +185,7 @@ class Session implements LinkSession {
   #heldBytes = 0;
   #flushing = false;
   #greeted = false;
+  #isEdge = false;
   /** The credentials from the hello, used while authentication is enabled. */
   #caller: Credentials = {};
   #token: PresentedToken = "";
@@ -196,6 +202,11 @@ class Session implements LinkSession {
 
   get callsInFlight(): number {
     return this.#calls.size;
+  }
+
+  /** A session is the `Connection` of its calls. */
+  get unsentBytes(): number {
+    return this.#open ? this.#outboxBytes + (this.#port.unsentBytes?.() ?? 0) : 0;
   }
 
   get open(): boolean {
@@ -305,6 +316,7 @@ class Session implements LinkSession {
     const { secret, caller } = presentedInHello(frame.token);
     this.#caller = caller;
     this.#token = frame.token;
+    this.#isEdge = frame.role === "edge";
     if (this.#isOver()) return;
     if (!this.#services.auth.isEnabled && !this.#options.accepts(secret)) {
       this.#bye(LINK_CLOSE.refused, rpcError("invalidAuthToken"));
@@ -334,6 +346,7 @@ class Session implements LinkSession {
       return;
     }
     const call = new Call(this.#caller, this.#options.from, frame);
+    call.connection = this;
     this.#calls.set(id, call);
     const write = isLinkWrite(request);
     const failed = (error: unknown): void => {
@@ -447,7 +460,7 @@ class Session implements LinkSession {
           },
           isCrowded: () => this.#port.isCrowded?.() === true,
           // Unless a watch is resumable, its client resumes after the last revision it received.
-          wholeRevisions: true,
+          joinRevision: () => this.#joinRevision(number),
           end: (error) => {
             over = true;
             this.#streams.delete(number);
@@ -460,6 +473,18 @@ class Session implements LinkSession {
       return refused(error);
     }
     if (!over) this.#streams.set(number, { watch, call });
+  }
+
+  #joinRevision(stream: number): JoinedRevision {
+    const send = (batch: Bytes): boolean => {
+      this.#flush();
+      if (!this.#open) return false;
+      this.#port.queued?.(batch.length);
+      if (!this.#port.send(batch)) this.#full = true;
+      return !this.#full;
+    };
+    const own = this.#isEdge ? undefined : this.#port.messageBytesMax;
+    return new JoinedRevision({ stream, bytesMax: own ?? WORKER_MESSAGE_BYTES_MAX, send });
   }
 
   #reply(frame: LinkReplyFrame): void {

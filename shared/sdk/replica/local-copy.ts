@@ -233,7 +233,6 @@ export class LocalCopy {
     };
     const stream = replica.services.watch.open(
       {
-        wholeRevisions: true,
         send: (response) => {
           if (isOver) return true;
           // The members may still have what was compacted here.

@@ -269,7 +269,6 @@ test("a lease's keys are listed in steps, and a read-only transaction keeps its 
 class Sink implements WatchSink {
   readonly seen: string[] = [];
   readonly responses: WatchResponse[] = [];
-  wholeRevisions = false;
 
   send(response: WatchResponse): boolean {
     const { watchId, events, fragment, created, canceled } = response;
@@ -339,25 +338,4 @@ test("watchers that begin between two steps, or after a restart, get the whole r
     await clock.advance(3000);
     expect(sink.seen.slice(2).sort()).toEqual(["1 k0", `2 ${KEYS.join()}`]);
   }
-});
-
-test("a watch that takes only whole revisions is told to read again if one is too large", async () => {
-  const { cluster, clock, settled } = await startDriven();
-  const member = cluster.member(0);
-  const { kv, watch } = member.peer.services;
-  for (let at = 0; at < 13; at += 1) await settled(put(member, `k${at}`, "v".repeat(1_400_000)));
-  const sink = new Sink();
-  sink.wholeRevisions = true;
-  const stream = watch.open(sink, OWN_CALL);
-  stream.create(watchOf("k", "l", { watchId: 1n, previousKv: true }));
-  stream.create(watchOf("k", "l", { watchId: 2n }));
-  const { revision } = (await settled(kv.deleteRange(ALL, OWN_CALL))).header;
-  await clock.advance(200);
-  const responses = sink.responses.slice(2);
-  expect(responses.map(({ events }) => events.length)).toEqual([0, 13]);
-  expect(responses[0]).toMatchObject({
-    watchId: 1n,
-    canceled: true,
-    compactRevision: revision + 1,
-  });
 });

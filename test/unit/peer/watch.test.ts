@@ -279,7 +279,7 @@ describe("events", () => {
     const onLink = { send: (each: WatchResponse) => whole.send(each), end: () => undefined };
     const { watch } = member.peer.services;
     watch
-      .open({ ...onLink, wholeRevisions: true }, OWN_CALL)
+      .open({ ...onLink, joinRevision: () => expect.unreachable() }, OWN_CALL)
       .create(request("a", "z", { previousKv: true }));
     open().create(request("a", "z", { previousKv: true }));
     await driven.settled(kv.deleteRange(deleteOp("a", "z"), OWN_CALL));

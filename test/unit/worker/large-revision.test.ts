@@ -1,9 +1,14 @@
 /** A revision that is too large for one response, as the client and the edge's feed get it. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { utf8 } from "../../../shared/base/bytes.ts";
+import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { type LinkPort, serveLink } from "../../../shared/peer/link/link-service.ts";
 import { OWN_CALL, type Services, type WatchCreate } from "../../../shared/peer/services.ts";
 import { connect, type Watch } from "../../../shared/sdk/client/index.ts";
+import { encodeCbor } from "../../../shared/wire/cbor.ts";
+import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
+import type { LinkWatchResponse } from "../../../shared/wire/link.ts";
 import { EVERYTHING } from "../../../worker/auth/grant.ts";
 import { configOf } from "../../../worker/config.ts";
 import { Upstream } from "../../../worker/upstream/upstream.ts";
@@ -16,6 +21,7 @@ import { deleteOp, putOp } from "../peer/driven-cluster.ts";
 /** With their previous values, their deletions exceed a link's response and the edge's budget. */
 const KEYS = Array.from({ length: 26 }, (_, at) => `k${10 + at}`);
 const VALUE = "v".repeat(1_400_000);
+const PATIENCE = { timeout: 20_000 };
 
 const cluster = startInProcessCluster({ members: 1 });
 let services: Services;
@@ -127,4 +133,61 @@ test.each([
     [false, count],
   ]);
   stream.close();
+});
+
+/**
+ * A link of a client from before watches were resumable. It watches the large revision, and reports
+ * backpressure after each message with events. Its frames are spelled out as that client sent them.
+ */
+function olderLink(role: 0 | 1) {
+  const responses: LinkWatchResponse[] = [];
+  const port: LinkPort = {
+    send(batch) {
+      for (const frame of decodeReplyBatch(batch)) {
+        if (frame.kind === "watchResponse") responses.push(frame.response);
+      }
+      return batch.length < VALUE.length;
+    },
+    messageBytesMax: LIMITS.linkUnsentBytesMax,
+    close() {},
+    defer: (run) => void setImmediate(run),
+  };
+  const options = { clusterId: 1n, memberId: 2n, push: true, accepts: () => true };
+  const session = serveLink(services, port, options);
+  const [hello, open, create, previousKv] = [0, 3, 4, 8];
+  session.receive(
+    encodeCbor([
+      [hello, 1, role, ""],
+      [open, 1, 0],
+      [create, 1, utf8("k"), utf8("l"), revision, previousKv, 0],
+    ]),
+  );
+  const keys = () => responses.map(({ events }) => events.map(({ kv }) => textOf(kv.key)));
+  return { session, responses, keys };
+}
+
+test("older clients get it in one response, one client at a time", async () => {
+  const [first, second, third] = [olderLink(0), olderLink(0), olderLink(0)];
+  await expect.poll(first.keys, PATIENCE).toEqual([[], KEYS]);
+  const whole = first.responses[1];
+  expect(whole?.fragment).toBe(false);
+  expect(whole?.events.every(({ previous }) => previous?.value.length === VALUE.length)).toBe(true);
+  for (let turn = 0; turn < 50; turn += 1) await nextTurn();
+  expect([second.keys(), third.keys()]).toEqual([[[]], [[]]]);
+  third.session.closed();
+  first.session.drained();
+  await expect
+    .poll(() => [first.keys(), second.keys()], PATIENCE)
+    .toEqual([
+      [[], KEYS, ["kz"]],
+      [[], KEYS],
+    ]);
+  for (const { session } of [first, second]) session.closed();
+});
+
+test("an older edge is told to read again, since a Worker can't receive that much", async () => {
+  const { session, responses } = olderLink(1);
+  await expect.poll(() => responses.length, PATIENCE).toBe(2);
+  expect(responses[1]).toMatchObject({ canceled: true, compactRevision: revision + 1, events: [] });
+  session.closed();
 });

@@ -26,8 +26,9 @@ import type { Compactor } from "../maintenance/compactor.ts";
 import { headerOnly } from "../context.ts";
 import type { ServiceContext, Written } from "../context.ts";
 import type { Quota } from "./quota.ts";
-import { RangeCaller, readRange, runCursor } from "./range-reader.ts";
+import { firstStepBytes, RangeCaller, readRange, runCursor } from "./range-reader.ts";
 import { streamRange } from "./range-stream.ts";
+import { agedBy, ReadPacer } from "./read-pacer.ts";
 import { openReadTxn } from "./read-txn.ts";
 import { checkDeleteRange, checkKey, checkPut, checkTxn } from "./request-checks.ts";
 import { putCost, requestBytes, txnCost } from "./request-size.ts";
@@ -39,11 +40,13 @@ export class ReplicatedKv implements KvService {
   readonly #context: ServiceContext;
   readonly #quota: Quota;
   readonly #compactor: Compactor;
+  readonly #pacer: ReadPacer;
 
   constructor(context: ServiceContext, parts: { quota: Quota; compactor: Compactor }) {
     this.#context = context;
     this.#quota = parts.quota;
     this.#compactor = parts.compactor;
+    this.#pacer = new ReadPacer(context.host);
   }
 
   range(
@@ -56,9 +59,26 @@ export class ReplicatedKv implements KvService {
       return this.#confirmLeader(call).then(() => this.range(query, { serializable: true }, call));
     }
     const caller = query.rangeEnd.length === 0 ? undefined : new RangeCaller(call);
-    const read = this.#timed("range", (age) => this.#readNow(query, age, caller, taker));
     const needs = readOf(rangeToAuthorize(query));
+    const read = this.#timed("range", (age) => {
+      if (!this.#pacer.mustWait(call)) return this.#readNow(query, age, call, caller, taker);
+      return this.#inTurn(call, needs, (waited) =>
+        this.#readNow(query, agedBy(age, waited), call, caller, taker),
+      );
+    });
     return this.#context.atReadPoint(level, call, needs, read, () => checkKey(query.key));
+  }
+
+  /** Reads when the pacer allows it. The state may be newer by then, so the caller is authorized again. */
+  #inTurn<Answer>(
+    call: CallContext,
+    needs: Need,
+    read: (waitedMilliseconds: number) => Answer | Promise<Answer>,
+  ): Promise<Answer> {
+    return this.#pacer.wait(call, (waited) => {
+      this.#context.access.check(call, needs);
+      return read(waited);
+    });
   }
 
   #confirmLeader(call: CallContext): Promise<void> {
@@ -100,6 +120,7 @@ export class ReplicatedKv implements KvService {
   #readNow(
     query: RangeQuery,
     ageMilliseconds: number | undefined,
+    call: CallContext,
     caller: RangeCaller | undefined,
     taker: KeyValueTaker | undefined,
   ): RangeAnswer | Promise<RangeAnswer> {
@@ -111,6 +132,7 @@ export class ReplicatedKv implements KvService {
     const found = readsUsage(query)
       ? readUsage(query, state)
       : readRange(query, state, turns, caller, taker);
+    this.#pacer.count(call, firstStepBytes(found, caller), found);
     if (found instanceof Promise) {
       return found.then((result) => ({ header, ...result, ageMilliseconds }));
     }
@@ -164,8 +186,13 @@ export class ReplicatedKv implements KvService {
     if (onlyReads(op)) {
       const needs: Need = (subject) => operationRefusal(op, subject);
       const caller = new RangeCaller(call);
+      const readNow = (): TxnAnswer | Promise<TxnAnswer> => {
+        const found = runCursor(openReadTxn(op, this.#context, options), state, turns, caller);
+        this.#pacer.count(call, caller.firstStepBytes, found);
+        return found;
+      };
       const read = this.#timed("txn", () =>
-        runCursor(openReadTxn(op, this.#context, options), state, turns, caller),
+        this.#pacer.mustWait(call) ? this.#inTurn(call, needs, readNow) : readNow(),
       );
       return this.#context.atReadPoint(options, call, needs, read);
     }

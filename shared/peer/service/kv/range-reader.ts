@@ -22,6 +22,8 @@ export interface ReadableState {
  */
 export class RangeCaller {
   hasLeft = false;
+  /** What its read held after the step that ran at once. */
+  firstStepBytes = 0;
   /** The functions that wake its paused reads. */
   readonly paused = new Set<() => void>();
 
@@ -67,6 +69,15 @@ export function readRange(
   return runCursor(cursor, state, turns, caller);
 }
 
+/** Returns what `readRange` has read at once. `caller` is undefined for a point read. */
+export function firstStepBytes(
+  found: ReturnType<typeof readRange>,
+  caller: RangeCaller | undefined,
+): number {
+  if (caller !== undefined) return caller.firstStepBytes;
+  return found instanceof Promise ? 0 : (found.kvs[0]?.value.length ?? 0);
+}
+
 /**
  * Runs a cursor to its end and closes it. Fails if a snapshot replaces the state meanwhile, or if
  * the caller cancels.
@@ -77,7 +88,9 @@ export function runCursor<Result>(
   turns: ReadScheduler,
   caller?: RangeCaller,
 ): Result | Promise<Result> {
-  if (cursor.advance(PORTION)) return finish(cursor);
+  const isDone = cursor.advance(PORTION);
+  if (caller !== undefined) caller.firstStepBytes = cursor.heldBytes ?? 0;
+  if (isDone) return finish(cursor);
   const { generation } = state;
   return new Promise((resolve, reject) => {
     const step = (): void => {

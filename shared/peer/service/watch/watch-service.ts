@@ -33,6 +33,7 @@ export class WatchStreams implements WatchService, StreamOwner {
   readonly budget: WatchBudget;
   /** The events sent on all streams. */
   eventsSent = 0;
+  joining: PeerWatchStream | undefined;
   /** The registry through which the member ends them. */
   readonly #openStreams: OpenStreams;
   readonly #streams = new Map<PeerWatchStream, OpenStream>();

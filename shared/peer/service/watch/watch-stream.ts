@@ -5,7 +5,8 @@
  *
  * The fragments of a large revision are sent over many event-loop iterations. Nothing else is sent
  * between them, because etcd's Go client reassembles only one revision per stream, and drops other
- * responses meanwhile.
+ * responses meanwhile. For a client that takes only whole revisions, the sink joins the fragments.
+ * That holds the revision in memory until it is sent, so such streams take turns.
  */
 import { RpcError, errorText, rpcError } from "../../../api/errors.ts";
 import type { ErrorCode } from "../../../api/errors.ts";
@@ -17,6 +18,7 @@ import type { WatchBatch, Watcher, WatcherSink } from "../../../mvcc/watch-regis
 import type {
   CallContext,
   Header,
+  RevisionJoiner,
   SavedWatchStream,
   WatchCreate,
   WatchResponse,
@@ -35,6 +37,8 @@ export interface StreamOwner {
   readonly budget: WatchBudget;
   /** Counts events sent. */
   eventsSent: number;
+  /** The one stream that may hold a joined revision. */
+  joining: PeerWatchStream | undefined;
   /** Called when a watcher is unsynced or its sink has room again. */
   catchUpSoon(): void;
   /**
@@ -58,6 +62,8 @@ class ActiveWatch implements WatcherSink {
   watcher: Watcher | undefined;
   /** No event was sent since the last progress notification round. */
   quiet = true;
+  /** Its next revision must be joined, and it waits for its turn. */
+  awaitsTurn = false;
   /** The user who created it; undefined if authentication was off. */
   user: string | undefined;
 
@@ -79,6 +85,14 @@ class ActiveWatch implements WatcherSink {
   compacted(_watcher: Watcher, compactRevision: number): void {
     this.#stream.compacted(this, compactRevision);
   }
+}
+
+/** A watch that has got some fragments of a revision. */
+interface Fragmented {
+  readonly watch: ActiveWatch;
+  /** The responses that wait for the rest. */
+  readonly postponed: WatchResponse[];
+  readonly joiner: RevisionJoiner | undefined;
 }
 
 const TOO_MANY = new RpcError("resourceExhausted", "too many requests before the sign-in");
@@ -106,8 +120,7 @@ export class PeerWatchStream implements WatchStream {
   #unread = 0;
   /** The latest start revision that any of its watches has asked for. */
   #latestStart = 0;
-  /** The watch that has been sent some fragments of a revision, and the responses that wait for the rest. */
-  #fragmented: { readonly watch: ActiveWatch; readonly postponed: WatchResponse[] } | undefined;
+  #fragmented: Fragmented | undefined;
   readonly #call: CallContext;
   /** What its watches count against in the budget. */
   readonly #connection: object;
@@ -239,6 +252,7 @@ export class PeerWatchStream implements WatchStream {
   resume(): void {
     this.#full = false;
     this.#unread = 0;
+    this.#passTurn();
     this.#owner.catchUpSoon();
   }
 
@@ -247,6 +261,8 @@ export class PeerWatchStream implements WatchStream {
     this.#closed = true;
     for (const watch of this.#watches.values()) this.#remove(watch);
     this.#gathered = [];
+    this.#fragmented = undefined;
+    this.#passTurn();
     this.#owner.closed(this);
   }
 
@@ -366,6 +382,7 @@ export class PeerWatchStream implements WatchStream {
 
   isFullFor(watch: ActiveWatch): boolean {
     if (this.#fragmented !== undefined && this.#fragmented.watch !== watch) return true;
+    if (watch.awaitsTurn && this.#owner.joining !== undefined) return true;
     return this.#full || this.#sink.isCrowded?.() === true;
   }
 
@@ -375,11 +392,8 @@ export class PeerWatchStream implements WatchStream {
    */
   deliver(watch: ActiveWatch, batch: WatchBatch): boolean {
     if (this.isFullFor(watch)) return false;
-    if (batch.isPartial === true) {
-      if (watch.portioning.cut === "revision")
-        return this.#cancelAtLarge(watch, batch.lastRevision);
-      this.#fragmented ??= { watch, postponed: [] };
-    }
+    if (batch.isPartial === true && !this.#beginFragments(watch)) return false;
+    const joiner = this.#fragmented?.joiner;
     watch.quiet = false;
     const { context } = this.#owner;
     const header = headerOf(batch, context);
@@ -387,20 +401,43 @@ export class PeerWatchStream implements WatchStream {
       const { events, encoded, fragment, bytes } = portion;
       this.#owner.eventsSent += events.length;
       const response = eventResponse(watch.id, { header, events, encoded, fragment });
-      if (this.#sink.sendRow === undefined) this.#send(response);
+      if (joiner !== undefined) {
+        if (!joiner.add(response)) return this.#cancelAtLarge(watch, batch.lastRevision, joiner);
+        if (!fragment && !joiner.send(response)) this.#full = true;
+      } else if (this.#sink.sendRow === undefined) this.#send(response);
       else this.#gather(response, bytes);
     }
     if (batch.isPartial !== true) this.#endFragments();
     return true;
   }
 
+  /** Returns false if the fragments must be joined, and it is another stream's turn. */
+  #beginFragments(watch: ActiveWatch): boolean {
+    if (this.#fragmented !== undefined) return true;
+    const isJoined = watch.portioning.cut === "revision";
+    watch.awaitsTurn = isJoined && this.#owner.joining !== undefined;
+    if (watch.awaitsTurn) return false;
+    if (isJoined) this.#owner.joining = this;
+    const joiner = isJoined ? this.#sink.joinRevision?.() : undefined;
+    this.#fragmented = { watch, postponed: [], joiner };
+    return true;
+  }
+
+  /** Lets another stream join a revision, once this one's is sent or abandoned. */
+  #passTurn(): void {
+    const isHeld = this.#fragmented?.joiner !== undefined || (this.#full && !this.#closed);
+    if (this.#owner.joining !== this || isHeld) return;
+    this.#owner.joining = undefined;
+    this.#owner.catchUpSoon();
+  }
+
   /**
    * Cancels a watch that takes only whole revisions, at one that is too large for a response. It is
    * reported like a compaction, after which clients read their range again.
    */
-  #cancelAtLarge(watch: ActiveWatch, revision: number): true {
+  #cancelAtLarge(watch: ActiveWatch, revision: number, { bytesMax }: RevisionJoiner): true {
     this.#remove(watch);
-    const cancelReason = `the events of revision ${revision} exceed ${LIMITS.linkReplyBytesMax} bytes: read the range again, or ask for fragments`;
+    const cancelReason = `the events of revision ${revision} exceed ${bytesMax} bytes: read the range again, or upgrade the client`;
     this.#control({
       watchId: watch.id,
       canceled: true,
@@ -416,6 +453,7 @@ export class PeerWatchStream implements WatchStream {
     this.#fragmented = undefined;
     this.flush();
     for (const response of postponed) if (!this.#closed) this.#send(response);
+    this.#passTurn();
     this.#owner.catchUpSoon();
   }
 
@@ -429,8 +467,8 @@ export class PeerWatchStream implements WatchStream {
   #portioning({ previousKv, fragment, resumable }: WatchCreate): Portioning {
     const bytesMax = LIMITS.streamedBytesMax;
     if (!fragment) {
-      const cut = this.#sink.wholeRevisions === true && resumable !== true ? "revision" : "large";
-      return { previousKv, bytesMax, cut };
+      const isWhole = this.#sink.joinRevision !== undefined && resumable !== true;
+      return { previousKv, bytesMax, cut: isWhole ? "revision" : "large" };
     }
     const { requestBytesMax, steps } = this.#owner.context.config;
     const wanted = steps?.fragmentBytes ?? requestBytesMax + LIMITS.requestOverheadBytes;
