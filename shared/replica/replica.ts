@@ -232,7 +232,8 @@ export class Replica implements WatchContext {
         const read = (waited: number): RangeAnswer | Promise<RangeAnswer> =>
           this.#read(query, call, { ageMilliseconds: agedBy(ageMilliseconds, waited), byLease });
         try {
-          resolve(this.#pacer.mustWait(call) ? this.#pacer.wait(call, read) : read(0));
+          const result = this.#pacer.mustWait(call) ? this.#pacer.wait(call, read) : read(0);
+          resolve(result);
         } catch (error) {
           reject(error);
         }
