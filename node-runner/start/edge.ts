@@ -15,6 +15,9 @@ export { WORKER_NAME } from "./workerd.ts";
 const ROOT = resolve(import.meta.dirname, "..", "..");
 const CONFIG = join(ROOT, "wrangler.toml");
 
+/** The bundles by entry point. Bundling takes most of the CPU time of a start, and tests start many edges. */
+const scripts = new Map<string, string>();
+
 export interface RunningEdge {
   /** Gives access to the Worker's Durable Objects. */
   readonly runtime: miniflare.Miniflare;
@@ -52,10 +55,12 @@ export async function startEdge(options: EdgeOptions): Promise<RunningEdge> {
   const entry = options.entry ?? main;
   if (entry === undefined) throw new Error(`${CONFIG} names no main`);
   const bindings = workerOptions.bindings as Readonly<Record<string, string>>;
+  const script = scripts.get(entry) ?? (await bundle(entry));
+  scripts.set(entry, script);
   const runtime = await startWorkerd(miniflare, {
     port: options.port,
     dataDir: options.dataDir,
-    script: await bundle(entry),
+    script,
     worker: {
       ...workerOptions,
       ...(options.r2Buckets && { r2Buckets: options.r2Buckets }),
