@@ -16,13 +16,17 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { shortened } from "../../shared/base/shortened.ts";
-import { exchangeLink } from "../../shared/peer/link/link-exchange.ts";
+import { readBody, type PushedRequest } from "../../shared/peer/gateway/exchange.ts";
+import {
+  HelloRefusedError,
+  exchangeLink,
+  screenBatch,
+} from "../../shared/peer/link/link-exchange.ts";
 import { LINK_CLOSE, serveLink } from "../../shared/peer/link/link-service.ts";
 import type { LinkOptions, LinkSession } from "../../shared/peer/link/link-service.ts";
 import type { Services } from "../../shared/peer/services.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
 import { joinBatches } from "../../shared/wire/link-codec.ts";
-import { Gathered } from "../../shared/base/gathered.ts";
 import { isOriginAllowed, refuseUpgrade } from "../http2/upgrade.ts";
 import { clientsLeft, type Grace } from "./drain.ts";
 import { sameSecret, secretsOf } from "../auth/same-secret.ts";
@@ -124,13 +128,7 @@ export class LinkListener {
       // This also keeps other origins out: browsers send this type only after a CORS preflight.
       refuse(response, 415, "a batch of frames has the content type application/cbor");
     } else {
-      readBody(request, (body) => {
-        if (body === undefined) {
-          refuse(response, 413, `a batch holds at most ${LIMITS.frameBytesMax} bytes`);
-        } else {
-          this.#exchange(body, response);
-        }
-      });
+      void this.#post(request, response);
     }
   }
 
@@ -169,28 +167,38 @@ export class LinkListener {
     this.#sockets.close();
   }
 
-  #exchange(body: Bytes, response: ServerResponse): void {
-    const from = response.socket === null ? undefined : addressOf(response.socket);
-    const defer = (callback: () => void): void => void setImmediate(callback);
-    let delay = 0;
-    const refused = (bytes: number): void => void (delay = this.#delayRefusal(bytes));
-    const exchange = exchangeLink(this.#services, body, { ...this.#link, from, defer, refused });
-    response.on("close", () => exchange.cancel());
-    const due = delay === 0 ? undefined : Promise.allSettled([exchange.answer, sleep(delay)]);
-    (due?.then(() => exchange.answer) ?? exchange.answer)
-      .then((batches) => {
-        const answer = joinBatches(batches);
-        response.writeHead(200, {
-          "content-type": "application/cbor",
-          "content-length": answer.length,
-          "cache-control": "no-store",
-        });
-        response.end(answer);
-      })
-      .catch((error: unknown) => {
-        const text = messageOf(error);
-        refuse(response, error instanceof WireError ? 400 : 500, text);
+  async #post(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const options = { ...this.#link, from: addressOf(request.socket) };
+    let [bytes, isRefused] = [0, false];
+    const refused = (): void => void (isRefused = true);
+    let respond: () => void;
+    try {
+      const body = await readBody(pushed(request), LIMITS.frameBytesMax, {
+        received: (total) => (bytes = total),
+        screen: (start) => screenBatch(this.#services, plainBytes(start), options),
       });
+      if (body === undefined) {
+        return refuse(response, 413, `a batch holds at most ${LIMITS.frameBytesMax} bytes`);
+      }
+      const defer = (callback: () => void): void => void setImmediate(callback);
+      const exchange = exchangeLink(this.#services, plainBytes(body), {
+        ...options,
+        defer,
+        refused,
+      });
+      response.on("close", () => exchange.cancel());
+      const batch = joinBatches(await exchange.answer);
+      respond = () => sendBatch(response, batch);
+    } catch (error) {
+      refused();
+      respond = () => {
+        if (error instanceof HelloRefusedError) sendBatch(response, joinBatches(error.batches));
+        else refuse(response, error instanceof WireError ? 400 : 500, messageOf(error));
+      };
+    }
+    const delay = isRefused ? this.#delayRefusal(bytes) : 0;
+    if (delay > 0) await sleep(delay);
+    respond();
   }
 
   #delayRefusal(bytes: number): number {
@@ -294,21 +302,25 @@ function plainBytes(buffer: Bytes): Bytes {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength);
 }
 
-/** Calls back with the body, or with undefined as soon as it exceeds the frame limit. */
-function readBody(request: IncomingMessage, callback: (body: Bytes | undefined) => void): void {
-  const body = new Gathered();
-  let over = false;
-  request.on("data", (part: Buffer) => {
-    if (over) return;
-    body.add(part);
-    if (body.length <= LIMITS.frameBytesMax) return;
-    over = true;
-    body.drop(body.length);
-    callback(undefined);
+function pushed(request: IncomingMessage): Pick<PushedRequest, "receive" | "hold"> {
+  return {
+    receive(receiver) {
+      request.on("data", (part: Buffer) => receiver.data(part));
+      request.on("end", () => receiver.end());
+      request.on("error", () => receiver.aborted());
+    },
+    // HTTP/1.1 has one request at a time, which `readBody` bounds.
+    hold: () => true,
+  };
+}
+
+function sendBatch(response: ServerResponse, batch: Bytes): void {
+  response.writeHead(200, {
+    "content-type": "application/cbor",
+    "content-length": batch.length,
+    "cache-control": "no-store",
   });
-  request.on("end", () => {
-    if (!over) callback(plainBytes(body.bytes));
-  });
+  response.end(batch);
 }
 
 function refuse(response: ServerResponse, status: number, text: string): void {

@@ -61,7 +61,7 @@ export interface BodyObserver {
 
 /** Reads the whole body; undefined if it exceeds `bytesMax`. Rejects if the client disconnects. */
 export function readBody(
-  request: PushedRequest,
+  request: Pick<PushedRequest, "receive" | "hold">,
   bytesMax: number,
   observer?: BodyObserver,
 ): Promise<Bytes | undefined> {

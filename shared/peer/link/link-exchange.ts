@@ -4,6 +4,8 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { WireError } from "../../wire/cbor.ts";
+import { encodeCallFrame, joinFrames } from "../../wire/link-codec.ts";
+import { firstFrameIn } from "./batch-parts.ts";
 import { LINK_CLOSE, serveLink } from "./link-service.ts";
 import type { LinkOptions, LinkSession } from "./link-service.ts";
 import type { Services } from "../services.ts";
@@ -16,6 +18,37 @@ export interface LinkExchange {
   readonly answer: Promise<readonly Bytes[]>;
   /** Cancels the calls, because the client has disconnected. */
   cancel(): void;
+}
+
+/** The hello of a batch was refused. `batches` are the response that says why. */
+export class HelloRefusedError extends Error {
+  override readonly name = "HelloRefusedError";
+  readonly batches: readonly Bytes[];
+
+  constructor(batches: readonly Bytes[]) {
+    super("the hello was refused");
+    this.batches = batches;
+  }
+}
+
+/**
+ * Authenticates a large batch by its start, so that the rest of a refused one needn't be buffered.
+ * Throws `WireError` or `HelloRefusedError`.
+ */
+export function screenBatch(
+  services: Services,
+  start: Bytes,
+  options: Omit<LinkOptions, "push">,
+): void {
+  const hello = firstFrameIn(start);
+  if (hello?.kind !== "hello") throw new WireError("a link begins with hello");
+  const batches: Bytes[] = [];
+  const ignore = (): void => undefined;
+  const port = { send: (batch: Bytes) => batches.push(batch) > 0, close: ignore, defer: ignore };
+  const session = serveLink(services, port, { ...options, push: false });
+  session.receive(joinFrames([encodeCallFrame(hello)]));
+  session.closed();
+  if (!session.greeted) throw new HelloRefusedError(batches);
 }
 
 export function exchangeLink(

@@ -97,6 +97,23 @@ test("a POST of one batch is answered with one batch", async () => {
   expect(frames.map((frame) => frame.kind)).toEqual(["welcome", "result"]);
 });
 
+test("a large POST is refused by its hello, and otherwise served whole", async () => {
+  const kinds = async (version: number): Promise<string[]> => {
+    const padding = Array<LinkCallFrame>(100_000).fill({ kind: "cancel", id: 7 });
+    const first = { kind: "hello", version, role: "client", token: "" } as const;
+    const response = await post(joinFrames([first, ...padding, askStatus].map(encodeCallFrame)));
+    return decodeReplyBatch(new Uint8Array(await response.arrayBuffer())).map(({ kind }) => kind);
+  };
+  expect([await kinds(1), await kinds(99)]).toEqual([["welcome", "result"], ["bye"]]);
+  // Read whole, this batch would be refused for the number of its frames.
+  const strings = Buffer.alloc(1_000_005, 0x40).fill(
+    Uint8Array.of(0x9a, 0, 0x0f, 0x42, 0x40),
+    0,
+    5,
+  );
+  expect(await (await post(strings)).text()).toContain("frame is no array");
+});
+
 test("refused batches of many items delay their errors, or a WebSocket's next batch", async () => {
   const request = { method: "leaseKeepAlive", ids: Array<bigint>(100_001).fill(1n) } as const;
   const large = encodeCallFrame({ ...askStatus, kind: "call", request });
