@@ -416,3 +416,15 @@ describe("slow readers and ends", () => {
     expect(() => watch.open(new RecordingSink(), requiring)).toThrow(errorText("noLeader"));
   });
 });
+
+test("a stream of many watches is closed in steps, and gets no event meanwhile", async () => {
+  const stream = open();
+  for (let count = 0; count < 20_000; count += 1) stream.create(request("k"));
+  sink.take();
+  const written = write("k", "v");
+  stream.close();
+  expect(member.peer.counts().watchers).toBe(19_000);
+  await written;
+  await write("k", "w");
+  expect([member.peer.counts().watchers, sink.take()]).toEqual([0, []]);
+});

@@ -104,6 +104,9 @@ const NOT_READING = new RpcError(
   `over ${UNREAD_RESPONSES_MAX} responses on this watch stream are unread: read them before sending more requests`,
 );
 
+/** The watches of a closed stream that one event-loop iteration removes, in about 1 ms. */
+const REMOVALS_PER_STEP = 1000;
+
 export class PeerWatchStream implements WatchStream {
   readonly #owner: StreamOwner;
   readonly #sink: WatchSink;
@@ -259,11 +262,22 @@ export class PeerWatchStream implements WatchStream {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    for (const watch of this.#watches.values()) this.#remove(watch);
+    this.#removeInSteps();
     this.#gathered = [];
     this.#fragmented = undefined;
     this.#passTurn();
     this.#owner.closed(this);
+  }
+
+  #removeInSteps(): void {
+    let removed = 0;
+    for (const watch of this.#watches.values()) {
+      if (removed === REMOVALS_PER_STEP) {
+        return this.#owner.context.host.defer(() => this.#removeInSteps());
+      }
+      this.#remove(watch);
+      removed += 1;
+    }
   }
 
   /** Ends the stream from the server side. */
@@ -391,6 +405,7 @@ export class PeerWatchStream implements WatchStream {
    * again.
    */
   deliver(watch: ActiveWatch, batch: WatchBatch): boolean {
+    if (this.#closed) return true;
     if (this.isFullFor(watch)) return false;
     if (batch.isPartial === true && !this.#beginFragments(watch)) return false;
     const joiner = this.#fragmented?.joiner;
