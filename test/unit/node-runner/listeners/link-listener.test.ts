@@ -99,7 +99,7 @@ test("a POST of one batch is answered with one batch", async () => {
 
 test("a large POST is refused by its hello, and otherwise served whole", async () => {
   const kinds = async (version: number): Promise<string[]> => {
-    const padding = Array<LinkCallFrame>(100_000).fill({ kind: "cancel", id: 7 });
+    const padding = Array.from({ length: 100_000 }, () => ({ kind: "cancel", id: 7 }) as const);
     const first = { kind: "hello", version, role: "client", token: "" } as const;
     const response = await post(joinFrames([first, ...padding, askStatus].map(encodeCallFrame)));
     return decodeReplyBatch(new Uint8Array(await response.arrayBuffer())).map(({ kind }) => kind);
