@@ -12,6 +12,7 @@ export class StreamingCall extends Call implements StreamCall<unknown> {
    * the call at once.
    */
   start(): void {
+    this.stream.isStreamed = true;
     try {
       const receiver = (this.method as StreamMethod<unknown, unknown>).open(this);
       if (this.isOver) receiver.closed();

@@ -119,11 +119,13 @@ export class Http2Connection implements FrameSink, StreamOwner {
     return this.#streams.size > 0 || this.#outbox.bytes > 0 || this.socket.writableLength > 0;
   }
 
-  /* Input. */
-
+  /** Streamed responses don't count, or a paused watch would hold back its connection's reads. */
   get unsentBytes(): number {
-    return this.socket.destroyed ? 0 : this.#outbox.bytes + this.sender.queuedBytes;
+    const { queuedBytes, streamedBytes } = this.sender;
+    return this.socket.destroyed ? 0 : this.#outbox.bytes + queuedBytes - streamedBytes;
   }
+
+  /* Input. */
 
   receive(chunk: Buffer): void {
     this.#idleSeconds = 0;

@@ -36,6 +36,8 @@ export class Sender {
   streamWindow: number = INITIAL_WINDOW;
   /** Bytes queued on all streams. */
   queuedBytes = 0;
+  /** The part of them that belongs to streamed responses. */
+  streamedBytes = 0;
   /** Response frames written so far. They distinguish pings that measure latency from a flood. */
   replyFrames = 0;
   #ready: SendingStream[] = [];

@@ -65,6 +65,8 @@ export class Http2Stream implements SendingStream {
   sendWindow: number;
   queuedBytes = 0;
   isReady = false;
+  /** Set before the first write of a response that its client may pause for good, such as a watch. */
+  isStreamed = false;
   #queue: Bytes[] | undefined;
   /** Bytes of the queue's first part that are sent. */
   #queueOffset = 0;
@@ -237,7 +239,7 @@ export class Http2Stream implements SendingStream {
     if (prefix !== undefined) this.#queue.push(new Uint8Array(prefix));
     if (isWhole) this.#queue.push(bytes);
     else this.#queue.push(...bytes);
-    this.queuedBytes += length;
+    this.#countQueued(length);
     sender.queuedBytes += length;
     sender.ready(this);
     const isShort = this.queuedBytes <= LIMITS.http2StreamQueueBytes;
@@ -271,9 +273,14 @@ export class Http2Stream implements SendingStream {
       this.#queueOffset = 0;
       parts += 1;
     }
-    this.queuedBytes -= length;
+    this.#countQueued(-length);
     if (this.queuedBytes === 0) this.#queue = undefined;
     else if (parts > 0) queue.splice(0, parts);
+  }
+
+  #countQueued(change: number): void {
+    this.queuedBytes += change;
+    if (this.isStreamed) this.#owner.sender.streamedBytes += change;
   }
 
   /** Implements `SendingStream`. */
@@ -328,7 +335,7 @@ export class Http2Stream implements SendingStream {
     this.#isOver = true;
     const owner = this.#owner;
     owner.sender.queuedBytes -= this.queuedBytes;
-    this.queuedBytes = 0;
+    this.#countQueued(-this.queuedBytes);
     this.#queue = undefined;
     owner.hold(-this.#heldBytes);
     this.#heldBytes = 0;

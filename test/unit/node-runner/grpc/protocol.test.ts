@@ -4,16 +4,20 @@
  */
 import { deflateSync, gunzipSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { FLAG, FRAME } from "../../../../node-runner/http2/protocol.ts";
+import { connectionOf } from "../../../../node-runner/http2/connection.ts";
+import { ERROR, FLAG, FRAME } from "../../../../node-runner/http2/protocol.ts";
+import type { Connection } from "../../../../shared/peer/services.ts";
 import {
   CALL,
   RawClient,
   call,
   data,
+  frame as rawFrame,
   grpcMessage,
   headers,
   replaced,
   settings,
+  uint32,
   type Fields,
 } from "../http2/raw-client.ts";
 import { startEchoServer, type EchoServer } from "./echo-server.ts";
@@ -435,4 +439,38 @@ describe("calls and their observer", () => {
     expect(log).toEqual([...sent, "half-closed", "closed"]);
     raw.close();
   });
+});
+
+test("a stream that its client doesn't read isn't among the unsent bytes that pace reads", async () => {
+  const response = Buffer.alloc(100_000);
+  const codec = { decode: () => undefined, encode: () => response };
+  const ignore = (): void => undefined;
+  let connection: Connection = {};
+  await using own = await startEchoServer({
+    grpc: {
+      services: {
+        "test.Echo": {
+          Read: { kind: "unary", ...codec, handle: ignore },
+          Watch: {
+            kind: "bidi",
+            ...codec,
+            open(stream) {
+              connection = connectionOf(stream.socket);
+              stream.send(undefined);
+              return { receive: ignore, halfClose: ignore, drained: ignore, closed: ignore };
+            },
+          },
+        },
+      },
+    },
+  });
+  const window = 1000;
+  const raw = await RawClient.open(own.port, settings([4, window]));
+  raw.send(headers(1, path("Watch")));
+  await expect.poll(() => connection.unsentBytes).toBe(0);
+  raw.send(call(3, "Read"));
+  await expect.poll(() => connection.unsentBytes).toBe(grpcMessage(response).length - window);
+  for (const id of [1, 3]) raw.send(rawFrame(FRAME.rstStream, 0, id, uint32(ERROR.cancel)));
+  await expect.poll(() => connection.unsentBytes).toBe(0);
+  raw.close();
 });
