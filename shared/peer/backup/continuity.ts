@@ -53,7 +53,8 @@ export async function findDiscontinuity(
 
 function isOwn(segment: Segment, position: Position, backlog: Backlog): boolean {
   if (segment.index > backlog.newest.index) return false;
-  // Without the entries there is nothing to compare, and a new base follows anyway.
+  // Without the entries there is nothing to compare. The leader then continues only from a segment
+  // that it has requested (`missing-entries.ts`).
   if (!backlog.isInLog) return true;
   let { digest } = position;
   for (const entries of backlog.slices(position.index + 1, segment.index)) {
