@@ -15,6 +15,8 @@
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeCluster } from "../../shared/api/stores.ts";
 import type { StoreInfo } from "../../shared/api/stores.ts";
+import { deferred } from "../../shared/base/deferred.ts";
+import type { Deferred } from "../../shared/base/deferred.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import type { Host } from "../../shared/peer/host.ts";
 import type { EdgeEnv } from "../config.ts";
@@ -61,6 +63,8 @@ export class StoreController {
   readonly #options: ControllerOptions;
   #record: ControllerRecord;
   #work: Promise<void> | undefined;
+  /** The rest of work that has paused. It resolves when that is done, or an attempt fails. */
+  #remainder: Deferred<void> | undefined;
   /** Why the last attempt at the pending work failed. */
   #obstacle: string | undefined;
   #copiedBytes = 0;
@@ -218,13 +222,14 @@ export class StoreController {
   }
 
   async #awaitWork(): Promise<void> {
-    await withDeadline(this.reconcile(), WORK_WAIT_MILLISECONDS).catch(() => undefined);
+    const work = this.reconcile().then(() => this.#remainder?.promise);
+    await withDeadline(work, WORK_WAIT_MILLISECONDS).catch(() => undefined);
   }
 
   async #workOff(): Promise<void> {
     const { storage, report } = this.#options;
+    let isPaused = false;
     try {
-      let isPaused = false;
       while (this.#record.pendingSince !== undefined && !isPaused) {
         isPaused = (await this.#takeStep()) === "paused";
         this.#obstacle = undefined;
@@ -237,6 +242,8 @@ export class StoreController {
       const { min, max } = RETRY_MILLISECONDS;
       void storage.setAlarm(Date.now() + Math.min(Math.max(pending, min), max));
     }
+    if (!isPaused) this.#remainder?.resolve();
+    this.#remainder = isPaused ? (this.#remainder ?? deferred()) : undefined;
   }
 
   /**
