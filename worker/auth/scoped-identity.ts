@@ -23,7 +23,7 @@ export function scopedIdentity(grant: Grant, identity: WriteIdentity): WriteIden
 export function lanesFor(grant: Grant | undefined, lanes: Lanes): Lanes {
   if (grant === undefined || grant.admin) return lanes;
   return {
-    heard: (index) => lanes.heard(index),
+    heard: (index, clusterId) => lanes.heard(index, clusterId),
     end: (identity) => lanes.end(identity),
     begin: () => {
       const identity = lanes.begin();

@@ -1,6 +1,7 @@
 /** Tests that a link's idempotency keys reach the members with the tenant that the edge knows. */
 import { expect, test } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
+import { WriteLanes } from "../../../../shared/sdk/client/write-lanes.ts";
 import { callerTag } from "../../../../shared/wire/caller-tag.ts";
 import {
   decodeCallBatch,
@@ -8,6 +9,7 @@ import {
   joinFrames,
 } from "../../../../shared/wire/link-codec.ts";
 import { CallerLimits, CallerMeter } from "../../../../worker/auth/caller-limits.ts";
+import { lanesFor } from "../../../../worker/auth/scoped-identity.ts";
 import { grantOfProps } from "../../../../worker/binding/props.ts";
 import { RestrictedLink } from "../../../../worker/link/restricted-link.ts";
 
@@ -26,4 +28,12 @@ test("a caller can't name another tenant, or the edge's pool", () => {
   expect(decodeCallBatch(joinFrames([encodeCallFrame(admitted)]))).toMatchObject([
     { identity: { sequence: 1, floor: 2, tenant: callerTag("tenant", "acme"), isPooled: false } },
   ]);
+});
+
+test("a tenant's request tells the edge's lanes that the members belong to another cluster", () => {
+  const shared = new WriteLanes((count) => new Uint8Array(count));
+  const lanes = lanesFor(grantOfProps({ write: ["a/"], tenant: "acme" }), shared);
+  lanes.heard(5000, 1n);
+  lanes.heard(2, 2n);
+  expect(lanes.begin()).toMatchObject({ floor: 2, isPooled: true });
 });
