@@ -16,9 +16,12 @@ export class Connection {
   /** @internal Whether it leads to a named store, which may be deleted and created again. */
   isNamed = false;
 
+  /** @internal The cluster of a stored local copy, which serves reads before the first handshake. */
+  declare storedClusterId: bigint | undefined;
+
   /** @internal A named store's cluster ID in hexadecimal, which tells it from its successor. */
   get storeId(): string | undefined {
-    return this.isNamed ? this.clusterId?.toString(16) : undefined;
+    return this.isNamed ? (this.clusterId ?? this.storedClusterId)?.toString(16) : undefined;
   }
 
   /** @internal The number of `signIn` calls. Whatever caches a user's data is keyed by it. */

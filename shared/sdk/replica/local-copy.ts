@@ -41,7 +41,8 @@ const FRESH_ROW: Bytes = utf8("local/fresh");
 
 export interface LocalCopyOptions extends KeyRange {
   readonly members: Caller;
-  readonly connection: Pick<Connection, "clusterId">;
+  readonly connection: Pick<Connection, "clusterId"> &
+    Partial<Pick<Connection, "storedClusterId" | "storeId">>;
   readonly host: LocalHost;
   readonly readLeases: boolean;
   readonly offlineReads: boolean;
@@ -148,6 +149,12 @@ export class LocalCopy {
     return now - this.#freshAt;
   }
 
+  /** Whether it holds a deleted store's data. Those revisions mean nothing in the successor. */
+  get #isSuperseded(): boolean {
+    const { storeId } = this.#options.connection;
+    return storeId !== undefined && storeId !== this.#replica?.clusterId?.toString(16);
+  }
+
   covers(range: KeyRange): boolean {
     return this.#followed.covers(range);
   }
@@ -189,6 +196,7 @@ export class LocalCopy {
     try {
       const asked = kv.range(op, level, call);
       const answer = await (bounds.signal === undefined ? asked : within(asked, bounds, late));
+      if (this.#isSuperseded) return undefined;
       return { method: "range", ...answer, kvs: answer.kvs.map(copyPair) };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
@@ -217,7 +225,8 @@ export class LocalCopy {
    */
   watch(create: WatchCreate, listener: WatchListener, after: number): WatchHandle | undefined {
     const replica = this.#replica;
-    if (replica === undefined || replica.status.revision === 0) return undefined;
+    if (replica === undefined || replica.status.revision === 0 || this.#isSuperseded)
+      return undefined;
     const { store } = replica.state;
     const startRevision = create.startRevision || Math.max(after, store.revision) + 1;
     if (startRevision < store.watchFloor) return undefined;
@@ -309,6 +318,7 @@ export class LocalCopy {
       fatal: (error) => this.#giveUp(error),
     });
     this.#replica = replica;
+    this.#options.connection.storedClusterId ??= replica.clusterId;
     if (replica.status.revision > 0) this.#readable.resolve();
     replica.start();
     this.#scheduleRefresh();

@@ -6,6 +6,7 @@ import { indexedDb, replicate } from "../../../shared/sdk/replica/index.ts";
 import type { NearStore } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { failureOf } from "../../support/failure-of.ts";
 import { MemoryStorage } from "./memory-storage.ts";
 
 const SERIALIZABLE = { consistency: "serializable" } as const;
@@ -138,4 +139,31 @@ test("IndexedDB: a runtime without it, or a missing name, gives a clear error", 
   const asked = replicate(store, { prefix: "flags/", storage: indexedDb("app") });
   await expect(asked).rejects.toThrow("there is no IndexedDB here");
   expect(() => indexedDb("")).toThrow("name the database");
+});
+
+test("a deleted store's copy leaves nothing in the session or the watches of its successor", async () => {
+  await visit(async (near) => {
+    for (const text of ["1", "2", "3"]) await near.put("flags/a", text);
+    await near.get("flags/a");
+  });
+  await using successor = await startTestCluster();
+  await successor.connect().put("flags/a", "new");
+  await successor.member(0).stop();
+  const client = successor.connect();
+  // In-memory clusters have no name, and all have the same ID.
+  let clusterId: bigint | undefined;
+  const own = { get: () => clusterId, set: () => void (clusterId = 0xfeedn) };
+  Object.defineProperty(client.connection, "clusterId", own).isNamed = true;
+  await using near = await replicate(client, { prefix: "flags/", storage });
+  expect((await near.get("flags/a", SERIALIZABLE))?.value).toBe("3");
+  const watch = near.watch({ prefix: "flags/" });
+  await watch.ready;
+  const ended = failureOf(watch[Symbol.asyncIterator]().next());
+
+  successor.member(0).start();
+  await client.get("other");
+  expect((await near.get("flags/a", SERIALIZABLE))?.value).toBe("new");
+  expect(near.sessionToken).toBe("feed-2");
+  expect((await near.get("flags/a", { consistency: "session" }))?.value).toBe("new");
+  expect(await ended).toMatchObject({ status: "notFound" });
 });
