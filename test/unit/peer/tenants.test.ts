@@ -15,8 +15,8 @@ const READ = { serializable: false };
 const READ_LEASES_END = prefixEnd(READ_LEASES) ?? EMPTY;
 
 /** Starts a member whose users ann and bob may use read leases, and the keys below `a/` and `b/`. */
-async function start(config: Partial<PeerConfig> = {}) {
-  const { cluster, clock, settled } = await startDriven({ members: 1, config });
+async function start(config: Partial<PeerConfig> = {}, sleeps = false) {
+  const { cluster, clock, settled } = await startDriven({ members: 1, config, sleeps });
   const member = cluster.member(0);
   const services = () => member.peer.services;
   const { auth } = services();
@@ -317,8 +317,11 @@ describe("a backlog of expiries", () => {
     expect((await settled(kv.range(rest, READ, root))).count).toBeGreaterThan(5000);
   });
 
-  test("holds a new leader's requests back only for its start", async () => {
-    const { member, clock, settled, services, has } = await start();
+  test.each([
+    ["only for its start", false],
+    ["until it is gone, in a store that sleeps", true],
+  ])("holds a new leader's requests back %s", async (_, sleeps) => {
+    const { member, clock, settled, services, has } = await start({}, sleeps);
     const writes = Array.from({ length: 110 }, (_txn, at) => {
       const puts = Array.from({ length: 100 }, (_put, place) =>
         putOp(`a/${at}/${place}`, "", { ttlSeconds: 1000 + 100 * at + place }),
@@ -332,7 +335,8 @@ describe("a backlog of expiries", () => {
     member.start();
     expect(await has("b/k")).toBe(false);
     const rest = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
-    expect((await settled(services().kv.range(rest, READ, root))).count).toBeGreaterThan(0);
+    const { count } = await settled(services().kv.range(rest, READ, root));
+    expect(count === 0).toBe(sleeps);
   });
 });
 

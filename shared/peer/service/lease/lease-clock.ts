@@ -10,8 +10,9 @@
  * while. It acknowledges renewals all the same: when its clock starts, so does every TTL.
  *
  * Leases may have expired while nobody was running their clock: during a restart, or while the
- * store slept. The leader then holds back all requests until it has revoked them. Of a
- * very large backlog it revokes only the start that way, in which every caller gets its turn.
+ * store slept. The leader then holds back all requests until it has revoked them. A Node member
+ * does so only for the start of a very large backlog, in which every caller gets its turn. A store
+ * that sleeps promises that no expired key is read, so it waits for all.
  */
 import { LIMITS } from "../../../base/limits.ts";
 import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../lease/lessor.ts";
@@ -167,11 +168,12 @@ export class LeaseClock {
 
   /** Revokes the next part of the backlog as soon as the one before is applied. */
   #drain(): void {
-    const { consensus, state } = this.#context;
+    const { consensus, state, host } = this.#context;
     const [backlog, term] = [this.#backlog, this.#term];
     if (backlog === undefined || term === undefined || state.appliedIndex < backlog.index) return;
     const { dueBy } = backlog;
-    if (backlog.passes === BACKLOG_PASSES_MAX || state.lessor.nextDeadline(dueBy) > dueBy) {
+    const isCutShort = host.sleep === undefined && backlog.passes === BACKLOG_PASSES_MAX;
+    if (isCutShort || state.lessor.nextDeadline(dueBy) > dueBy) {
       this.#backlog = undefined;
       return;
     }
