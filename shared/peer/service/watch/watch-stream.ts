@@ -145,18 +145,14 @@ export class PeerWatchStream implements WatchStream {
 
   create(asked: WatchCreate): void {
     if (this.#closed || this.#isHeld(() => this.create(asked))) return;
-    // The keys are views of a whole frame, which the watch would keep in memory.
-    const key = asked.key.length === 0 ? FIRST_KEY : new Uint8Array(asked.key);
-    const rangeEnd = asked.rangeEnd.length === 0 ? EMPTY : new Uint8Array(asked.rangeEnd);
-    const { afterKey, ...options } = asked;
-    const request = { ...options, key, rangeEnd };
+    const request = requestToKeep(asked);
     const refusal = this.#refusal(request);
     if (refusal !== undefined) {
       this.#control({ watchId: -1n, created: true, canceled: true, cancelReason: refusal });
       return;
     }
     const id = request.watchId === 0n ? this.#freeId() : request.watchId;
-    const startSub = afterKey && this.#subAfter(afterKey, request);
+    const startSub = asked.afterKey && this.#subAfter(asked.afterKey, request);
     this.#control({ watchId: id, created: true, fragment: startSub !== undefined });
     this.#start(id, request, request.startRevision, startSub);
     // A member that has slept may be behind, or partitioned without knowing it.
@@ -214,7 +210,7 @@ export class PeerWatchStream implements WatchStream {
       rangeEnd: request.rangeEnd,
       startRevision,
       startSub,
-      filters: { noPut: request.noPut, noDelete: request.noDelete },
+      filters: request,
       sink: watch,
       previousKv: request.previousKv,
       partBytes: cut === "revision" ? LIMITS.linkReplyBytesMax : bytesMax,
@@ -510,6 +506,25 @@ export class PeerWatchStream implements WatchStream {
   #send(response: WatchResponse): void {
     if (!this.#sink.send(response)) this.#full = true;
   }
+}
+
+/**
+ * Copies a request for the lifetime of its watch. Its keys are views of a whole frame, which would
+ * stay in memory. A literal takes less memory than the result of a spread.
+ */
+function requestToKeep(asked: WatchCreate): WatchCreate {
+  return {
+    key: asked.key.length === 0 ? FIRST_KEY : new Uint8Array(asked.key),
+    rangeEnd: asked.rangeEnd.length === 0 ? EMPTY : new Uint8Array(asked.rangeEnd),
+    startRevision: asked.startRevision,
+    progressNotify: asked.progressNotify,
+    noPut: asked.noPut,
+    noDelete: asked.noDelete,
+    previousKv: asked.previousKv,
+    watchId: asked.watchId,
+    fragment: asked.fragment,
+    resumable: asked.resumable === true,
+  };
 }
 
 /** Formats a status as grpc-go does. etcd uses this text as the cancel reason. */
