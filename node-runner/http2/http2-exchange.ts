@@ -103,6 +103,11 @@ class Http2Exchange implements HttpRequest, HttpResponse, StreamListener {
 
   write(body: Bytes | string): boolean {
     if (this.isOver) return false;
+    this.#stream.isStreamed = true;
+    return this.#write(body);
+  }
+
+  #write(body: Bytes | string): boolean {
     if (!this.hasHead) this.writeHead(200);
     if (this.method === "HEAD") return true;
     return this.#stream.write(typeof body === "string" ? utf8(body) : body);
@@ -111,7 +116,7 @@ class Http2Exchange implements HttpRequest, HttpResponse, StreamListener {
   end(body?: Bytes | string): void {
     if (this.isOver) return;
     if (!this.hasHead) this.writeHead(200);
-    if (body !== undefined) this.write(body);
+    if (body !== undefined) this.#write(body);
     this.#isEnded = true;
     this.#stream.end();
   }

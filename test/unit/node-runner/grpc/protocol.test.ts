@@ -5,6 +5,7 @@
 import { deflateSync, gunzipSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { connectionOf } from "../../../../node-runner/http2/connection.ts";
+import { serveHttp } from "../../../../node-runner/http2/http2-exchange.ts";
 import { ERROR, FLAG, FRAME } from "../../../../node-runner/http2/protocol.ts";
 import type { Connection } from "../../../../shared/peer/services.ts";
 import {
@@ -472,5 +473,29 @@ test("a stream that its client doesn't read isn't among the unsent bytes that pa
   await expect.poll(() => connection.unsentBytes).toBe(grpcMessage(response).length - window);
   for (const id of [1, 3]) raw.send(rawFrame(FRAME.rstStream, 0, id, uint32(ERROR.cancel)));
   await expect.poll(() => connection.unsentBytes).toBe(0);
+  raw.close();
+});
+
+test("neither is an HTTP response that is written in pieces, such as the gateway's watch", async () => {
+  const body = Buffer.alloc(100_000);
+  let connection: Connection = {};
+  await using own = await startEchoServer({
+    http2: {
+      onStream: (stream, served) => {
+        connection = served;
+        return serveHttp(
+          ({ target }, response) =>
+            target === "/watch" ? response.write(body) : response.end(body),
+          stream,
+          served,
+        );
+      },
+    },
+  });
+  const window = 1000;
+  const raw = await RawClient.open(own.port, settings([4, window]));
+  raw.send(headers(1, replaced(CALL, ":path", "/watch"), FLAG.endStream));
+  raw.send(headers(3, replaced(CALL, ":path", "/range"), FLAG.endStream));
+  await expect.poll(() => connection.unsentBytes).toBe(body.length - window);
   raw.close();
 });
