@@ -45,6 +45,7 @@ function* seedsOf(mutant: Mutant): Generator<SimulationOptions> {
       readLeases,
       backup: mutant.backup ?? 0,
       steps: mutant.steps === true ? 1 : 0,
+      elections: mutant.elections === true ? 1 : 0,
       sleep: mutant.sleep === true ? 1 : 0,
     };
   }

@@ -37,6 +37,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
       onDemand: text,
       sleep: text,
       steps: text,
+      elections: text,
       backup: text,
       strikes: text,
       quiet: { type: "boolean", default: false },
@@ -63,6 +64,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
     ...(sleep !== undefined && { sleep: count(sleep) }),
     ...(values.backup !== undefined && { backup: count(values.backup) }),
     ...(values.steps !== undefined && { steps: count(values.steps) }),
+    ...(values.elections !== undefined && { elections: count(values.elections) }),
     ...(strikes !== undefined && { strikes: strikes.split(",").filter(Boolean).map(count) }),
   };
   const single = seed === undefined ? "fresh" : "replay";

@@ -115,8 +115,8 @@ export const MUTANTS: readonly Mutant[] = [
           "const stored = { term: log.termOf(log.lastIndex) ?? 0, vote: undefined, commit: log.hardState?.commit ?? 0 };",
       },
     ],
-    seedsFrom: 264,
-    seedsMax: 300,
+    elections: true,
+    seedsMax: 20,
   },
   {
     name: "voteTwice",
@@ -181,7 +181,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "if (append.previousIndex > log.lastIndex) {",
       },
     ],
-    seedsFrom: 410,
+    seedsFrom: 441,
     seedsMax: 250,
   },
   {
@@ -329,7 +329,7 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
     leaderLease: true,
-    seedsFrom: 191,
+    seedsFrom: 431,
     seedsMax: 250,
   },
   {

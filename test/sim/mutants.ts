@@ -35,6 +35,8 @@ export interface Mutant {
   readonly sleep?: true;
   /** Needs the runs of `steps.ts`. */
   readonly steps?: true;
+  /** Needs contested elections. */
+  readonly elections?: true;
   /** Needs this scenario of `backup/scenarios.ts`. */
   readonly backup?: number;
   /** The first seed; 1 by default. Set it to one that catches the mutant, to save the search. */

@@ -23,6 +23,7 @@ const LATE_MILLISECONDS = { low: 400, high: 900 } as const;
 const CUT_MILLISECONDS = { low: 500, high: 5000 } as const;
 /** Probability that the network is faulty from the start. */
 const BAD_FROM_THE_START = 0.4;
+const CONTESTED_DELAY_MILLISECONDS = 300;
 const DAY_MILLISECONDS = 86_400_000;
 
 /**
@@ -66,6 +67,8 @@ export interface NemesisParts {
   readonly losesDisks: boolean;
   /** Enables leadership transfers. */
   readonly movesLeader: boolean;
+  /** The only faults are those that contest elections: leaders crash, and so do voters after a vote. */
+  readonly contestsElections?: boolean;
   /** Wall clocks stay within the skew that stored expiries and alarms allow. */
   readonly keepsWallClocks: boolean;
   /** If set, only the strikes with these numbers are injected. */
@@ -98,8 +101,14 @@ export class Nemesis {
     const joint = operators === undefined || !changesSeveral ? [] : this.#jointChanges(operators);
     const moves = movesLeader ? this.#leaderMoves() : [];
     const losses = losesDisks ? this.#losses() : [];
-    this.#faults = [...this.#allFaults(), ...changes, ...joint, ...moves, ...losses];
-    cluster.sent = (message) => this.#sent(message);
+    this.#faults =
+      parts.contestsElections === true
+        ? this.#electionFaults()
+        : [...this.#allFaults(), ...changes, ...joint, ...moves, ...losses];
+    cluster.sent = (message) => {
+      if (parts.contestsElections === true && this.#running) this.#ambush = "voteReply";
+      this.#sent(message);
+    };
     cluster.reached = (member, point) => this.#reached(member, point);
     if (this.#prng.chance(BAD_FROM_THE_START)) cluster.network.quality = anyQuality(this.#prng);
     cluster.broken = (member) => this.#startLater(this.#prng, member);
@@ -206,6 +215,18 @@ export class Nemesis {
         },
       },
     ];
+  }
+
+  /** Slow messages let two candidates into one term, and reach a voter after its restart. */
+  #electionFaults(): readonly Fault[] {
+    const strike: Fault["strike"] = (prng, member) => {
+      this.#cluster.network.quality = {
+        ...PERFECT,
+        delayMillisecondsMax: CONTESTED_DELAY_MILLISECONDS,
+      };
+      this.#crash(prng, this.#leader() ?? member);
+    };
+    return [{ name: "crash the leader", weight: 1, strike }];
   }
 
   readonly #operation = (

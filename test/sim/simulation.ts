@@ -51,6 +51,8 @@ export interface SimulationOptions {
   readonly sleep?: number;
   /** 1: writes are applied in steps of a few rows, with faults between them (`steps.ts`). */
   readonly steps?: number;
+  /** 1: five members, whose elections are contested and whose voters crash after each vote. */
+  readonly elections?: number;
   /** Runs this scenario of continuous backup instead (`backup/scenarios.ts`). */
   readonly backup?: number;
   /** If set, only the strikes (injected faults) with these numbers happen. */
@@ -110,8 +112,9 @@ export async function simulate(
   const hasUsers = (options.users ?? Number(options.seed % 8 === USER_SEED)) > 0;
   const hasTtl = (options.ttl ?? Number(TTL_SEEDS.has(options.seed % 8))) > 0;
   const onDemand = options.onDemand === 1;
+  const contestsElections = options.elections === 1;
   const cluster = new SimCluster(world, {
-    size: prng.pick([1, 3, 3, 3, 5]),
+    size: contestsElections ? 5 : prng.pick([1, 3, 3, 3, 5]),
     electionTicks: prng.pick([10, 10, 2]),
     compactLogEvery: prng.pick([10, 20, 100, 1000]),
     catchUpEntries: prng.pick([0, 5, 50]),
@@ -141,6 +144,7 @@ export async function simulate(
     changesSeveral,
     losesDisks,
     movesLeader: leaderLease,
+    contestsElections,
     keepsWallClocks: hasTtl || onDemand,
   });
   history.seen = (events) => {

@@ -119,7 +119,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     ttl: true,
-    seedsFrom: 55,
+    seedsFrom: 79,
     seedsMax: 60,
   },
   {
