@@ -28,6 +28,7 @@ export function guardHost(host: Host, admission: Admission, waitMilliseconds: nu
     wallClock: () => host.wallClock(),
     schedule: (milliseconds, callback) => host.schedule(milliseconds, callback),
     defer: (callback) => host.defer(callback),
+    endOfEvent: host.endOfEvent,
     randomBytes: (count) => host.randomBytes(count),
     sha256: () => host.sha256(),
     passwords: host.passwords,

@@ -27,6 +27,8 @@ export async function settled<Value>(promise: Promise<Value>): Promise<Value> {
 export class StoredVoters {
   readonly databases: readonly NodeSql[];
   nodes: PeerNode[] = [];
+  /** The calls with Raft messages so far. */
+  deliveries = 0;
   /** When each voter wants to be woken. */
   readonly wakeAt: (number | undefined)[] = [];
   readonly #cluster: string;
@@ -65,7 +67,10 @@ export class StoredVoters {
           fellAsleep: () => undefined,
         },
         stubOf: (to) => ({
-          deliver: async (...frame) => receiverOf(to).deliver(...frame),
+          deliver: async (...frame) => {
+            this.deliveries += 1;
+            return receiverOf(to).deliver(...frame);
+          },
           ask: async (...frame) => receiverOf(to).ask(...frame),
           stream: async (...frame) => receiverOf(to).stream(...frame),
         }),
