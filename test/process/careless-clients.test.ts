@@ -72,7 +72,9 @@ test("a member refuses floods of items and watches, and keeps a safe audit log",
 });
 
 test.runIf(process.platform === "linux")("a member serves under ulimit -v of 4 GiB", async () => {
-  const args = ["-c", 'ulimit -v 4194304; exec "$0" "$@"', process.execPath, MAIN];
+  // The executable sets this variable (`tuning.js`). Each further arena of glibc reserves 64 MiB.
+  const script = 'ulimit -v 4194304; export MALLOC_ARENA_MAX=2; exec "$0" "$@"';
+  const args = ["-c", script, process.execPath, MAIN];
   cluster = await startQuorate({ program: { label: "quorate", command: "/bin/sh", args } });
   expect(cluster.members[0]?.child.log).toContain("the space quota is lowered");
   const { channel, client } = connect();
