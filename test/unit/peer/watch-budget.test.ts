@@ -106,3 +106,30 @@ test("a stream whose client sends requests and reads nothing is ended", async ()
   ask();
   expect(seen.error?.message).toContain("unread");
 });
+
+test("watches that differ in one field don't share their request", async () => {
+  const { driven, member, services } = await start(1000, 1000);
+  const events: string[] = [];
+  const stream = services.watch.open(
+    {
+      send({ watchId, events: [event] }) {
+        if (event !== undefined) events.push(`${watchId}${event.previous ? " previous" : ""}`);
+        return true;
+      },
+      end: () => undefined,
+    },
+    OWN_CALL,
+  );
+  await driven.settled(put(member, "k", "old"));
+  const key = utf8("k");
+  const variants = [{}, { noPut: true }, { previousKv: true }, { key: utf8("l") }, {}];
+  for (const [place, variant] of variants.entries()) {
+    stream.create(watchRequest({ key, watchId: BigInt(2 * place + 1) }));
+    stream.create(watchRequest({ key, watchId: BigInt(2 * place + 2), ...variant }));
+  }
+  // The frame that held the key is reused.
+  key.fill(0);
+  stream.cancel(1n);
+  await driven.settled(put(member, "k", "new"));
+  expect(events).toEqual(["2", "3", "5", "6 previous", "7", "9", "10"]);
+});

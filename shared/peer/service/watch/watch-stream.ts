@@ -11,9 +11,8 @@
 import { RpcError, errorText, rpcError } from "../../../api/errors.ts";
 import type { ErrorCode } from "../../../api/errors.ts";
 import { keyAlone, rangesMeet } from "../../../auth/key-ranges.ts";
-import { type Bytes, EMPTY, compareBytes } from "../../../base/bytes.ts";
+import { type Bytes, compareBytes } from "../../../base/bytes.ts";
 import { LIMITS } from "../../../base/limits.ts";
-import { FIRST_KEY } from "../../../mvcc/types.ts";
 import type { WatchBatch, Watcher, WatcherSink } from "../../../mvcc/watch-registry.ts";
 import type {
   CallContext,
@@ -26,6 +25,7 @@ import type {
   WatchStream,
 } from "../../services.ts";
 import { readOf } from "../auth/access.ts";
+import { keepRequest, type KeptRequest } from "./kept-request.ts";
 import type { WatchBudget } from "./watch-budget.ts";
 import type { WatchContext } from "./watch-context.ts";
 import { eventResponse, portionsOf } from "./watch-events.ts";
@@ -56,7 +56,7 @@ export interface StreamOwner {
 class ActiveWatch implements WatcherSink {
   readonly #stream: PeerWatchStream;
   readonly id: bigint;
-  readonly request: WatchCreate;
+  readonly request: KeptRequest;
   readonly portioning: Portioning;
   /** Set right after the created response was sent. */
   watcher: Watcher | undefined;
@@ -67,7 +67,7 @@ class ActiveWatch implements WatcherSink {
   /** The user who created it; undefined if authentication was off. */
   user: string | undefined;
 
-  constructor(stream: PeerWatchStream, id: bigint, request: WatchCreate, portioning: Portioning) {
+  constructor(stream: PeerWatchStream, id: bigint, request: KeptRequest, portioning: Portioning) {
     this.#stream = stream;
     this.id = id;
     this.request = request;
@@ -114,6 +114,8 @@ export class PeerWatchStream implements WatchStream {
   /** When the next progress notifications are due. */
   progressDue: number;
   #nextId = 0n;
+  /** The watch that was started last. */
+  #last: ActiveWatch | undefined;
   #full = false;
   #closed = false;
   /** Responses batched until the end of the apply batch, for a sink with `sendRow`. */
@@ -145,13 +147,13 @@ export class PeerWatchStream implements WatchStream {
 
   create(asked: WatchCreate): void {
     if (this.#closed || this.#isHeld(() => this.create(asked))) return;
-    const request = requestToKeep(asked);
-    const refusal = this.#refusal(request);
+    const request = keepRequest(asked, this.#last?.request);
+    const refusal = this.#refusal(request, asked.watchId);
     if (refusal !== undefined) {
       this.#control({ watchId: -1n, created: true, canceled: true, cancelReason: refusal });
       return;
     }
-    const id = request.watchId === 0n ? this.#freeId() : request.watchId;
+    const id = asked.watchId === 0n ? this.#freeId() : asked.watchId;
     const startSub = asked.afterKey && this.#subAfter(asked.afterKey, request);
     this.#control({ watchId: id, created: true, fragment: startSub !== undefined });
     this.#start(id, request, request.startRevision, startSub);
@@ -160,7 +162,7 @@ export class PeerWatchStream implements WatchStream {
   }
 
   /** A key outside the watch's range is ignored, since the caller may not be allowed to read it. */
-  #subAfter(key: Bytes, request: WatchCreate): number | undefined {
+  #subAfter(key: Bytes, request: KeptRequest): number | undefined {
     if (!rangesMeet(request, keyAlone(key))) return undefined;
     return this.#owner.context.state.store.watches.subAfter(key, request.startRevision);
   }
@@ -179,7 +181,7 @@ export class PeerWatchStream implements WatchStream {
   restore(saved: SavedWatchStream): void {
     if (this.#closed || this.#isHeld(() => this.restore(saved))) return;
     // The client retries after this error, and so learns the reason with fresh credentials.
-    if (saved.watches.some((each) => this.#refusal(each) !== undefined)) {
+    if (saved.watches.some((each) => this.#refusal(each, each.watchId) !== undefined)) {
       return this.end(rpcError("stopped"));
     }
     this.#nextId = saved.nextId;
@@ -189,9 +191,12 @@ export class PeerWatchStream implements WatchStream {
     }
   }
 
-  #start(id: bigint, request: WatchCreate, startRevision: number, startSub?: number): void {
+  #start(id: bigint, request: KeptRequest, startRevision: number, startSub?: number): void {
     if (this.#closed) return;
-    const watch = new ActiveWatch(this, id, request, this.#portioning(request));
+    const portioning =
+      request === this.#last?.request ? this.#last.portioning : this.#portioning(request);
+    const watch = new ActiveWatch(this, id, request, portioning);
+    this.#last = watch;
     watch.user = this.#userName();
     this.#watches.set(id, watch);
     this.#owner.budget.take(this.#connection, request);
@@ -356,11 +361,11 @@ export class PeerWatchStream implements WatchStream {
     return access?.isAuthEnabled === true ? access.userNameOf(this.#call) : undefined;
   }
 
-  #refusal(request: WatchCreate): string | undefined {
+  #refusal(request: KeptRequest, watchId: bigint): string | undefined {
     if (request.startRevision < 0) return errorText("compacted");
     const forbidden = this.#owner.context.access?.refusal(this.#call, readOf(request));
     if (forbidden !== undefined) return statusText(forbidden);
-    const code = this.#rangeRefusal(request);
+    const code = this.#rangeRefusal(request, watchId);
     if (code !== undefined) return errorText(code);
     const { budget, context } = this.#owner;
     return (
@@ -369,13 +374,10 @@ export class PeerWatchStream implements WatchStream {
     );
   }
 
-  #rangeRefusal(request: WatchCreate): ErrorCode | undefined {
-    const { key, rangeEnd } = request;
+  #rangeRefusal({ key, rangeEnd }: KeptRequest, watchId: bigint): ErrorCode | undefined {
     const open = rangeEnd.length === 0 || (rangeEnd.length === 1 && rangeEnd[0] === 0);
     if (!open && compareBytes(key, rangeEnd) >= 0) return "watchRangeEmpty";
-    return this.#watches.has(request.watchId) && request.watchId !== 0n
-      ? "watchIdTaken"
-      : undefined;
+    return this.#watches.has(watchId) && watchId !== 0n ? "watchIdTaken" : undefined;
   }
 
   #freeId(): bigint {
@@ -475,7 +477,7 @@ export class PeerWatchStream implements WatchStream {
     if (this.#gatheredBytes >= LIMITS.watchGatheredBytes) this.flush();
   }
 
-  #portioning({ previousKv, fragment, resumable }: WatchCreate): Portioning {
+  #portioning({ previousKv, fragment, resumable }: KeptRequest): Portioning {
     const bytesMax = LIMITS.streamedBytesMax;
     if (!fragment) {
       const isWhole = this.#sink.joinRevision !== undefined && resumable !== true;
@@ -506,25 +508,6 @@ export class PeerWatchStream implements WatchStream {
   #send(response: WatchResponse): void {
     if (!this.#sink.send(response)) this.#full = true;
   }
-}
-
-/**
- * Copies a request for the lifetime of its watch. Its keys are views of a whole frame, which would
- * stay in memory. A literal takes less memory than the result of a spread.
- */
-function requestToKeep(asked: WatchCreate): WatchCreate {
-  return {
-    key: asked.key.length === 0 ? FIRST_KEY : new Uint8Array(asked.key),
-    rangeEnd: asked.rangeEnd.length === 0 ? EMPTY : new Uint8Array(asked.rangeEnd),
-    startRevision: asked.startRevision,
-    progressNotify: asked.progressNotify,
-    noPut: asked.noPut,
-    noDelete: asked.noDelete,
-    previousKv: asked.previousKv,
-    watchId: asked.watchId,
-    fragment: asked.fragment,
-    resumable: asked.resumable === true,
-  };
 }
 
 /** Formats a status as grpc-go does. etcd uses this text as the cancel reason. */
