@@ -37,6 +37,8 @@ export interface ExpiredOptions {
    * absent.
    */
   readonly keysMax?: number;
+  /** With `keysMax`: no lease is added once those before it have this many keys. */
+  readonly keysEnough?: number;
   readonly retryMilliseconds: number;
 }
 
@@ -117,14 +119,14 @@ export class ExpiryQueue<Item extends Expiring> {
     options: ExpiredOptions,
     keysOf: (id: bigint, most: number) => number,
   ): readonly bigint[] {
-    const { now, countMax, keysMax = Infinity, retryMilliseconds } = options;
+    const { now, countMax, keysMax = Infinity, keysEnough = Infinity, retryMilliseconds } = options;
     assert(retryMilliseconds > 0, "a lease isn't reported twice at once");
     this.collect(now);
     const ids: bigint[] = [];
     let keys = 0;
     for (let looks = LIMITS.leaseLooksPerPassMax; looks > 0 && ids.length < countMax; looks -= 1) {
       const item = this.#overdue.peek();
-      if (item === undefined) break;
+      if (item === undefined || keys >= keysEnough) break;
       if (item.revoked) {
         this.#noteDropped();
       } else if (item.deadline > now) {

@@ -6,9 +6,10 @@ import { Prng } from "../../../shared/base/prng.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
 import type { PeerConfig } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
-import type { CallContext } from "../../../shared/peer/services.ts";
+import type { CallContext, WatchResponse } from "../../../shared/peer/services.ts";
 import { READ_LEASES, decodeReadLease, encodeReadLease } from "../../../shared/wire/read-lease.ts";
 import type { ReadLease } from "../../../shared/wire/read-lease.ts";
+import { watchRequest } from "../../support/clients/watch-request.ts";
 import { compare, deleteOp, get, put, putOp, startDriven, txnOp } from "./driven-cluster.ts";
 
 const READ = { serializable: false };
@@ -315,6 +316,31 @@ describe("a backlog of expiries", () => {
     expect(await has("b/k")).toBe(false);
     const rest = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
     expect((await settled(kv.range(rest, READ, root))).count).toBeGreaterThan(5000);
+  });
+
+  test.each([
+    ["leases", 480, 20],
+    ["keys with a TTL", 900, 100],
+  ])("of %s lets writes in between its entries", async (kind, keys, perEntry) => {
+    const { member, clock, settled, services } = await start();
+    const write = async (place: number) => {
+      if (kind !== "leases") return put(member, `a/${place}`, "", { ttlSeconds: 2 });
+      const { id } = await services().lease.grant({ id: 0n, ttlSeconds: 2n }, root);
+      return put(member, `a/${place}`, "", { lease: id });
+    };
+    await settled(Promise.all(Array.from({ length: keys }, (_, place) => write(place))));
+    // Another tenant reacts to the first deletion.
+    const seen: string[] = [];
+    const send = ({ events }: WatchResponse): boolean => {
+      if (seen.length === 0 && events.length > 0) void put(member, "b", "");
+      for (const { type } of events) seen.push(type);
+      return true;
+    };
+    const stream = services().watch.open({ send, end: () => undefined }, root);
+    stream.create(watchRequest({ key: utf8("a/"), rangeEnd: utf8("c") }));
+    await clock.advance(3000);
+    expect(seen).toHaveLength(keys + 1);
+    expect(seen.indexOf("put")).toBeLessThanOrEqual(2 * perEntry);
   });
 
   test.each([

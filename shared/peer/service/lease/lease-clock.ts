@@ -15,14 +15,18 @@
  * that sleeps promises that no expired key is read, so it waits for all.
  */
 import { LIMITS } from "../../../base/limits.ts";
+import type { ExpiredOptions } from "../../../lease/expiry-queue.ts";
 import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../lease/lessor.ts";
 import { electionMillisecondsOf } from "../../peer.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
+import { PacedExpiry } from "./paced-expiry.ts";
 
 /** How often expired leases are looked for (etcd: 500 ms). */
 const SCAN_MILLISECONDS = 500;
+/** The entries of a scan's 500 leases, and of a tick's 1000 keys with a TTL. Each takes 1 or 2 ms. */
+const PARTS = { renewed: 25, shared: 10 };
 /** When the expiry of a shared lease is proposed again: a key has joined it, or the entry was lost. */
 const SHARED_RETRY_MILLISECONDS = 1000;
 /**
@@ -44,10 +48,20 @@ function backlogAt(dueBy: number): Backlog {
   return { dueBy, index: 0, passes: 0 };
 }
 
+type Quantity = Pick<ExpiredOptions, "countMax" | "keysMax" | "keysEnough">;
+
+/** What one entry may revoke, if it has that share of a round of `keysMax` keys. */
+function quantityOf(share: number, keysMax: number): Quantity {
+  const countMax = Math.round(LIMITS.leaseRevokesPerEntryMax * share);
+  return { countMax, keysMax, keysEnough: Math.round(keysMax * share) };
+}
+
 export class LeaseClock {
   readonly checkpointer: Checkpointer;
   readonly #context: ServiceContext;
   readonly #heldExpiries: HeldExpiries;
+  readonly #renewed: PacedExpiry;
+  readonly #shared: PacedExpiry;
   /** The term in which this member runs the leases' clock; undefined: it doesn't. */
   #term: number | undefined;
   #scannedAt = Number.NEGATIVE_INFINITY;
@@ -60,6 +74,9 @@ export class LeaseClock {
     this.#context = context;
     this.checkpointer = new Checkpointer(context);
     this.#heldExpiries = new HeldExpiries(context);
+    const defer = (run: () => void): void => context.host.defer(run);
+    this.#renewed = new PacedExpiry(PARTS.renewed, defer, this.#expireRenewed.bind(this));
+    this.#shared = new PacedExpiry(PARTS.shared, defer, this.#expireShared.bind(this));
   }
 
   /** True while this member's clock is the one that counts, as far as it knows. */
@@ -93,6 +110,8 @@ export class LeaseClock {
     if (wanted !== this.#term) this.#enter(wanted);
     this.#heldExpiries.review(this.#term);
     this.#drain();
+    this.#shared.applied(state.appliedIndex);
+    this.#renewed.applied(state.appliedIndex);
     this.checkpointer.review();
   }
 
@@ -127,19 +146,21 @@ export class LeaseClock {
 
   stop(): void {
     this.#term = undefined;
+    this.#shared.reset();
+    this.#renewed.reset();
     this.checkpointer.reset();
   }
 
   ticked(now: number): void {
     if (this.#term === undefined) return;
     this.#drain();
-    this.#expireShared(now, this.#term);
+    this.#shared.beginRound(now);
     if (!this.#isTakingOver) this.checkpointer.ticked(now);
     if (now - this.#scannedAt < SCAN_MILLISECONDS) {
       return this.#context.state.lessor.collectExpired(now);
     }
     this.#scannedAt = now;
-    this.#expireRenewed(now, this.#term);
+    this.#renewed.beginRound(now);
   }
 
   #enter(term: number | undefined): void {
@@ -147,6 +168,8 @@ export class LeaseClock {
     if (this.#term !== undefined) state.lessor.demote();
     this.#term = term;
     this.#backlog = undefined;
+    this.#shared.reset();
+    this.#renewed.reset();
     this.checkpointer.reset();
     if (term === undefined) return;
     const now = host.now();
@@ -169,45 +192,49 @@ export class LeaseClock {
   /** Revokes the next part of the backlog as soon as the one before is applied. */
   #drain(): void {
     const { consensus, state, host } = this.#context;
-    const [backlog, term] = [this.#backlog, this.#term];
-    if (backlog === undefined || term === undefined || state.appliedIndex < backlog.index) return;
+    const backlog = this.#backlog;
+    if (backlog === undefined || this.#term === undefined || state.appliedIndex < backlog.index)
+      return;
     const { dueBy } = backlog;
     const isCutShort = host.sleep === undefined && backlog.passes === BACKLOG_PASSES_MAX;
     if (isCutShort || state.lessor.nextDeadline(dueBy) > dueBy) {
       this.#backlog = undefined;
       return;
     }
-    this.#expireShared(dueBy, term);
-    this.#expireRenewed(dueBy, term);
+    this.#expireShared(dueBy, 1);
+    this.#expireRenewed(dueBy, 1);
     backlog.index = consensus.raft.lastIndex;
     backlog.passes += 1;
   }
 
-  #expireRenewed(now: number, term: number): void {
+  #expireRenewed(now: number, share: number): number | undefined {
     const { consensus, state } = this.#context;
     const ids = state.lessor.expired({
       now,
-      countMax: LIMITS.leaseRevokesPerEntryMax,
-      keysMax: LIMITS.stepRowsMax,
+      ...quantityOf(share, LIMITS.stepRowsMax),
       retryMilliseconds: consensus.requestMilliseconds,
     });
-    if (ids.length === 0) return;
-    state.counts.expiries += ids.length;
-    consensus.proposeAsLeader({ kind: "leaseRevoke", ids, term }, term);
+    return this.#proposeExpiry({ ids });
   }
 
   /** A put in flight may still join one of these leases: apply detects that by the revision. */
-  #expireShared(now: number, term: number): void {
-    const { consensus, state } = this.#context;
+  #expireShared(now: number, share: number): number | undefined {
+    const { state } = this.#context;
     const ids = state.lessor.expiredShared({
       now,
-      countMax: LIMITS.leaseRevokesPerEntryMax,
-      keysMax: LIMITS.sharedLeasesPerTickMax * LIMITS.sharedLeaseKeysMax,
+      ...quantityOf(share, LIMITS.sharedLeasesPerTickMax * LIMITS.sharedLeaseKeysMax),
       retryMilliseconds: SHARED_RETRY_MILLISECONDS,
     });
-    if (ids.length === 0) return;
-    state.counts.expiries += ids.length;
-    const { revision } = state.store;
-    consensus.proposeAsLeader({ kind: "leaseRevoke", ids, term, revision }, term);
+    return this.#proposeExpiry({ ids, revision: state.store.revision });
+  }
+
+  /** Returns the entry's log index; undefined if none was proposed. */
+  #proposeExpiry(expiry: { ids: readonly bigint[]; revision?: number }): number | undefined {
+    const { consensus, state } = this.#context;
+    const term = this.#term;
+    if (expiry.ids.length === 0 || term === undefined) return undefined;
+    state.counts.expiries += expiry.ids.length;
+    const isTaken = consensus.proposeAsLeader({ kind: "leaseRevoke", term, ...expiry }, term);
+    return isTaken ? consensus.raft.lastIndex : undefined;
   }
 }
