@@ -2,15 +2,22 @@
  * The careless tenant of `tenants.ts`, as a process of its own. It may use the prefix `a/`. Told the
  * name of a habit, it repeats that habit's request until it is told to stop.
  */
+import { randomBytes } from "node:crypto";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { Auth, Lease, TxnRequestSchema } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import {
+  Auth,
+  Lease,
+  PutRequestSchema,
+  TxnRequestSchema,
+} from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { EMPTY, concatBytes, prefixEnd, utf8, type Bytes } from "../../shared/base/bytes.ts";
 import type { KeyRange } from "../../shared/base/key-value.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
+import { putOpOf } from "../../shared/peer/proto/requests.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { encodeCbor } from "../../shared/wire/cbor.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
-import { LINK_VERSION } from "../../shared/wire/link.ts";
+import { LINK_VERSION, type LinkCallFrame } from "../../shared/wire/link.ts";
 import { READ_LEASES, READ_LEASE_SECONDS, encodeReadLease } from "../../shared/wire/read-lease.ts";
 import { EtcdClient, type TxnInit } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -87,6 +94,7 @@ interface Habit {
 const MIB = 1024 * 1024;
 /** The member commits a habit's keys to its database in this time, which isn't the habit's cost. */
 const SETTLE_MILLISECONDS = 1500;
+const EXPIRING_MILLISECONDS = 10_000;
 const LISTED = { key: utf8("a/list/"), rangeEnd: utf8("a/list0") };
 
 const times = <Each>(count: number, make: (at: number) => Each): Each[] =>
@@ -117,6 +125,41 @@ function post(url: string, body: string | Bytes, authorization?: string): Reques
 }
 
 const emptyStrings = (): Bytes => encodeCbor(Array<Bytes>(4 * MIB - 5).fill(EMPTY));
+
+/** Returns a request that adds `count` watches to one stream. */
+function leakWatches(
+  { client, call }: Tenant,
+  count: number,
+  keyOf: (number: number) => string,
+): Request {
+  const stream = client.watch({ metadata: call.metadata });
+  let leaked = 0;
+  const leak = async (): Promise<void> => {
+    for (let at = 0; at < count; at += 1) stream.create({ key: utf8(keyOf((leaked += 1))) });
+    let reason = "";
+    for (let at = 0; at < count; at += 1) reason = (await stream.next()).cancelReason;
+    if (reason !== "") throw new Error(reason);
+  };
+  // A stream has one reader at a time.
+  let last = Promise.resolve();
+  return () => (last = last.then(leak, leak));
+}
+
+/** Makes `count` writes whose TTLs all end within a second, shortly after this returns. */
+async function expireSoon(
+  count: number,
+  write: (ttl: number, number: number) => Promise<unknown>,
+): Promise<Request> {
+  const deadline = performance.now() + EXPIRING_MILLISECONDS;
+  for (let from = 0; from < count; from += 100) {
+    const ttl = Math.ceil((deadline - performance.now()) / 1000);
+    await Promise.all(times(100, (at) => write(ttl, from + at)));
+  }
+  const rest = deadline - performance.now() - SETTLE_MILLISECONDS;
+  if (rest < SETTLE_MILLISECONDS) throw new Error("the writes took too long for their TTL");
+  await sleep(rest);
+  return () => Promise.resolve();
+}
 
 export const HABITS: Readonly<Record<string, Habit>> = {
   "a gRPC transaction of 2 MB of empty compares": {
@@ -165,17 +208,18 @@ export const HABITS: Readonly<Record<string, Habit>> = {
       return tenant.txn({ success: [...nested, putOp("a/written")] });
     },
   },
-  "100 more watches on one stream, never cancelled": {
+  "100 more watches of one key, never cancelled": {
     at: "member",
-    prepare({ client, call }) {
-      const stream = client.watch({ metadata: call.metadata });
-      return async () => {
-        for (let count = 0; count < 100; count += 1) stream.create({ key: utf8("a/quiet") });
-        let reason = "";
-        for (let count = 0; count < 100; count += 1) reason = (await stream.next()).cancelReason;
-        if (reason !== "") throw new Error(reason);
-      };
-    },
+    prepare: (tenant) => leakWatches(tenant, 100, () => "a/quiet"),
+  },
+  "the same, each of a new key": {
+    at: "member",
+    prepare: (tenant) => leakWatches(tenant, 100, (number) => `a/quiet/${number}`),
+  },
+  "1000 such watches a second": {
+    at: "member",
+    perSecond: 100,
+    prepare: (tenant) => leakWatches(tenant, 10, (number) => `a/quiet/${number}`),
   },
   "a role's name of 1 MB, with a metric's label of 50 KB": {
     at: "member",
@@ -213,6 +257,49 @@ export const HABITS: Readonly<Record<string, Habit>> = {
       const store = tenant.store();
       let count = 0;
       return () => store.put(`a/ttl/${(count += 1)}`, "", { ttl: 1 + (count % 120) });
+    },
+  },
+  "nothing, while its 4000 leases expire at once": {
+    at: "member",
+    perSecond: 1 / 60,
+    prepare: ({ channel, client, call }) =>
+      expireSoon(4000, async (ttl, number) => {
+        const { ID } = await channel.unary(Lease.method.leaseGrant, { TTL: BigInt(ttl) }, call);
+        await client.put({ key: utf8(`a/expiring/${number}`), lease: ID }, call);
+      }),
+  },
+  "nothing, while its 30 000 keys with a TTL expire at once": {
+    at: "member",
+    perSecond: 1 / 60,
+    prepare(tenant) {
+      const store = tenant.store();
+      return expireSoon(30_000, (ttl, number) => store.put(`a/expiring/${number}`, "", { ttl }));
+    },
+  },
+  "20 ordinary puts at once": {
+    at: "member",
+    prepare(tenant) {
+      const store = tenant.store();
+      return () => Promise.all(times(20, (at) => store.put(`a/busy/${at}`, "")));
+    },
+  },
+  "the same, each with a new client id for idempotency": {
+    at: "member",
+    prepare({ access, call }) {
+      const { token } = call.metadata;
+      const hello = { kind: "hello", version: LINK_VERSION, role: "client", token } as const;
+      const url = `http://${access.address}/link`;
+      const op = putOpOf(create(PutRequestSchema, { key: utf8("a/ids") }));
+      const putFrame = (id: number): LinkCallFrame => ({
+        kind: "call",
+        id: id + 1,
+        timeoutMilliseconds: 0,
+        requireLeader: false,
+        request: { method: "put", op },
+        // No write is retried, so the floor needn't be a real index.
+        identity: { client: randomBytes(16), sequence: 1, floor: Number.MAX_SAFE_INTEGER },
+      });
+      return () => post(url, joinFrames([hello, ...times(20, putFrame)].map(encodeCallFrame)))();
     },
   },
   "20 puts at once into a full quota": {
