@@ -2,7 +2,7 @@
  * `npm run bench -- --workload serverless`: the store in Durable Objects beside a plain SQLite Durable Object, both
  * called through HTTP in local workerd, as `npm start` runs it.
  *
- * Timed rows run the production bundle, and the subjects take turns so that a busy machine slows all of them alike.
+ * Timed rows run the production bundle. The subjects take short turns so that a busy machine slows all of them alike.
  * Calls and rows are counted in separate processes (`test/worker/meter.ts`).
  */
 import { mkdirSync } from "node:fs";
@@ -24,6 +24,8 @@ export interface ServerlessOptions {
 }
 
 const CALLERS = 20;
+const REQUESTS_PER_TURN = 200;
+const PROFILED_REQUESTS = 1000;
 /** A store stops its timers within this time after its last request. */
 const SETTLE_SECONDS = 8;
 
@@ -31,8 +33,8 @@ const SETTLE_SECONDS = 8;
  * `counted` spans two truncations of the Raft log, whose deletes count as written rows. `idleSeconds` exceeds the
  * 10 seconds after which workerd evicts an idle object.
  */
-const FULL = { warmUp: 2000, requests: 1000, rounds: 5, counted: 4000, idleSeconds: 60 };
-const QUICK = { warmUp: 200, requests: 200, rounds: 1, counted: 50, idleSeconds: 11 };
+const FULL = { warmUp: 2000, turns: 30, restarts: 15, counted: 4000, idleSeconds: 60 };
+const QUICK = { warmUp: 200, turns: 1, restarts: 1, counted: 50, idleSeconds: 11 };
 type Plan = typeof FULL;
 
 interface Running {
@@ -82,33 +84,39 @@ async function measureIdle(worker: BenchWorker, seconds: number): Promise<Idle> 
   };
 }
 
-async function measureRestart(worker: BenchWorker, rounds: number): Promise<number> {
-  const times: number[] = [];
-  for (let round = 0; round < rounds; round += 1) {
-    await worker.restart();
-    times.push(await firstResponseMilliseconds(worker));
+async function measureRestarts(running: readonly Running[], restarts: number): Promise<void> {
+  const runs = running.map((each) => ({ ...each, times: [] as number[] }));
+  for (let restart = 1; restart <= restarts; restart += 1) {
+    console.log(`  restart ${restart} of ${restarts}`);
+    for (const { worker, times } of runs) {
+      await worker.restart();
+      times.push(await firstResponseMilliseconds(worker));
+    }
   }
-  return median(times);
+  for (const { figures, times } of runs) figures.restartMilliseconds = median(times);
 }
 
-/** Sets `speed[callers]` of each subject to the medians over all rounds. */
+/** Sets each subject's speed to the mean over all turns. One turn is too short for the kernel's CPU clock. */
 async function measureSpeed(
   running: readonly Running[],
   callers: number,
-  { requests, rounds }: Plan,
+  turns: number,
 ): Promise<void> {
+  const requests = REQUESTS_PER_TURN;
   const runs = running.map((each) => ({ ...each, put: [] as Run[], get: [] as Run[] }));
-  for (let round = 0; round < rounds; round += 1) {
-    console.log(`  ${callers} caller(s), round ${round + 1} of ${rounds}`);
+  for (let turn = 0; turn < turns; turn += 1) {
+    console.log(`  ${callers} caller(s), turn ${turn + 1} of ${turns}`);
     for (const operation of ["put", "get"] as const) {
-      for (const each of round % 2 === 0 ? runs : runs.toReversed()) {
+      for (const each of turn % 2 === 0 ? runs : runs.toReversed()) {
         each[operation].push(await each.worker.load(operation, { requests, callers }));
       }
     }
   }
+  const perRequest = (of: readonly Run[], field: keyof Run): number =>
+    of.reduce((sum, run) => sum + run[field], 0) / (turns * requests);
   const speedOf = (of: readonly Run[]) => ({
-    cpuMicroseconds: (1e6 * median(of.map((run) => run.cpuSeconds))) / requests,
-    perSecond: requests / median(of.map((run) => run.seconds)),
+    cpuMicroseconds: 1e6 * perRequest(of, "cpuSeconds"),
+    perSecond: 1 / perRequest(of, "seconds"),
   });
   for (const { figures, put, get } of runs) {
     figures[callers === 1 ? "alone" : "concurrent"] = { put: speedOf(put), get: speedOf(get) };
@@ -146,14 +154,11 @@ async function measureTimed(
     await worker.load("get", { requests: plan.warmUp, callers: CALLERS });
   }
   for (const callers of loads) {
-    await measureSpeed(running, callers, plan);
+    await measureSpeed(running, callers, plan.turns);
     if (profile === undefined) continue;
-    await writeProfiles(running, { folder: profile, callers, requests: plan.requests });
+    await writeProfiles(running, { folder: profile, callers, requests: PROFILED_REQUESTS });
   }
-  for (const { worker, figures } of rows.includes("restart") ? running : []) {
-    console.log(`  restart, ${subjectName(figures)}`);
-    figures.restartMilliseconds = await measureRestart(worker, plan.rounds);
-  }
+  if (rows.includes("restart")) await measureRestarts(running, plan.restarts);
 }
 
 /** Returns the table, after a line that gives the method. */
@@ -188,6 +193,7 @@ export async function measureServerless(options: ServerlessOptions): Promise<str
   }
   const method =
     `Local workerd, through the HTTP API, ${KEYS} keys with values of ${VALUE_BYTES} bytes. ` +
-    `Times are medians of ${plan.rounds} round(s) of ${plan.requests} requests; calls and rows are means of ${plan.counted}.`;
+    `CPU and rates are means of ${plan.turns} turn(s) of ${REQUESTS_PER_TURN} requests, calls and rows of ${plan.counted} requests. ` +
+    `A restart is the median of ${plan.restarts}.`;
   return `${machineLine()}. ${method}\n\n${serverlessTable(all, CALLERS)}`;
 }
