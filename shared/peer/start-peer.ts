@@ -87,7 +87,7 @@ class RunningPeer implements Peer {
     const host = guardHost(unguarded, this.#admission, config.tickMilliseconds);
     this.#host = host;
     const signIn = config.signIn ?? DEFAULT_SIGN_IN;
-    const tokens = new SimpleTokens(unguarded, signIn.tokenMilliseconds);
+    const tokens = new SimpleTokens(host, signIn.tokenMilliseconds);
     this.#tokens = tokens;
     const state = this.#openState(host);
     this.#state = state;

@@ -15,7 +15,12 @@ import type { Admission } from "./admission.ts";
 /** Batches of messages that wait for one member's introduction. */
 const WAITING_MAX = 16;
 
-export function guardHost(host: Host, admission: Admission, waitMilliseconds: number): Host {
+/** The result's type makes the compiler demand every optional field of `Host` here. */
+export function guardHost(
+  host: Host,
+  admission: Admission,
+  waitMilliseconds: number,
+): Required<Host> {
   return {
     log: host.log,
     backend: host.backend,
@@ -23,6 +28,7 @@ export function guardHost(host: Host, admission: Admission, waitMilliseconds: nu
     transport: new GuardedTransport(host, admission, waitMilliseconds),
     observer: host.observer,
     auditor: host.auditor,
+    tokens: host.tokens,
     sleep: host.sleep,
     now: () => host.now(),
     wallClock: () => host.wallClock(),

@@ -318,10 +318,7 @@ export class Consensus {
    * is installed.
    */
   receive(messages: readonly Message[]): void {
-    if (this.#stopped) return;
-    this.#resume();
-    this.#guard(() => this.#step(messages));
-    this.#turnAtOnce();
+    if (this.#feed(() => this.#step(messages))) this.#turnAtOnce();
   }
 
   #step(messages: readonly Message[]): void {
@@ -348,10 +345,15 @@ export class Consensus {
 
   /** Runs an action on the Raft node, then schedules a pass for its Ready. */
   with(action: (raft: RaftNode) => void): void {
-    if (this.#stopped) return;
+    if (this.#feed(() => action(this.#raft))) this.#turnSoon();
+  }
+
+  /** Gives Raft an input. Returns false if the member had stopped before. */
+  #feed(input: () => void): boolean {
+    if (this.#stopped) return false;
     this.#resume();
-    this.#guard(() => action(this.#raft));
-    this.#turnSoon();
+    this.#guard(input);
+    return true;
   }
 
   /**
