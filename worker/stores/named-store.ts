@@ -84,14 +84,8 @@ export class NamedStore {
   async link(url: string, batch: Bytes, caller: StoreCaller): Promise<Bytes | undefined> {
     const generation = this.readyEntry?.generation;
     if (generation === undefined || !caller.mayUse(generation)) return undefined;
-    let isDeclined = false;
-    try {
-      const replies = await this.ring.link(url, batch);
-      isDeclined = replies === undefined;
-      return replies;
-    } finally {
-      if (!isDeclined) caller.used(generation);
-    }
+    const sent = this.ring.link(url, batch);
+    return noteUse(caller, generation, sent, (replies) => replies === undefined);
   }
 
   /** Sends an authorized request to a voter, or to the controller if the store is not ready. */
@@ -129,14 +123,7 @@ export class NamedStore {
     if (!caller.mayUse(generation)) {
       throw new RpcError("notFound", `the store "${this.name}" was deleted, and created again`);
     }
-    let isGone = false;
-    try {
-      const response = await this.ring.fetch(url, init);
-      isGone = response.status === GONE;
-      return response;
-    } finally {
-      if (!isGone) caller.used(generation);
-    }
+    return noteUse(caller, generation, this.ring.fetch(url, init), ({ status }) => status === GONE);
   }
 
   #adopt(entry: StoreEntry): StoreEntry {
@@ -152,5 +139,22 @@ export class NamedStore {
     this.#ready = { entry, followed };
     this.#onReady();
     return entry;
+  }
+}
+
+/** Counts a request as a use of the generation, unless it was declined. One that failed may have arrived. */
+async function noteUse<Result>(
+  caller: StoreCaller,
+  generation: number,
+  sent: Promise<Result>,
+  isDeclined: (result: Result) => boolean,
+): Promise<Result> {
+  let mayHaveArrived = true;
+  try {
+    const result = await sent;
+    mayHaveArrived = !isDeclined(result);
+    return result;
+  } finally {
+    if (mayHaveArrived) caller.used(generation);
   }
 }
