@@ -73,6 +73,13 @@ export function wholeOf(bytes: BytesInParts): Bytes {
   return bytes instanceof Uint8Array ? bytes : concatAll(bytes);
 }
 
+/** Returns a buffer of exactly these bytes. It is a copy only if they are a part of their own. */
+export function bufferOf(bytes: Bytes): ArrayBuffer {
+  const { buffer, byteLength } = bytes;
+  const isWhole = buffer instanceof ArrayBuffer && byteLength === buffer.byteLength;
+  return isWhole ? buffer : new Uint8Array(bytes).buffer;
+}
+
 /** Encodes text as UTF-8. */
 export function utf8(text: string): Bytes {
   return encoder.encode(text);

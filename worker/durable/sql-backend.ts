@@ -12,7 +12,7 @@
  * overlay of the rows that have changed since. That overlay is in memory, and it is bounded.
  */
 import { assert, assertCount } from "../../shared/base/assert.ts";
-import type { Bytes } from "../../shared/base/bytes.ts";
+import { bufferOf, type Bytes } from "../../shared/base/bytes.ts";
 import {
   BackendError,
   type Backend,
@@ -27,15 +27,7 @@ import {
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
-import {
-  blobOf,
-  bytesOfBlob,
-  consume,
-  numberOfColumn,
-  oneRow,
-  textOfColumn,
-  type Sql,
-} from "./sql.ts";
+import { bytesOfBlob, consume, numberOfColumn, oneRow, textOfColumn, type Sql } from "./sql.ts";
 import { ROW_LIMITS, SqlTables, type RowLimits } from "./sql-tables.ts";
 
 /** Layout 1 had neither this number nor a table of large values. */
@@ -250,7 +242,7 @@ export class SqlBackend implements Backend {
 
   #commit({ generation, keyCount }: SqlTables, index: number): void {
     const query = "UPDATE backend SET generation = ?, applied = ?, key_count = ?";
-    consume(this.#sql.exec(query, generation, index, keyCount ? blobOf(keyCount) : null));
+    consume(this.#sql.exec(query, generation, index, keyCount ? bufferOf(keyCount) : null));
   }
 
   /** Gives each open pin the current state of a row that is about to change. */

@@ -11,20 +11,12 @@
  * A change of the commit index alone isn't stored: after a restart the applied index takes its place.
  */
 import { assert } from "../../shared/base/assert.ts";
-import { concatBytes } from "../../shared/base/bytes.ts";
+import { bufferOf, concatBytes } from "../../shared/base/bytes.ts";
 import type { LogStore, LogWrite } from "../../shared/raft/log-store.ts";
 import { bytesOf as dataBytes, cutToBytes, type LogBase } from "../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../shared/raft/types.ts";
 import { packEntries, unpackEntries } from "../../shared/wire/raft-codec.ts";
-import {
-  blobOf,
-  bytesOfBlob,
-  consume,
-  numberOfColumn,
-  oneRow,
-  type Sql,
-  type SqlValue,
-} from "./sql.ts";
+import { bytesOfBlob, consume, numberOfColumn, oneRow, type Sql, type SqlValue } from "./sql.ts";
 
 /** The most entry data in one row. A single entry may exceed it. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
@@ -260,11 +252,11 @@ export class SqlLogStore implements LogStore {
       "INSERT INTO log VALUES (?, ?, ?)",
       chunk.first,
       chunk.first + chunk.entries.length - 1,
-      blobOf(packed.length > size ? packed.subarray(0, size) : packed),
+      bufferOf(packed.length > size ? packed.subarray(0, size) : packed),
     );
     for (let piece = 1; piece * size < packed.length; piece += 1) {
       this.#hasMore = true;
-      const rest = blobOf(packed.subarray(piece * size, (piece + 1) * size));
+      const rest = bufferOf(packed.subarray(piece * size, (piece + 1) * size));
       this.#run("INSERT INTO log_more VALUES (?, ?, ?)", chunk.first, piece, rest);
     }
     this.#remember(chunk);

@@ -1,6 +1,7 @@
 /** A small record in a Durable Object's SQLite, stored in a table of one row. */
+import { bufferOf } from "../../shared/base/bytes.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
-import { blobOf, bytesOfBlob, consume, type Sql } from "./sql.ts";
+import { bytesOfBlob, consume, type Sql } from "./sql.ts";
 
 /** Creates the table if needed. The output gate makes a write durable before any output leaves. */
 export function openSqlRecord(sql: Sql, table: string): RecordStore {
@@ -11,6 +12,6 @@ export function openSqlRecord(sql: Sql, table: string): RecordStore {
       return row === undefined ? undefined : bytesOfBlob(row["record"]);
     },
     write: (record) =>
-      consume(sql.exec(`INSERT OR REPLACE INTO ${table} VALUES (1, ?)`, blobOf(record))),
+      consume(sql.exec(`INSERT OR REPLACE INTO ${table} VALUES (1, ?)`, bufferOf(record))),
   };
 }

@@ -22,7 +22,7 @@
  */
 import { createHash } from "node:crypto";
 import { assert } from "../../shared/base/assert.ts";
-import { concatBytes, EMPTY, equalBytes } from "../../shared/base/bytes.ts";
+import { bufferOf, concatBytes, EMPTY, equalBytes } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import {
   KEY_BYTES_MAX,
@@ -45,7 +45,7 @@ import { KEYS_ALIVE_ROW } from "../../shared/mvcc/key-layout.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
 import { openSqlRecord } from "./sql-record.ts";
 import { SqlValues } from "./sql-values.ts";
-import { blobOf, bytesOfBlob, consume, numberOfColumn, oneRow } from "./sql.ts";
+import { bytesOfBlob, consume, numberOfColumn, oneRow } from "./sql.ts";
 import type { Sql, SqlValue } from "./sql.ts";
 
 /** The sizes at which keys and values are split. A key, a node id and a piece must fit in 2 MB. */
@@ -229,7 +229,7 @@ export class SqlTables implements BatchWriter {
         `SELECT ${columns} FROM ${this.#name(table)}` +
           (where.length === 0 ? "" : ` WHERE ${where.join(" AND ")}`) +
           ` ORDER BY k ${reverse ? "DESC" : "ASC"} LIMIT ${pageRows}`,
-        ...[low, high].filter((bound) => bound !== undefined).map(blobOf),
+        ...[low, high].filter((bound) => bound !== undefined).map(bufferOf),
       );
       for (const { v } of page) if (typeof v === "number") this.touchedBytes += v;
       yield* page;
@@ -250,7 +250,7 @@ export class SqlTables implements BatchWriter {
   }
 
   #getRow(table: RowTable, key: Bytes): Bytes | undefined {
-    const [row] = this.#all(`SELECT v FROM ${this.#name(table)} WHERE k = ?`, blobOf(key));
+    const [row] = this.#all(`SELECT v FROM ${this.#name(table)} WHERE k = ?`, bufferOf(key));
     return row === undefined ? undefined : this.#valueOf(table, key, row["v"]);
   }
 
@@ -261,7 +261,7 @@ export class SqlTables implements BatchWriter {
     const more = this.#all(
       `SELECT v FROM ${this.#name("more")} WHERE t = ? AND k = ? ORDER BY piece`,
       table,
-      blobOf(key),
+      bufferOf(key),
     );
     return more.length === 0 ? first : concatBytes(first, ...more.map(({ v }) => bytesOfBlob(v)));
   }
@@ -273,25 +273,25 @@ export class SqlTables implements BatchWriter {
       value.length <= SHORT_VALUE_BYTES || key.length + value.length <= INLINE_ROW_BYTES_MAX;
     this.#run(
       `INSERT OR REPLACE INTO ${this.#name(table)} VALUES (?, ?)`,
-      blobOf(key),
-      isInline ? blobOf(value) : this.#values.add(value),
+      bufferOf(key),
+      isInline ? bufferOf(value) : this.#values.add(value),
     );
   }
 
   #deleteRow(table: RowTable, key: Bytes): void {
     this.#releaseValue(table, key);
-    this.#run(`DELETE FROM ${this.#name(table)} WHERE k = ?`, blobOf(key));
+    this.#run(`DELETE FROM ${this.#name(table)} WHERE k = ?`, bufferOf(key));
   }
 
   /** Deletes the parts of a row's value that are stored outside the row. */
   #releaseValue(table: RowTable, key: Bytes): void {
     const query = `SELECT ${valueUpTo(-1)} AS v FROM ${this.#name(table)} WHERE k = ?`;
-    const column = this.#all(query, blobOf(key))[0]?.["v"];
+    const column = this.#all(query, bufferOf(key))[0]?.["v"];
     if (typeof column === "string") this.touchedBytes += this.#values.remove(column);
     if (typeof column !== "number") return;
     this.touchedBytes += column;
     if (column !== this.#pieceBytes) return;
-    this.#run(`DELETE FROM ${this.#name("more")} WHERE t = ? AND k = ?`, table, blobOf(key));
+    this.#run(`DELETE FROM ${this.#name("more")} WHERE t = ? AND k = ?`, table, bufferOf(key));
   }
 
   #isEmpty(node: Bytes): boolean {

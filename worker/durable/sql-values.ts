@@ -8,8 +8,8 @@
  * `CAST(reference AS INTEGER)` yields it.
  */
 import { assert } from "../../shared/base/assert.ts";
-import { type Bytes, concatBytes } from "../../shared/base/bytes.ts";
-import { blobOf, bytesOfBlob, consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
+import { bufferOf, type Bytes, concatBytes } from "../../shared/base/bytes.ts";
+import { bytesOfBlob, consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
 
 export class SqlValues {
   readonly #sql: Sql;
@@ -39,7 +39,7 @@ export class SqlValues {
     const first = this.#readLastId() + 1;
     let id = first;
     for (let start = 0; start < value.length; start += this.#pieceBytes, id += 1) {
-      const piece = blobOf(value.subarray(start, start + this.#pieceBytes));
+      const piece = bufferOf(value.subarray(start, start + this.#pieceBytes));
       consume(this.#sql.exec(`INSERT INTO ${this.#table} VALUES (?, ?)`, id, piece));
     }
     this.#lastId = id - 1;

@@ -19,15 +19,6 @@ export function oneRow(rows: Iterable<Readonly<Record<string, SqlValue>>>) {
   return row;
 }
 
-/** Returns the bytes as a buffer to bind, copying them if they are only a part of their buffer. */
-export function blobOf(bytes: Uint8Array): ArrayBuffer {
-  const { buffer, byteOffset, byteLength } = bytes;
-  if (buffer instanceof ArrayBuffer && byteOffset === 0 && byteLength === buffer.byteLength) {
-    return buffer;
-  }
-  return bytes.slice().buffer;
-}
-
 /** Returns the bytes of a blob column. */
 export function bytesOfBlob(value: SqlValue | undefined): Uint8Array {
   if (!(value instanceof ArrayBuffer)) throw new TypeError("the column holds no blob");

@@ -2,12 +2,12 @@
  * What a voter's or witness's Durable Object stores about its own role: one row of JSON in the table
  * `voter`. An object without a role has no tables, and so costs nothing.
  */
-import { utf8 } from "../../shared/base/bytes.ts";
+import { bufferOf, utf8 } from "../../shared/base/bytes.ts";
 import { clusterIdOf } from "../../shared/peer/state/member-table.ts";
 import type { Roster } from "./roster.ts";
 import { VOTERS_MAX } from "./serverless-config.ts";
 import { SqlBackend } from "./sql-backend.ts";
-import { blobOf, consume, textOfColumn, type Sql } from "./sql.ts";
+import { consume, textOfColumn, type Sql } from "./sql.ts";
 import { fixedRoster } from "./voters.ts";
 
 export interface VoterRecord {
@@ -60,6 +60,6 @@ function blockOlderReleases(sql: Sql): void {
     sql.exec("CREATE TABLE IF NOT EXISTS disk_record (one INTEGER PRIMARY KEY, record BLOB)"),
   );
   consume(
-    sql.exec("INSERT OR IGNORE INTO disk_record VALUES (1, ?)", blobOf(utf8('{"format":0}'))),
+    sql.exec("INSERT OR IGNORE INTO disk_record VALUES (1, ?)", bufferOf(utf8('{"format":0}'))),
   );
 }

@@ -5,15 +5,8 @@
  *                  outcome) or "committed" (the coordinator); the applied index before the restore
  *   restore_undo   the empty store's rows as pieces, while the session is prepared
  */
-import type { Bytes } from "../../shared/base/bytes.ts";
-import {
-  blobOf,
-  bytesOfBlob,
-  consume,
-  numberOfColumn,
-  oneRow,
-  textOfColumn,
-} from "../durable/sql.ts";
+import { bufferOf, type Bytes } from "../../shared/base/bytes.ts";
+import { bytesOfBlob, consume, numberOfColumn, oneRow, textOfColumn } from "../durable/sql.ts";
 import type { Sql } from "../durable/sql.ts";
 
 export interface RestoreRecord {
@@ -39,7 +32,8 @@ export function writeRestore(sql: Sql, record: RestoreRecord, undo: readonly Byt
   consume(sql.exec("CREATE TABLE restore (session TEXT, state TEXT, former_index INTEGER)"));
   consume(sql.exec("INSERT INTO restore VALUES (?, ?, ?)", session, state, formerIndex));
   consume(sql.exec("CREATE TABLE restore_undo (piece BLOB)"));
-  for (const piece of undo) consume(sql.exec("INSERT INTO restore_undo VALUES (?)", blobOf(piece)));
+  for (const piece of undo)
+    consume(sql.exec("INSERT INTO restore_undo VALUES (?)", bufferOf(piece)));
 }
 
 export function readUndo(sql: Sql): Bytes[] {

@@ -3,6 +3,7 @@
  * `MEMBER_NETWORK`, or else the runtime's `fetch` and WebSocket. Durable Objects of the same Worker
  * go through their stubs. Callers see no difference.
  */
+import { bufferOf } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { fetcherPlatform } from "../../shared/sdk/client/fetcher.ts";
 import { defaultPlatform } from "../../shared/sdk/client/platform.ts";
@@ -10,7 +11,6 @@ import type { ClientPlatform, FetchLike } from "../../shared/sdk/client/platform
 import { hostedObjectOf } from "../durable/hosted-members.ts";
 import { objectNameAt } from "../durable/roster.ts";
 import { voterAt, type ServerlessEnv } from "../durable/serverless-config.ts";
-import { blobOf } from "../durable/sql.ts";
 import { partsOfName, replicaCluster, replicaNameOf } from "../replica/followed.ts";
 import { clusterEnv } from "../stores/cluster-env.ts";
 import { VoterRing } from "../voters/voter-ring.ts";
@@ -69,7 +69,7 @@ export function platformOf(
       ? await untilAborted(ring.link(url, init.body), init.signal)
       : undefined;
     if (replies === undefined) return request(url, init);
-    return { status: 200, arrayBuffer: async () => blobOf(replies) };
+    return { status: 200, arrayBuffer: async () => bufferOf(replies) };
   };
   // An object that hangs must not block callers that could fail over.
   const milliseconds = LIMITS.clientConnectMilliseconds;
