@@ -364,6 +364,32 @@ describe("a backlog of expiries", () => {
     const { count } = await settled(services().kv.range(rest, READ, root));
     expect(count === 0).toBe(sleeps);
   });
+
+  test("holds them back for a tick's entry that has taken its last leases", async () => {
+    const options = { members: 1, sleeps: true, explicitFlush: true, settle: false };
+    const { cluster, clock } = await startDriven(options);
+    const member = cluster.member(0);
+    /** The disk makes one write durable in each tick. */
+    const slowly = async <Value>(promise: Promise<Value>): Promise<Value> => {
+      let isDone = false;
+      void promise.finally(() => (isDone = true));
+      for (let ticks = 0; ticks < 100; ticks += 1) {
+        await clock.advance(100);
+        if (isDone) break;
+        member.log.flush(1);
+      }
+      return promise;
+    };
+    const writes = Array.from({ length: LIMITS.leaseRevokesPerEntryMax + 20 }, (_, place) =>
+      put(member, `a/${place}`, "", { ttlSeconds: 1000 + place }),
+    );
+    await slowly(Promise.all(writes));
+    member.crash();
+    await clock.advance(2_000_000);
+    member.start();
+    const all = { ...wholeRange(utf8("a/"), utf8("a0")), countOnly: true };
+    expect((await slowly(member.peer.services.kv.range(all, READ, OWN_CALL))).count).toBe(0);
+  });
 });
 
 test("a stream of keys with varied TTLs makes no other key expire late", async () => {

@@ -21,7 +21,7 @@ import { electionMillisecondsOf } from "../../peer.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
-import { PacedExpiry } from "./paced-expiry.ts";
+import { PacedExpiry, type ProposeShare } from "./paced-expiry.ts";
 
 /** How often expired leases are looked for (etcd: 500 ms). */
 const SCAN_MILLISECONDS = 500;
@@ -39,13 +39,15 @@ const BACKLOG_PASSES_MAX = 20;
 interface Backlog {
   /** Leases with a deadline up to this time belong to it. */
   readonly dueBy: number;
-  /** The log index of the last entry that revokes some of them. */
+  /** The log index of its last pass. */
   index: number;
+  /** The log index of the last part of a round that may have taken some of them. */
+  partIndex: number;
   passes: number;
 }
 
 function backlogAt(dueBy: number): Backlog {
-  return { dueBy, index: 0, passes: 0 };
+  return { dueBy, index: 0, partIndex: 0, passes: 0 };
 }
 
 type Quantity = Pick<ExpiredOptions, "countMax" | "keysMax" | "keysEnough">;
@@ -74,9 +76,20 @@ export class LeaseClock {
     this.#context = context;
     this.checkpointer = new Checkpointer(context);
     this.#heldExpiries = new HeldExpiries(context);
-    const defer = (run: () => void): void => context.host.defer(run);
-    this.#renewed = new PacedExpiry(PARTS.renewed, defer, this.#expireRenewed.bind(this));
-    this.#shared = new PacedExpiry(PARTS.shared, defer, this.#expireShared.bind(this));
+    this.#renewed = this.#paced(PARTS.renewed, this.#expireRenewed.bind(this));
+    this.#shared = this.#paced(PARTS.shared, this.#expireShared.bind(this));
+  }
+
+  #paced(parts: number, expire: ProposeShare): PacedExpiry {
+    const { host, state } = this.#context;
+    const defer = (run: () => void): void => host.defer(run);
+    return new PacedExpiry(parts, defer, (dueBy, share) => {
+      const backlog = this.#backlog;
+      const isLeft = backlog && state.lessor.nextDeadline(backlog.dueBy) <= backlog.dueBy;
+      const index = expire(dueBy, share);
+      if (isLeft && index !== undefined) backlog.partIndex = index;
+      return index;
+    });
   }
 
   /** True while this member's clock is the one that counts, as far as it knows. */
@@ -198,7 +211,7 @@ export class LeaseClock {
     const { dueBy } = backlog;
     const isCutShort = host.sleep === undefined && backlog.passes === BACKLOG_PASSES_MAX;
     if (isCutShort || state.lessor.nextDeadline(dueBy) > dueBy) {
-      this.#backlog = undefined;
+      if (isCutShort || state.appliedIndex >= backlog.partIndex) this.#backlog = undefined;
       return;
     }
     this.#expireShared(dueBy, 1);
