@@ -21,7 +21,7 @@ import { electionMillisecondsOf } from "../../peer.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
-import { PacedExpiry, type ProposeShare } from "./paced-expiry.ts";
+import { PacedExpiry } from "./paced-expiry.ts";
 
 /** How often expired leases are looked for (etcd: 500 ms). */
 const SCAN_MILLISECONDS = 500;
@@ -39,15 +39,15 @@ const BACKLOG_PASSES_MAX = 20;
 interface Backlog {
   /** Leases with a deadline up to this time belong to it. */
   readonly dueBy: number;
-  /** The log index of its last pass. */
+  /** The log index of the last entry that revokes some of them. */
   index: number;
-  /** The log index of the last part of a round that may have taken some of them. */
-  partIndex: number;
   passes: number;
+  /** Whether the last pass has left some of them. */
+  hasMore: boolean;
 }
 
 function backlogAt(dueBy: number): Backlog {
-  return { dueBy, index: 0, partIndex: 0, passes: 0 };
+  return { dueBy, index: 0, passes: 0, hasMore: false };
 }
 
 type Quantity = Pick<ExpiredOptions, "countMax" | "keysMax" | "keysEnough">;
@@ -76,20 +76,9 @@ export class LeaseClock {
     this.#context = context;
     this.checkpointer = new Checkpointer(context);
     this.#heldExpiries = new HeldExpiries(context);
-    this.#renewed = this.#paced(PARTS.renewed, this.#expireRenewed.bind(this));
-    this.#shared = this.#paced(PARTS.shared, this.#expireShared.bind(this));
-  }
-
-  #paced(parts: number, expire: ProposeShare): PacedExpiry {
-    const { host, state } = this.#context;
-    const defer = (run: () => void): void => host.defer(run);
-    return new PacedExpiry(parts, defer, (dueBy, share) => {
-      const backlog = this.#backlog;
-      const isLeft = backlog && state.lessor.nextDeadline(backlog.dueBy) <= backlog.dueBy;
-      const index = expire(dueBy, share);
-      if (isLeft && index !== undefined) backlog.partIndex = index;
-      return index;
-    });
+    const defer = (run: () => void): void => context.host.defer(run);
+    this.#renewed = new PacedExpiry(PARTS.renewed, defer, this.#expireRenewed.bind(this));
+    this.#shared = new PacedExpiry(PARTS.shared, defer, this.#expireShared.bind(this));
   }
 
   /** True while this member's clock is the one that counts, as far as it knows. */
@@ -202,7 +191,10 @@ export class LeaseClock {
     if (this.#isTakingOver) turns.defer(() => this.#takeOver(term));
   }
 
-  /** Revokes the next part of the backlog as soon as the one before is applied. */
+  /**
+   * Revokes the next part of the backlog as soon as the one before is applied. Only a pass can tell
+   * what is left: meanwhile, rounds take some of its leases, and line up later ones in the same queue.
+   */
   #drain(): void {
     const { consensus, state, host } = this.#context;
     const backlog = this.#backlog;
@@ -210,14 +202,16 @@ export class LeaseClock {
       return;
     const { dueBy } = backlog;
     const isCutShort = host.sleep === undefined && backlog.passes === BACKLOG_PASSES_MAX;
-    if (isCutShort || state.lessor.nextDeadline(dueBy) > dueBy) {
-      if (isCutShort || state.appliedIndex >= backlog.partIndex) this.#backlog = undefined;
+    const isDue = (): boolean => state.lessor.nextDeadline(dueBy) <= dueBy;
+    if (isCutShort || !(backlog.passes === 0 ? isDue() : backlog.hasMore)) {
+      this.#backlog = undefined;
       return;
     }
     this.#expireShared(dueBy, 1);
     this.#expireRenewed(dueBy, 1);
     backlog.index = consensus.raft.lastIndex;
     backlog.passes += 1;
+    backlog.hasMore = isDue();
   }
 
   #expireRenewed(now: number, share: number): number | undefined {
