@@ -293,10 +293,12 @@ export const LIMITS = {
   pageKeyBytesMax: 2 * KIB,
   /**
    * Keys per counted block: fewer shorten the scans at a count's two ends, but cost more memory.
-   * And the changes that are kept so that a count at an earlier revision needs no scan.
+   * And the changes, and bytes of their keys, that are kept so that a count at an earlier revision
+   * needs no scan.
    */
   countedBlockKeys: 128,
   countedChangesMax: 10_000,
+  countedChangeBytesMax: 4 * MIB,
   /**
    * Spans of deleted keys that scans skip, the bytes of the two keys that bound one, and the fewest
    * rows that make one worth keeping. Each new key is compared with all spans.

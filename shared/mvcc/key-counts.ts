@@ -23,6 +23,7 @@ import type { BackendReader } from "../backend/backend.ts";
 import { EmptySpans } from "./empty-spans.ts";
 import { keyOfRow } from "./key-layout.ts";
 import { isOpenEnd, KeyWalk } from "./key-walk.ts";
+import { type Change, RecentChanges } from "./recent-changes.ts";
 import type { StepBudget } from "./store.ts";
 import { OPEN_END } from "./types.ts";
 
@@ -38,13 +39,6 @@ interface Chunk {
   /** The sum of the known counts, and how many are unknown. */
   known: number;
   unknown: number;
-}
-
-/** A key that was created (1) or deleted (-1). */
-interface Change {
-  readonly revision: number;
-  readonly key: Bytes;
-  readonly difference: 1 | -1;
 }
 
 interface Place {
@@ -66,10 +60,8 @@ interface Block {
 export class KeyCounts {
   readonly #chunks: Chunk[] = [blank()];
   #all: number;
-  /** The latest changes in revision order; empty until the first count. */
-  readonly #changes: Change[] = [];
-  /** Every change after this revision is in `#changes`; undefined until the first count. */
-  #floor: number | undefined;
+  /** Undefined until the first count. */
+  #changes: RecentChanges | undefined;
   readonly #empty = new EmptySpans();
 
   /** Starts with only the total number of keys. */
@@ -86,13 +78,8 @@ export class KeyCounts {
   changed(key: Bytes, revision: number, difference: 1 | -1): void {
     this.#all += difference;
     assert(this.#all >= 0, "the key count is not negative");
-    if (this.#floor === undefined) return;
-    // The key is copied, because it may be a view of a large message.
-    this.#changes.push({ revision, key: key.slice(), difference });
-    if (this.#changes.length >= 2 * LIMITS.countedChangesMax) {
-      const forgotten = this.#changes.splice(0, LIMITS.countedChangesMax);
-      this.#floor = forgotten.at(-1)?.revision;
-    }
+    if (this.#changes === undefined) return;
+    this.#changes.add(key, revision, difference);
     this.#adjust(key, difference);
     if (difference === 1) this.#empty.created(key);
   }
@@ -107,7 +94,7 @@ export class KeyCounts {
     { start, end }: { readonly start: Bytes; readonly end: Bytes },
     revision: number,
   ): void {
-    if (this.#floor === undefined || revision < this.#floor) return;
+    if (this.#changes === undefined || revision < this.#changes.floor) return;
     for (const { difference } of this.#changesSince(revision, { start, end })) {
       if (difference === 1) return;
     }
@@ -124,8 +111,8 @@ export class KeyCounts {
     range: { readonly key: Bytes; readonly rangeEnd: Bytes },
     { revision, newest }: { readonly revision: number; readonly newest: number },
   ): CountWork | undefined {
-    this.#floor ??= newest;
-    if (revision < this.#floor) return undefined;
+    this.#changes ??= new RecentChanges(newest);
+    if (revision < this.#changes.floor) return undefined;
     const span = { start: range.key, end: isOpenEnd(range.rangeEnd) ? undefined : range.rangeEnd };
     if (span.end !== undefined && compareBytes(span.start, span.end) >= 0) return undefined;
     const isAll =
@@ -140,7 +127,7 @@ export class KeyCounts {
 
   /** Records the counted blocks of `span` at `revision`. The first one begins at the span's start. */
   learn(span: Span, blocks: readonly Block[], revision: number): void {
-    if (this.#floor === undefined || revision < this.#floor) return;
+    if (this.#changes === undefined || revision < this.#changes.floor) return;
     const place = this.#find(span.start);
     const chunk = this.#chunkAt(place.chunk);
     const [start, end] = [chunk.starts[place.block] as Bytes, this.#endOf(place)];
@@ -206,11 +193,7 @@ export class KeyCounts {
 
   /** Yields the changes in their order, so that a key is never subtracted before it was added. */
   *#changesSince(revision: number, { start, end }: Span): Iterable<Change> {
-    const changes = this.#changes;
-    let position = changes.length;
-    while (position > 0 && (changes[position - 1] as Change).revision > revision) position -= 1;
-    for (; position < changes.length; position += 1) {
-      const change = changes[position] as Change;
+    for (const change of this.#changes?.after(revision) ?? []) {
       if (compareBytes(start, change.key) <= 0 && isBefore(change.key, end)) yield change;
     }
   }
