@@ -1,7 +1,4 @@
-/**
- * Tests `quorate put --ttl` and `quorate incr`. They use only etcd's API, so they behave the same
- * on Quorate and on etcd.
- */
+/** Tests `quorate put --ttl` and `quorate incr` on Quorate and on etcd, and the TTLs of an import. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startEtcd, startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
@@ -32,7 +29,7 @@ function suite(start: () => Promise<Cluster>): void {
     await said("put", "kept", "1", "--ttl=5");
     await said("put", "kept", "2");
     await expect.poll(() => said("lease", "list")).toBe("found 0 leases\n");
-    expect(await said("get", "brief")).toBe("");
+    await expect.poll(() => said("get", "brief")).toBe("");
     expect(await said("get", "kept")).toBe("kept\n2\n");
   });
 
@@ -80,3 +77,45 @@ function suite(start: () => Promise<Cluster>): void {
 
 describe("on Quorate", () => suite(() => startQuorate()));
 describeWithTools(["etcd"], "on etcd", () => suite(() => startEtcd()));
+
+describe("on a member with a secret", () => {
+  let cluster: Cluster;
+  beforeAll(async () => {
+    cluster = await startQuorate({ env: { QUORATE_SECRET: "a secret that is long enough" } });
+  });
+  afterAll(() => cluster.stop());
+
+  const run = async (line: string, input = "") => {
+    const env = { ETCDCTL_ENDPOINTS: cluster.addresses[0] ?? "" };
+    const { code, out, err } = await runQuorate(line.split(" "), { env, input });
+    return { code, out: out.toString(), err };
+  };
+
+  test("a caller that may not use the link gets a lease, and a warning", async () => {
+    const { code, err } = await run("put leased 1 --ttl=600");
+    expect([code, err]).toEqual([0, expect.stringContaining("the TTL is a lease")]);
+    expect((await run("export leased")).out).toMatch(/"ttl":(600|5\d\d)}/);
+  });
+
+  test("a user's TTLs continue after a restart", async () => {
+    for (const line of ["user add root:word", "user grant-role root root", "auth enable"]) {
+      expect(await run(line)).toMatchObject({ code: 0 });
+    }
+    const asRoot = async (line: string, input?: string) => {
+      const { code, out, err } = await run(`--user=root:word ${line}`, input);
+      expect([code, err]).toEqual([0, expect.not.stringContaining("Warning")]);
+      return out;
+    };
+    await asRoot("put t/put 1 --ttl=600");
+    await asRoot("import", '{"key":"t/imported","value":"","ttl":500}');
+    const elapsed = async () => {
+      const ttls = [...(await asRoot("export t/ --prefix")).matchAll(/"ttl":(\d+)/g)];
+      expect(ttls).toHaveLength(2);
+      return Math.min(500 - Number(ttls[0]?.[1]), 600 - Number(ttls[1]?.[1]));
+    };
+    await expect.poll(elapsed, { timeout: 20_000 }).toBeGreaterThanOrEqual(3);
+    await cluster.members[0]?.kill();
+    await cluster.members[0]?.start();
+    expect(await elapsed()).toBeGreaterThanOrEqual(2);
+  });
+});

@@ -21,8 +21,19 @@ export interface ClusterClient {
   snapshot(): AsyncIterable<SnapshotReply>;
   /** Requests an HTTP route, such as `/metrics`. An error status throws. */
   request(request: HttpRequest): Promise<HttpResult>;
+  /** Returns the link to the same servers. Its calls fail if they have none. */
+  link(): Promise<Link>;
   /** Cancels everything that is in flight. */
   close(): void;
+}
+
+/** A put on a link may have a TTL in seconds. */
+export type LinkPut = RequestOf<"put"> & { readonly ttl?: number };
+
+/** The writes that can do more over Quorate's link than in etcd's API. */
+export interface Link {
+  put(request: LinkPut): Promise<ReplyOf<"put">>;
+  txn(request: RequestOf<"txn">): Promise<ReplyOf<"txn">>;
 }
 
 /** Leaving the `for await` loop cancels the watch. */

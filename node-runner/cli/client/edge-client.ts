@@ -3,7 +3,7 @@
  * retried writes. Everything else uses etcd's JSON gateway, and needs the edge's secret.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
-import type { ClusterClient, WatchStream } from "./cluster-client.ts";
+import type { ClusterClient, Link, WatchStream } from "./cluster-client.ts";
 import type { Dial } from "./dial.ts";
 import { EdgeLink } from "./edge-link.ts";
 import type { LinkOptions } from "./edge-link.ts";
@@ -12,6 +12,7 @@ import { MemberClient } from "./member-client.ts";
 import type { MethodName, ReplyOf, RequestOf, SnapshotReply, WatchCreate } from "./messages.ts";
 
 export interface EdgeOptions extends LinkOptions {
+  readonly token: string;
   readonly dialMilliseconds: number;
   /** Sends every call to this member, instead of the one that the edge chooses. */
   readonly memberId?: bigint;
@@ -62,6 +63,10 @@ export class EdgeClient implements ClusterClient {
 
   request(request: HttpRequest): Promise<HttpResult> {
     return this.#gateway.request(request);
+  }
+
+  async link(): Promise<Link> {
+    return this.#link;
   }
 
   close(): void {

@@ -1,6 +1,6 @@
 /**
- * etcd's messages over an edge's link, by the TypeScript client: keys, transactions, leases, watches
- * and the member list.
+ * etcd's messages over the link of an edge or a member, by the TypeScript client: keys, transactions,
+ * leases, watches and the member list.
  */
 import type { ConnectionOptions } from "node:tls";
 import { RpcError } from "../../../shared/api/errors.ts";
@@ -9,10 +9,11 @@ import type * as store from "../../../shared/base/key-value.ts";
 import type { Caller, WatchHandle } from "../../../shared/sdk/client/caller.ts";
 import { Endpoints } from "../../../shared/sdk/client/endpoints.ts";
 import { PostCaller } from "../../../shared/sdk/client/post-caller.ts";
+import type { Token } from "../../../shared/sdk/client/token.ts";
 import { WriteLanes } from "../../../shared/sdk/client/write-lanes.ts";
 import type { Compare, DeleteRangeOp, Op, PutOp, RangeOp } from "../../../shared/wire/command.ts";
 import type { LinkHeader, LinkWatchResponse, OpResult } from "../../../shared/wire/link.ts";
-import type { WatchStream } from "./cluster-client.ts";
+import type { Link, LinkPut, WatchStream } from "./cluster-client.ts";
 import { urlOf } from "./endpoint.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { platformWith } from "./link-platform.ts";
@@ -29,11 +30,11 @@ import type {
 } from "./messages.ts";
 
 export interface LinkOptions {
-  /** URLs of the same edge. */
+  /** URLs of the same edge, or of members. */
   readonly endpoints: readonly Endpoint[];
   readonly tls: ConnectionOptions;
   /** The edge's secret or a JWT; empty for an edge that needs neither. */
-  readonly token: string;
+  readonly token: Token;
   readonly callMilliseconds: number;
 }
 
@@ -41,7 +42,7 @@ type Methods = {
   readonly [Name in MethodName]?: (request: RequestOf<Name>) => Promise<ReplyOf<Name>>;
 };
 
-export class EdgeLink {
+export class EdgeLink implements Link {
   readonly #caller: Caller;
   readonly #methods: Methods;
   #clusterId = 0n;
@@ -72,6 +73,27 @@ export class EdgeLink {
     return this.#methods[method]?.(request);
   }
 
+  async put(request: LinkPut): Promise<ReplyOf<"put">> {
+    const { header, previous } = await this.#caller.call({ method: "put", op: putOp(request) });
+    return { header: this.#header(header), ...putReply(previous) };
+  }
+
+  async txn(request: RequestOf<"txn">): Promise<ReplyOf<"txn">> {
+    const { compare = [], success = [], failure = [] } = request;
+    const op = {
+      kind: "txn",
+      compares: compare.map(compareOf),
+      success: success.map(opOf),
+      failure: failure.map(opOf),
+    } as const;
+    const response = await this.#caller.call({ method: "txn", op, serializable: false });
+    return {
+      header: this.#header(response.header),
+      succeeded: response.succeeded,
+      responses: response.results.map(resultOf),
+    };
+  }
+
   #header({ revision, raftTerm }: LinkHeader): ReplyHeader {
     return {
       cluster_id: this.#clusterId,
@@ -88,28 +110,12 @@ export class EdgeLink {
         const response = await caller.call({ method: "range", op: rangeOp(request), serializable });
         return { header: this.#header(response.header), ...rangeReply(response) };
       },
-      put: async (request) => {
-        const { header, previous } = await caller.call({ method: "put", op: putOp(request) });
-        return { header: this.#header(header), ...putReply(previous) };
-      },
+      put: (request) => this.put(request),
       deleteRange: async (request) => {
         const response = await caller.call({ method: "deleteRange", op: deleteOp(request) });
         return { header: this.#header(response.header), ...deleteReply(response) };
       },
-      txn: async ({ compare = [], success = [], failure = [] }) => {
-        const op = {
-          kind: "txn",
-          compares: compare.map(compareOf),
-          success: success.map(opOf),
-          failure: failure.map(opOf),
-        } as const;
-        const response = await caller.call({ method: "txn", op, serializable: false });
-        return {
-          header: this.#header(response.header),
-          succeeded: response.succeeded,
-          responses: response.results.map(resultOf),
-        };
-      },
+      txn: (request) => this.txn(request),
       compact: async ({ revision = 0n, physical = false }) => {
         const request = { method: "compact", revision: Number(revision), physical } as const;
         return { header: this.#header((await caller.call(request)).header) };
@@ -250,7 +256,7 @@ function rangeOp(request: RequestOf<"range">): RangeOp {
   };
 }
 
-function putOp(request: RequestOf<"put">): PutOp {
+function putOp(request: LinkPut): PutOp {
   return {
     kind: "put",
     key: request.key ?? EMPTY,
@@ -259,6 +265,7 @@ function putOp(request: RequestOf<"put">): PutOp {
     previousKv: request.prev_kv ?? false,
     ignoreValue: request.ignore_value ?? false,
     ignoreLease: request.ignore_lease ?? false,
+    ...(request.ttl !== undefined && { ttlSeconds: request.ttl }),
   };
 }
 

@@ -11,7 +11,7 @@ import { errorText, RpcError } from "../../../shared/api/errors.ts";
 import type { ErrorCode } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import type { ClusterClient, WatchStream } from "./cluster-client.ts";
+import type { ClusterClient, Link, WatchStream } from "./cluster-client.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { NotProcessedError, UnreachableError } from "./connection.ts";
 import type { MessageStream, Metadata } from "./connection.ts";
@@ -66,6 +66,10 @@ const SNAPSHOT_SILENCE_MILLISECONDS = 300_000;
 
 /** Makes a member without a leader refuse at once, and end its streams when it loses its leader. */
 const REQUIRE_LEADER: Metadata = [["hasleader", "true"]];
+
+const refuseLink = (): Promise<never> =>
+  Promise.reject(new RpcError("unimplemented", "commands don't use it over a Unix socket"));
+const NO_LINK: Link = { put: refuseLink, txn: refuseLink };
 
 interface Policy {
   /** Sending it twice does no harm. */
@@ -192,6 +196,23 @@ export class MemberClient implements ClusterClient {
         signal: AbortSignal.any([this.#closed.signal, timeout]),
       });
     });
+  }
+
+  async link(): Promise<Link> {
+    const { endpoints } = this.#options;
+    if (endpoints.some(({ place }) => "path" in place)) return NO_LINK;
+    // Members that can't be reached are reported as by any command, within the dial timeout.
+    await this.#pool.use(async () => undefined);
+    const { EdgeLink } = await import("./edge-link.ts");
+    const first = (await this.#token()) ?? "";
+    let current = first;
+    const token = async (refused?: string): Promise<string> => {
+      if (refused !== undefined) current = (await this.signIn()) ?? "";
+      return current;
+    };
+    const link = new EdgeLink({ ...this.#options, token: first === "" ? "" : token });
+    this.#closed.signal.addEventListener("abort", () => link.close());
+    return link;
   }
 
   close(): void {

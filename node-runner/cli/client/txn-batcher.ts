@@ -4,7 +4,7 @@
  * is remembered.
  */
 import { errorText, RpcError } from "../../../shared/api/errors.ts";
-import type { ClusterClient } from "./cluster-client.ts";
+import type { ClusterClient, Link } from "./cluster-client.ts";
 import type { Operation, ReplyOf } from "./messages.ts";
 
 type Responses = ReplyOf<"txn">["responses"];
@@ -13,12 +13,12 @@ type Responses = ReplyOf<"txn">["responses"];
 const BYTES_MAX = 10 * 1024 * 1024;
 
 export class TxnBatcher {
-  readonly #client: ClusterClient;
+  readonly #txn: Link["txn"];
   #opsMax: number;
   #bytesMax = BYTES_MAX;
 
-  constructor(client: ClusterClient, opsMax: number) {
-    this.#client = client;
+  constructor(client: ClusterClient | Link, opsMax: number) {
+    this.#txn = (request) => ("txn" in client ? client.txn(request) : client.call("txn", request));
     this.#opsMax = opsMax;
   }
 
@@ -29,7 +29,7 @@ export class TxnBatcher {
     const fits = ops.length <= this.#opsMax && bytes <= Math.min(bytesMax, this.#bytesMax);
     if (fits || ops.length === 1) {
       try {
-        return (await this.#client.call("txn", { success: ops })).responses;
+        return (await this.#txn({ success: ops })).responses;
       } catch (error) {
         if (!(error instanceof RpcError) || ops.length === 1) throw error;
         if (error.message === errorText("tooManyOps")) this.#opsMax = ops.length - 1;

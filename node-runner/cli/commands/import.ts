@@ -6,8 +6,9 @@ import { createReadStream } from "node:fs";
 import { errorText, RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { savedPieces } from "../../files/saved-text.ts";
-import type { ClusterClient } from "../client/cluster-client.ts";
+import type { ClusterClient, Link, LinkPut } from "../client/cluster-client.ts";
 import type { KeyValue } from "../client/messages.ts";
+import { TtlWrites } from "../client/ttl-writes.ts";
 import { TxnBatcher } from "../client/txn-batcher.ts";
 import { CommandFailure, EXIT } from "./command.ts";
 import type { Action } from "./command.ts";
@@ -32,7 +33,11 @@ export const importKeys: Action = (parsed, output) => {
   const isDryRun = parsed.boolean("dry-run");
   return withClient(parsed, async (client) => {
     const progress = new Progress(output);
-    const importer = new Importer(client, isDryRun);
+    const importer = new Importer(
+      client,
+      new TtlWrites(client, (text) => output.err(text)),
+      isDryRun,
+    );
     try {
       for await (const item of itemsOf(path)) {
         await importer.add(item);
@@ -84,6 +89,8 @@ async function* itemsOf(path = "-"): AsyncGenerator<Imported, void, undefined> {
   }
 }
 
+type ExpiringKey = ImportedKey & { readonly ttl: number };
+
 /** Compares and writes keys in batches. */
 class Importer {
   read = 0;
@@ -92,14 +99,17 @@ class Importer {
   expired = 0;
   readonly #client: ClusterClient;
   readonly #txns: TxnBatcher;
+  readonly #ttls: TtlWrites;
+  #linkTxns: TxnBatcher | undefined;
   readonly #isDryRun: boolean;
   /** The leases that the input has declared, or that the cluster was found to have. */
   readonly #leases = new Set([0n]);
   readonly #batch = new Map<string, ImportedKey>();
   #bytes = 0;
 
-  constructor(client: ClusterClient, isDryRun: boolean) {
+  constructor(client: ClusterClient, ttls: TtlWrites, isDryRun: boolean) {
     this.#client = client;
+    this.#ttls = ttls;
     this.#txns = new TxnBatcher(client, BATCH_KEYS_MAX);
     this.#isDryRun = isDryRun;
   }
@@ -134,7 +144,27 @@ class Importer {
     const responses = await this.#txns.run(live.map(({ key }) => ({ request_range: { key } })));
     const changed = live.filter((item, at) => !isSame(item, responses[at]?.response_range?.kvs[0]));
     if (this.#isDryRun) this.written += changed.length;
-    else await this.#put(await this.#withLeases(changed));
+    else await this.#write(changed, Math.floor(now));
+  }
+
+  async #write(items: readonly ImportedKey[], now: number): Promise<void> {
+    const expiring = items.flatMap((item) => {
+      const ttl = item.expiresAt === undefined ? item.ttl : Math.max(1, item.expiresAt - now);
+      return ttl === undefined ? [] : [{ ...item, ttl }];
+    });
+    await this.#put(items.filter(({ ttl, expiresAt }) => (ttl ?? expiresAt) === undefined));
+    if (expiring.length === 0) return;
+    await this.#ttls.write(
+      (link) => this.#putWithTtls(link, expiring),
+      async () => this.#put(await this.#withLeases(expiring)),
+    );
+  }
+
+  async #putWithTtls(link: Link, items: readonly ExpiringKey[]): Promise<void> {
+    const puts = items.map(({ key, value, ttl }): LinkPut => ({ key, value, ttl }));
+    this.#linkTxns ??= new TxnBatcher(link, BATCH_KEYS_MAX);
+    await this.#linkTxns.run(puts.map((put) => ({ request_put: put })));
+    this.written += items.length;
   }
 
   /** A lease that already exists is left as it is. */
@@ -148,13 +178,11 @@ class Importer {
     return ID === 0n || (await this.#client.call("leaseTimeToLive", { ID })).TTL >= 0n;
   }
 
-  /** Grants leases to the keys with a TTL. Keys of one batch with the same TTL share one. */
-  #withLeases(items: readonly ImportedKey[]): Promise<ImportedKey[]> {
-    const now = Math.floor(Date.now() / 1000);
+  /** Grants leases to the keys. Those of one batch with the same TTL share one. */
+  #withLeases(items: readonly ExpiringKey[]): Promise<ImportedKey[]> {
     const grants = new Map<number, Promise<{ readonly ID: bigint }>>();
     const leased = items.map(async (item) => {
-      const ttl = item.expiresAt === undefined ? item.ttl : Math.max(1, item.expiresAt - now);
-      if (ttl === undefined) return item;
+      const { ttl } = item;
       const grant = grants.get(ttl) ?? this.#client.call("leaseGrant", { TTL: BigInt(ttl) });
       grants.set(ttl, grant);
       return { ...item, lease: (await grant).ID };

@@ -7,6 +7,7 @@ import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { ClusterClient } from "../client/cluster-client.ts";
 import { METHODS } from "../client/messages.ts";
+import { TtlWrites } from "../client/ttl-writes.ts";
 import type { Reply, RequestOf } from "../client/messages.ts";
 import { withClient } from "./target.ts";
 import { isSerializable, parseLease, rangeOf } from "./values.ts";
@@ -198,7 +199,12 @@ export const put: Action = async (parsed, output) => {
   const request = putRequest(parsed, input);
   const seconds = timeToLiveOf(parsed);
   const reply = await withClient(parsed, (client) =>
-    seconds === undefined ? client.call("put", request) : putWithTtl(client, request, seconds),
+    seconds === undefined
+      ? client.call("put", request)
+      : new TtlWrites(client, (text) => output.err(text)).write(
+          (link) => link.put({ ...request, ttl: Number(seconds) }),
+          () => putWithLease(client, request, seconds),
+        ),
   );
   show(parsed, output, putViews(reply, { isHex: parsed.boolean("hex") }));
   return EXIT.done;
@@ -215,7 +221,7 @@ function timeToLiveOf(parsed: ParsedArgs): bigint | undefined {
 }
 
 /** Puts the key with a lease of its own, which is never renewed. */
-async function putWithTtl(client: ClusterClient, request: RequestOf<"put">, seconds: bigint) {
+async function putWithLease(client: ClusterClient, request: RequestOf<"put">, seconds: bigint) {
   const { ID } = await client.call("leaseGrant", { TTL: seconds });
   try {
     return await client.call("put", { ...request, lease: ID });
