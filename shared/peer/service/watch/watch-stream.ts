@@ -114,7 +114,7 @@ export class PeerWatchStream implements WatchStream {
   /** When the next progress notifications are due. */
   progressDue: number;
   #nextId = 0n;
-  /** The watch that was started last. */
+  /** The watch that was started last, until it ends. */
   #last: ActiveWatch | undefined;
   #full = false;
   #closed = false;
@@ -236,6 +236,7 @@ export class PeerWatchStream implements WatchStream {
       this.#owner.budget.release(this.#connection, request);
       this.#owner.context.callerLimits?.watchesChanged(user, -1);
     }
+    if (this.#last?.id === id) this.#last = undefined;
     watcher?.cancel();
   }
 
