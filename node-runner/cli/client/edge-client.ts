@@ -1,12 +1,12 @@
 /**
- * The client for an edge. Keys, leases and watches use the link (`edge-link.ts`), which deduplicates
+ * The client for an edge. Keys, leases and watches use the link (`link-client.ts`), which deduplicates
  * retried writes. Everything else uses etcd's JSON gateway, and needs the edge's secret.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { ClusterClient, Link, WatchStream } from "./cluster-client.ts";
 import type { Dial } from "./dial.ts";
-import { EdgeLink } from "./edge-link.ts";
-import type { LinkOptions } from "./edge-link.ts";
+import { LinkClient } from "./link-client.ts";
+import type { LinkOptions } from "./link-client.ts";
 import type { HttpRequest, HttpResult } from "./http-request.ts";
 import { MemberClient } from "./member-client.ts";
 import type { MethodName, ReplyOf, RequestOf, SnapshotReply, WatchCreate } from "./messages.ts";
@@ -19,7 +19,7 @@ export interface EdgeOptions extends LinkOptions {
 }
 
 export class EdgeClient implements ClusterClient {
-  readonly #link: EdgeLink;
+  readonly #link: LinkClient;
   readonly #gateway: MemberClient;
   readonly #memberId: bigint | undefined;
 
@@ -31,7 +31,7 @@ export class EdgeClient implements ClusterClient {
     };
     const dial: Dial = async (...args) =>
       (await import("./gateway-connection.ts")).gatewayDial(headers)(...args);
-    this.#link = new EdgeLink(options);
+    this.#link = new LinkClient(options);
     this.#gateway = new MemberClient({ ...options, token: undefined, headers, dial });
     this.#memberId = memberId;
   }

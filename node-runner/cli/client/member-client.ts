@@ -203,14 +203,14 @@ export class MemberClient implements ClusterClient {
     if (endpoints.some(({ place }) => "path" in place)) return NO_LINK;
     // Members that can't be reached are reported as by any command, within the dial timeout.
     await this.#pool.use(async () => undefined);
-    const { EdgeLink } = await import("./edge-link.ts");
+    const { LinkClient } = await import("./link-client.ts");
     const first = (await this.#token()) ?? "";
     let current = first;
     const token = async (refused?: string): Promise<string> => {
       if (refused !== undefined) current = (await this.signIn()) ?? "";
       return current;
     };
-    const link = new EdgeLink({ ...this.#options, token: first === "" ? "" : token });
+    const link = new LinkClient({ ...this.#options, token: first === "" ? "" : token });
     this.#closed.signal.addEventListener("abort", () => link.close());
     return link;
   }

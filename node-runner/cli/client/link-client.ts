@@ -42,7 +42,7 @@ type Methods = {
   readonly [Name in MethodName]?: (request: RequestOf<Name>) => Promise<ReplyOf<Name>>;
 };
 
-export class EdgeLink implements Link {
+export class LinkClient implements Link {
   readonly #caller: Caller;
   readonly #methods: Methods;
   #clusterId = 0n;
@@ -168,7 +168,7 @@ export class EdgeLink implements Link {
   }
 
   watch(create: WatchCreate): WatchStream {
-    return new EdgeWatch(this.#caller, create, (header) => this.#header(header));
+    return new LinkWatch(this.#caller, create, (header) => this.#header(header));
   }
 
   close(): void {
@@ -176,7 +176,7 @@ export class EdgeLink implements Link {
   }
 }
 
-class EdgeWatch implements WatchStream {
+class LinkWatch implements WatchStream {
   readonly #handle: Promise<WatchHandle>;
   readonly #replies: WatchReply[] = [];
   #end: RpcError | undefined;
