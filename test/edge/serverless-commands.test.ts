@@ -56,6 +56,21 @@ test("status, hashes, health, alarms and compaction", async () => {
   expect(await printed("compaction 2 --physical")).toBe("compacted revision 2\n");
 });
 
+test("put --ttl gives a key its own renewable lease, and --durable-ttl a stored expiry", async () => {
+  const leaseId = async (key: string) =>
+    /"Lease" : (\w+)/.exec(await printed(`get ${key} -w fields --hex`))?.[1] ?? "";
+  await printed("put ttl/1 v --ttl=600");
+  await printed("put ttl/2 v --ttl=600");
+  await printed("put ttl/3 v --durable-ttl=600");
+  const [own, shared] = [await leaseId("ttl/1"), await leaseId("ttl/3")];
+  expect(await printed(`lease keep-alive --once ${own}`)).toContain("keepalived with TTL(600)");
+  expect(await printed(`lease timetolive --keys ${own}`)).toContain("attached keys([ttl/1])");
+  expect(await printed(`lease timetolive ${shared}`)).toContain("granted with TTL(600s)");
+  expect(await printed(`lease keep-alive ${shared}`)).toContain("expired or revoked");
+  await printed(`lease revoke ${own}`);
+  expect(await printed("get ttl/ --prefix")).toBe("ttl/2\nv\nttl/3\nv\n");
+});
+
 test("doctor and top see every voter", async () => {
   await expect.poll(() => printed("doctor"), WAIT).toContain("3 members hold the same data");
   expect(await printed("doctor")).not.toMatch(/warning|PROBLEM/);

@@ -1,11 +1,11 @@
-/** Tests `quorate put --ttl` and `quorate incr` on Quorate and on etcd, and the TTLs of an import. */
+/** Tests `quorate incr`, and the TTLs of `quorate put` and `quorate import`, on Quorate and on etcd. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startEtcd, startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
 import { runQuorate } from "../support/processes/command.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
 
-function suite(start: () => Promise<Cluster>): void {
+function suite(start: () => Promise<Cluster>, { hasLink }: { hasLink: boolean }): void {
   let cluster: Cluster;
   beforeAll(async () => {
     cluster = await start();
@@ -40,6 +40,24 @@ function suite(start: () => Promise<Cluster>): void {
     expect(await leases()).toBe("found 0 leases\n");
   });
 
+  test("a key with --ttl has a lease of its own, which can be renewed and revoked", async () => {
+    await Promise.all(["own/1", "own/2"].map((key) => said("put", key, "v", "--ttl=600")));
+    const fields = await said("get", "own/1", "-w", "fields", "--hex");
+    const [, id = ""] = /"Lease" : (\w+)/.exec(fields) ?? [];
+    expect(await said("lease", "keep-alive", "--once", id)).toContain("keepalived with TTL(600)");
+    await said("lease", "revoke", id);
+    expect(await said("get", "own/", "--prefix")).toBe("own/2\nv\n");
+  });
+
+  test("--durable-ttl needs the link, and an import works without it", async () => {
+    const put = await run("put", "durable", "1", "--durable-ttl=600");
+    expect([put.code, put.err.includes("--ttl works")]).toEqual(hasLink ? [0, false] : [1, true]);
+    const { code, err } = await runQuorate(["import", `--endpoints=${cluster.addresses[0]}`], {
+      input: '{"key":"imported","value":"","ttl":600}',
+    });
+    expect([code, err]).toEqual([0, ""]);
+  });
+
   test("incr adds 1 or a number, also a negative one, and shows the sum", async () => {
     expect(await said("incr", "visits")).toBe("1\n");
     expect(await said("incr", "visits", "41")).toBe("42\n");
@@ -62,6 +80,7 @@ function suite(start: () => Promise<Cluster>): void {
     [["put", "a", "1", "--ttl=0"], "--ttl is 0: it must be 1 second or more"],
     [["put", "a", "1", "--ttl=1m"], '--ttl is "1m": it must be an integer'],
     [["put", "a", "1", "--ttl=5", "--lease=1"], "pass --ttl or a lease, not both"],
+    [["put", "a", "1", "--ttl=5", "--durable-ttl=5"], "pass --ttl or --durable-ttl, not both"],
     [["incr"], "incr needs a key"],
     [["incr", "a", "1", "2"], "takes one number"],
     [["incr", "a", "1.5"], `"1.5" can't be added: it must be a 64-bit integer`],
@@ -75,13 +94,14 @@ function suite(start: () => Promise<Cluster>): void {
   });
 }
 
-describe("on Quorate", () => suite(() => startQuorate()));
-describeWithTools(["etcd"], "on etcd", () => suite(() => startEtcd()));
+describe("on Quorate", () => suite(() => startQuorate(), { hasLink: true }));
+describeWithTools(["etcd"], "on etcd", () => suite(() => startEtcd(), { hasLink: false }));
 
 describe("on a member with a secret", () => {
+  const SECRET = "a-secret-that-is-long-enough";
   let cluster: Cluster;
   beforeAll(async () => {
-    cluster = await startQuorate({ env: { QUORATE_SECRET: "a secret that is long enough" } });
+    cluster = await startQuorate({ env: { QUORATE_SECRET: SECRET } });
   });
   afterAll(() => cluster.stop());
 
@@ -91,13 +111,17 @@ describe("on a member with a secret", () => {
     return { code, out: out.toString(), err };
   };
 
-  test("a caller that may not use the link gets a lease, and a warning", async () => {
-    const { code, err } = await run("put leased 1 --ttl=600");
+  test("a caller that may not use the link gets no durable TTL, and is told so", async () => {
+    const refused = await run("put leased 1 --durable-ttl=600");
+    expect([refused.code, refused.err]).toEqual([1, expect.stringContaining("secret (--token)")]);
+    const accepted = await run(`put durable 1 --durable-ttl=600 --token=${SECRET}`);
+    expect(accepted).toEqual({ code: 0, out: "OK\n", err: "" });
+    const { code, err } = await run("import", '{"key":"leased","value":"","ttl":600}');
     expect([code, err]).toEqual([0, expect.stringContaining("the TTL is a lease")]);
     expect((await run("export leased")).out).toMatch(/"ttl":(600|5\d\d)}/);
   });
 
-  test("a user's TTLs continue after a restart", async () => {
+  test("a user's durable TTLs continue after a restart", async () => {
     for (const line of ["user add root:word", "user grant-role root root", "auth enable"]) {
       expect(await run(line)).toMatchObject({ code: 0 });
     }
@@ -106,7 +130,7 @@ describe("on a member with a secret", () => {
       expect([code, err]).toEqual([0, expect.not.stringContaining("Warning")]);
       return out;
     };
-    await asRoot("put t/put 1 --ttl=600");
+    await asRoot("put t/put 1 --durable-ttl=600");
     await asRoot("import", '{"key":"t/imported","value":"","ttl":500}');
     const elapsed = async () => {
       const ttls = [...(await asRoot("export t/ --prefix")).matchAll(/"ttl":(\d+)/g)];

@@ -32,6 +32,8 @@ export type LinkPut = RequestOf<"put"> & { readonly ttl?: number };
 
 /** The writes that can do more over Quorate's link than in etcd's API. */
 export interface Link {
+  /** True if the last request got a 404: the server has no link, as etcd doesn't. */
+  readonly isMissing: boolean;
   put(request: LinkPut): Promise<ReplyOf<"put">>;
   txn(request: RequestOf<"txn">): Promise<ReplyOf<"txn">>;
 }

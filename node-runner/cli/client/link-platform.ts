@@ -3,6 +3,7 @@
  * and `fetch` hides why a connection failed.
  */
 import type { ConnectionOptions } from "node:tls";
+import { bufferOf } from "../../../shared/base/bytes.ts";
 import { defaultPlatform } from "../../../shared/sdk/client/platform.ts";
 import type { ClientPlatform } from "../../../shared/sdk/client/platform.ts";
 import { UnreachableError } from "./connection.ts";
@@ -32,7 +33,7 @@ export function platformWith(tls: ConnectionOptions): ClientPlatform {
       );
       return {
         status: response.statusCode ?? 0,
-        arrayBuffer: async () => new Uint8Array(await readBody(response, signal, Infinity)).buffer,
+        arrayBuffer: async () => bufferOf(await readBody(response, signal, Infinity)),
       };
     },
   };

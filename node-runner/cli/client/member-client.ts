@@ -68,8 +68,8 @@ const SNAPSHOT_SILENCE_MILLISECONDS = 300_000;
 const REQUIRE_LEADER: Metadata = [["hasleader", "true"]];
 
 const refuseLink = (): Promise<never> =>
-  Promise.reject(new RpcError("unimplemented", "commands don't use it over a Unix socket"));
-const NO_LINK: Link = { put: refuseLink, txn: refuseLink };
+  Promise.reject(new RpcError("unimplemented", "commands don't use /link over a Unix socket"));
+const NO_LINK: Link = { isMissing: false, put: refuseLink, txn: refuseLink };
 
 interface Policy {
   /** Sending it twice does no harm. */

@@ -1,6 +1,7 @@
 /**
- * Writes keys with a TTL. etcd's API has only leases, which every new leader starts again, so these
- * writes take the link. Where that isn't possible, as with etcd, the caller grants leases instead.
+ * Writes an import's keys with a TTL. etcd's API has only leases, which every new leader starts
+ * again, so these writes take the link. Where that isn't possible, as with etcd, the caller grants
+ * leases instead.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { ClusterClient, Link } from "./cluster-client.ts";
@@ -32,8 +33,7 @@ export class TtlWrites {
       if (!(error instanceof RpcError) || error.outcome === "unknown") throw error;
       this.#hasFailed = true;
       const result = await byLease();
-      const isEtcd = error.message.includes("responded with HTTP 404");
-      if (!isEtcd) {
+      if (!link.isMissing) {
         this.#warn(
           `Warning: the TTL is a lease, which a new leader starts again, because /link failed: ${error.message}\n`,
         );

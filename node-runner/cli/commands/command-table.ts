@@ -222,7 +222,8 @@ const PUT = client(
   "writes a key",
   async () => (await keys()).put,
   [
-    flag("ttl", "integer", "TTL in seconds, after which the key expires"),
+    flag("ttl", "integer", "TTL in seconds, as a lease of the key's own that can be renewed"),
+    flag("durable-ttl", "integer", "TTL in seconds that no restart or leader change extends"),
     flag("lease", "text", "ID of the lease to attach the key to", { default: "0" }),
     PREVIOUS,
     flag("ignore-value", "boolean", "keep the current value"),

@@ -152,7 +152,7 @@ class Importer {
       const ttl = item.expiresAt === undefined ? item.ttl : Math.max(1, item.expiresAt - now);
       return ttl === undefined ? [] : [{ ...item, ttl }];
     });
-    await this.#put(items.filter(({ ttl, expiresAt }) => (ttl ?? expiresAt) === undefined));
+    await this.#put(items.filter((item) => !hasTtl(item)));
     if (expiring.length === 0) return;
     await this.#ttls.write(
       (link) => this.#putWithTtls(link, expiring),
@@ -208,11 +208,12 @@ class Importer {
   }
 }
 
+function hasTtl({ ttl, expiresAt }: ImportedKey): boolean {
+  return ttl !== undefined || expiresAt !== undefined;
+}
+
 /** A key with a TTL is always written, because the stored one may expire at another time. */
-function isSame(
-  { value, lease, ttl, expiresAt }: ImportedKey,
-  stored: KeyValue | undefined,
-): boolean {
-  if (stored === undefined || (ttl ?? expiresAt) !== undefined) return false;
-  return stored.lease === lease && Buffer.from(value).equals(stored.value);
+function isSame(item: ImportedKey, stored: KeyValue | undefined): boolean {
+  if (stored === undefined || hasTtl(item)) return false;
+  return stored.lease === item.lease && Buffer.from(item.value).equals(stored.value);
 }

@@ -3,12 +3,12 @@
  * functions.
  */
 import { setTimeout as pause } from "node:timers/promises";
+import { RpcError } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { ClusterClient } from "../client/cluster-client.ts";
 import { METHODS } from "../client/messages.ts";
-import { TtlWrites } from "../client/ttl-writes.ts";
-import type { Reply, RequestOf } from "../client/messages.ts";
+import type { Reply, ReplyOf, RequestOf } from "../client/messages.ts";
 import { withClient } from "./target.ts";
 import { isSerializable, parseLease, rangeOf } from "./values.ts";
 import { CommandFailure, EXIT } from "./command.ts";
@@ -197,30 +197,30 @@ export const put: Action = async (parsed, output) => {
   const needsNoInput = parsed.positionals.length !== 1 || parsed.boolean("ignore-value");
   const input = needsNoInput || process.stdin.isTTY ? EMPTY : await readInput();
   const request = putRequest(parsed, input);
-  const seconds = timeToLiveOf(parsed);
-  const reply = await withClient(parsed, (client) =>
-    seconds === undefined
-      ? client.call("put", request)
-      : new TtlWrites(client, (text) => output.err(text)).write(
-          (link) => link.put({ ...request, ttl: Number(seconds) }),
-          () => putWithLease(client, request, seconds),
-        ),
-  );
+  const [ttl, durableTtl] = [parseTtl(parsed, "ttl"), parseTtl(parsed, "durable-ttl")];
+  if (ttl !== undefined && durableTtl !== undefined) {
+    throw new CommandFailure("pass --ttl or --durable-ttl, not both");
+  }
+  const reply = await withClient(parsed, (client) => {
+    if (ttl !== undefined) return putWithLease(client, request, ttl);
+    if (durableTtl !== undefined) return putWithDurableTtl(client, request, durableTtl);
+    return client.call("put", request);
+  });
   show(parsed, output, putViews(reply, { isHex: parsed.boolean("hex") }));
   return EXIT.done;
 };
 
-function timeToLiveOf(parsed: ParsedArgs): bigint | undefined {
-  if (!parsed.has("ttl")) return undefined;
+function parseTtl(parsed: ParsedArgs, flag: "ttl" | "durable-ttl"): bigint | undefined {
+  if (!parsed.has(flag)) return undefined;
   if (parsed.has("lease") || parsed.boolean("ignore-lease")) {
-    throw new CommandFailure("pass --ttl or a lease, not both: each sets when the key expires");
+    throw new CommandFailure(`pass --${flag} or a lease, not both: each sets when the key expires`);
   }
-  const seconds = parsed.integer("ttl");
+  const seconds = parsed.integer(flag);
   if (seconds > 0n) return seconds;
-  throw new CommandFailure(`--ttl is ${seconds}: it must be 1 second or more`);
+  throw new CommandFailure(`--${flag} is ${seconds}: it must be 1 second or more`);
 }
 
-/** Puts the key with a lease of its own, which is never renewed. */
+/** Puts the key with a lease of its own, which scripts may renew or revoke. */
 async function putWithLease(client: ClusterClient, request: RequestOf<"put">, seconds: bigint) {
   const { ID } = await client.call("leaseGrant", { TTL: seconds });
   try {
@@ -229,6 +229,25 @@ async function putWithLease(client: ClusterClient, request: RequestOf<"put">, se
     // The put's error is the one to report. A lease that can't be revoked expires.
     await client.call("leaseRevoke", { ID }).catch(() => undefined);
     throw error;
+  }
+}
+
+/** Puts the key with a stored expiry. etcd's API can't express one, so the put takes the link. */
+async function putWithDurableTtl(
+  client: ClusterClient,
+  request: RequestOf<"put">,
+  seconds: bigint,
+): Promise<ReplyOf<"put">> {
+  const link = await client.link();
+  try {
+    return await link.put({ ...request, ttl: Number(seconds) });
+  } catch (cause) {
+    if (!(cause instanceof RpcError)) throw cause;
+    const isRefused = cause.code === "invalidAuthToken";
+    if (!isRefused && !link.isMissing && cause.status !== "unimplemented") throw cause;
+    const need = isRefused ? "the members' secret (--token) or a user" : "a Quorate member or edge";
+    const advice = `--durable-ttl uses /link, which needs ${need}. --ttl works without it.`;
+    throw new CommandFailure(`${cause.message}\n${advice}`, EXIT.failed, { cause });
   }
 }
 

@@ -121,7 +121,7 @@ function readOperation(line: string, commands: readonly Command[]): Operation {
   if (command === undefined) throw wrong(`"${name}" is not a request: it must be get, put or del`);
   try {
     const parsed = readArguments(command, command.flags, args);
-    if (name === "put" && parsed.has("ttl")) {
+    if (name === "put" && (parsed.has("ttl") || parsed.has("durable-ttl"))) {
       throw wrong(
         "a transaction can't grant a lease: run `quorate lease grant`, then put with --lease=ID",
       );
