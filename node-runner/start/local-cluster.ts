@@ -5,7 +5,9 @@
 import { accessSync, constants, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { utf8 } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
+import { responseError } from "../../shared/sdk/client/link-post.ts";
 import { executablePath, isCheckout, packageRoot } from "../package-root.ts";
 import { onParentGone } from "../parent-pipe.ts";
 import { readLocalSecrets } from "../project/local-secrets.ts";
@@ -218,6 +220,7 @@ async function startEdge(edge: EdgeLaunch, options: StartOptions, running: Runni
     variables: { [EDGE_LAUNCH]: JSON.stringify(edge) },
   });
   const url = `http://127.0.0.1:${edge.port}`;
+  await checkSettings(edge);
   if (edge.isServerless) {
     await awaitLeader(edge, running);
     await reportVoters(edge, options);
@@ -230,6 +233,19 @@ async function startEdge(edge: EdgeLaunch, options: StartOptions, running: Runni
 
 /** The status of an edge that has token keys but no secret. It reveals its health only to callers with a token. */
 const UNAUTHORIZED = 401;
+
+/**
+ * A Worker starts with invalid settings too, and then refuses every request with the reason. This
+ * route needs no member. The token isn't the secret, so that the edge has to read its token keys.
+ */
+async function checkSettings(edge: EdgeLaunch): Promise<void> {
+  const response = await get(edge, "/openapi.json", "none");
+  if (response === undefined) throw new Error("the edge has started, but doesn't respond");
+  const { status, body } = response;
+  if (status === 200 || status === UNAUTHORIZED) return;
+  const { message } = responseError("the edge", status, utf8(body));
+  throw new Error(`${message}\nIts settings are in .dev.vars, or else in .env and .env.local.`);
+}
 
 async function awaitLeader(edge: EdgeLaunch, running: Running): Promise<void> {
   const until = performance.now() + ELECTION_MILLISECONDS;
@@ -258,8 +274,9 @@ async function reportVoters(edge: EdgeLaunch, { voters: wanted }: StartOptions):
 async function get(
   { port, variables }: EdgeLaunch,
   path: string,
+  token = variables["QUORATE_SECRET"] ?? "",
 ): Promise<{ status: number; body: string } | undefined> {
-  const headers = { authorization: `Bearer ${variables["QUORATE_SECRET"] ?? ""}` };
+  const headers = { authorization: `Bearer ${token}` };
   try {
     const response = await fetch(`http://127.0.0.1:${port}${path}`, { headers });
     return { status: response.status, body: await response.text() };

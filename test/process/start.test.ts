@@ -9,6 +9,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Child } from "../support/processes/child.ts";
+import { MAIN } from "../support/processes/cluster.ts";
 import { freePorts, isFree, reserve } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
@@ -165,6 +166,16 @@ test("a busy port is named, with what to do", async () => {
   } finally {
     server.close();
   }
+});
+
+test("quorate dev stops with the edge's reason if a setting is invalid", async () => {
+  writeFileSync(join(dataDir, ".dev.vars"), "QUORATE_TIMEOUT_MS=soon\n");
+  const args = [MAIN, "dev", "--members=1", ...clusterArgs()];
+  const child = await Child.start({ command: process.execPath, args, cwd: dataDir });
+  await child.ended();
+  expect(child.exitCode).toBe(1);
+  expect(child.log).toContain("QUORATE_TIMEOUT_MS must be an integer");
+  await expectAllEnded();
 });
 
 test("an unusable data directory is reported, with the option to choose another", async () => {
