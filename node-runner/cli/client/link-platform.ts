@@ -1,6 +1,6 @@
 /**
  * The TypeScript client's platform for commands. Node's `fetch` and `WebSocket` take no TLS options,
- * and `fetch` hides why a connection failed.
+ * and they hide why a connection failed.
  */
 import type { ConnectionOptions } from "node:tls";
 import { bufferOf } from "../../../shared/base/bytes.ts";
@@ -11,14 +11,9 @@ import { parseEndpoint } from "./endpoint.ts";
 import { readBody, sendHttp } from "./http-request.ts";
 
 export function platformWith(tls: ConnectionOptions): ClientPlatform {
-  const platform = defaultPlatform();
   return {
-    ...platform,
-    openSocket: async (url) => {
-      if (Object.keys(tls).length === 0) return platform.openSocket(url);
-      const { WebSocket } = await import("ws");
-      return new WebSocket(url, tls);
-    },
+    ...defaultPlatform(),
+    openSocket: async (url) => (await import("../../link-socket.ts")).openLinkSocket(url, tls),
     fetch: async (url, { headers, body, signal }) => {
       const endpoint = parseEndpoint(url, true);
       if ("problem" in endpoint) throw new TypeError(`${url} ${endpoint.problem}`);

@@ -2,8 +2,11 @@
  * The transport over a service binding, whose `fetch` reaches the edge without a network hop. Calls
  * are POST requests; watches are WebSocket upgrades.
  */
+import { EMPTY } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import { httpError } from "./link-post.ts";
+import * as LIMITS from "../../base/link-limits.ts";
+import { responseError } from "./link-post.ts";
+import { within } from "./platform.ts";
 import type { ClientPlatform, ResponseLike, SocketLike } from "./platform.ts";
 
 /**
@@ -32,9 +35,13 @@ export function fetcherPlatform(fetcher: Fetcher): Pick<ClientPlatform, "fetch" 
     fetch: (url, init) => fetcher.fetch(url, init),
     async openSocket(url) {
       const init = { method: "GET", headers: { upgrade: "websocket" } };
-      const { webSocket, status } = await fetcher.fetch(url.replace(/^ws/, "http"), init);
+      const response = await fetcher.fetch(url.replace(/^ws/, "http"), init);
+      const { webSocket, status } = response;
       if (!webSocket) {
-        throw httpError(status, `the edge responded with HTTP ${status}`);
+        const refusal = (body = EMPTY): Error => responseError("the edge", status, body);
+        const bounds = { milliseconds: LIMITS.clientConnectMilliseconds };
+        const body = await within(response.arrayBuffer(), bounds, () => refusal());
+        throw refusal(new Uint8Array(body));
       }
       webSocket.accept?.();
       return webSocket;

@@ -275,9 +275,13 @@ test.each([
 });
 
 test("a service binding that refuses an upgrade says why", async () => {
-  const fetcher = { fetch: () => Promise.resolve({ status: 401 } as never) };
+  const refusal = Response.json({ title: "present a token" }, { status: 401 });
+  const fetcher = { fetch: () => Promise.resolve(refusal) };
   const store = connect({ fetcher, transport: "socket" });
-  expect((await failureOf(store.get("k"))).status).toBe("unauthenticated");
+  expect(await failureOf(store.get("k"))).toMatchObject({
+    status: "unauthenticated",
+    message: "the edge responded with HTTP 401: present a token",
+  });
 });
 
 test("the watches of an offline client share one dial, with backoff", async () => {

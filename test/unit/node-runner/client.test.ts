@@ -3,9 +3,11 @@
  * doesn't block the exit.
  */
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { createServer, type AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { connect } from "../../../node-runner/client.ts";
+import { openLinkSocket } from "../../../node-runner/link-socket.ts";
 
 test("the error of a call says why no member can be reached", async () => {
   const port = createServer().listen(0, "127.0.0.1");
@@ -15,4 +17,23 @@ test("the error of a call says why no member can be reached", async () => {
   const store = connect({ endpoints, timeoutMilliseconds: 2000 });
   await expect(store.get("a")).rejects.toThrow("ECONNREFUSED");
   store.close();
+});
+
+test.each([
+  ["a reason", '{"title":"set QUORATE_PEERS"}', /HTTP 400: set QUORATE_PEERS$/],
+  ["a proxy's page", "<html>".repeat(100_000), /HTTP 400$/],
+  ["a body that never ends", undefined, /HTTP 400$/],
+])("the error of an upgrade that is refused with %s", async (_name, body, expected) => {
+  const server = createHttpServer((_request, response) => {
+    response.writeHead(400).flushHeaders();
+    if (body !== undefined) response.end(body);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const endpoints = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const socket = openLinkSocket(endpoints);
+  const errors: unknown[] = [];
+  socket.addEventListener("error", ({ message }) => void errors.push(message));
+  await new Promise((resolve) => socket.addEventListener("close", resolve));
+  expect(errors[0]).toMatch(expected);
+  await once(server.close(), "close");
 });
