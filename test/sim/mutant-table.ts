@@ -44,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
+    seedsFrom: 2,
     seedsMax: 40,
   },
   {
@@ -156,6 +157,7 @@ export const MUTANTS: readonly Mutant[] = [
           "    if (message.term <= core.term || this.#enterTermOf(message)) this.#dispatch(message);",
       },
     ],
+    seedsFrom: 2,
     seedsMax: 60,
   },
   {
@@ -285,7 +287,7 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    seedsFrom: 12,
+    seedsFrom: 13,
     seedsMax: 100,
   },
   {
@@ -374,6 +376,7 @@ export const MUTANTS: readonly Mutant[] = [
           "for (const [key, value] of chunk.rows.slice(0, -1)) writer.put(chunk.table, key, value);",
       },
     ],
+    seedsFrom: 2,
     seedsMax: 60,
   },
   {
@@ -400,6 +403,7 @@ export const MUTANTS: readonly Mutant[] = [
       },
     ],
     jointChanges: true,
+    seedsFrom: 2,
     seedsMax: 60,
   },
   // Members that come back without their data.

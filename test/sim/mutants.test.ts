@@ -4,7 +4,7 @@ import { catchMutant } from "./catch-mutant.ts";
 import { MUTANTS } from "./mutant-table.ts";
 import { mutatedSource } from "./mutants.ts";
 
-test.each(MUTANTS)("$name is caught: $breaks", async (mutant) => {
+test.concurrent.for(MUTANTS)("$name is caught: $breaks", async (mutant) => {
   const { seed, failure } = await catchMutant(mutant);
   process.stdout.write(`${mutant.name}: seed ${seed}: ${failure?.split("\n")[0] ?? "-"}\n`);
   expect(failure).toBeDefined();

@@ -83,6 +83,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     readLeases: true,
+    seedsFrom: 2,
     seedsMax: 60,
   },
   {

@@ -6,6 +6,19 @@ const FOLDER = "shared/peer/backup";
 const [CALM, BUCKET_FAULTS, ALL_FAULTS, RETENTION, COPIED_DISKS, SLEEP] = [1, 2, 3, 4, 5, 6];
 const [CLOCK_JUMP, STEPS, SNAPSHOT_LEADER] = [7, 8, 9];
 
+/** `seedsFrom` of the mutants that the first seed doesn't catch. */
+const SEEDS_FROM: Readonly<Record<string, number>> = {
+  checksumIgnored: 3,
+  gapHidden: 3,
+  backlogTruncated: 3,
+  sameNames: 3,
+  overlapRefused: 2,
+  prunesNeededBase: 6,
+  trustsClock: 2,
+  baseMidEntry: 2,
+  abortForgetsWrite: 3,
+};
+
 function mutant(
   name: string,
   breaks: string,
@@ -13,7 +26,8 @@ function mutant(
   [file, find, replace]: readonly [file: string, find: string, replace: string],
 ): Mutant {
   const path = file.includes("/") ? file : `${FOLDER}/${file}`;
-  return { name, breaks, backup, edits: [{ file: path, find, replace }], seedsMax: 30 };
+  const edits = [{ file: path, find, replace }];
+  return { name, breaks, backup, edits, seedsFrom: SEEDS_FROM[name] ?? 1, seedsMax: 30 };
 }
 
 export const BACKUP_MUTANTS: readonly Mutant[] = [

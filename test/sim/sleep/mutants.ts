@@ -7,8 +7,23 @@ const LESSOR = "shared/lease/lessor.ts";
 const SLEEPER = "shared/peer/sleeper.ts";
 const ON_DEMAND = "shared/peer/consensus/on-demand.ts";
 
+/** `seedsFrom` of the mutants that the first seed doesn't catch. */
+const SEEDS_FROM: Readonly<Record<string, number>> = {
+  noAlarmForDeadlines: 2,
+  waitsForElectionTimeout: 2,
+  restartedLeaderStaysSilent: 4,
+  leasesNeverCheckpointed: 2,
+  renewedDespiteCheckpoint: 3,
+  noMarginForSkew: 4,
+  storedExpiryIgnored: 2,
+  servesBeforeExpiry: 12,
+  wakesWithoutExpiry: 28,
+  serializableReadOfExpired: 68,
+  savedWatchSkipsARevision: 2,
+};
+
 function mutant(name: string, breaks: string, ...edits: Edit[]): Mutant {
-  return { name, breaks, edits, sleep: true, seedsMax: 200 };
+  return { name, breaks, edits, sleep: true, seedsFrom: SEEDS_FROM[name] ?? 1, seedsMax: 200 };
 }
 
 export const SLEEP_MUTANTS: readonly Mutant[] = [
