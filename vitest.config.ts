@@ -35,8 +35,13 @@ function project(name: string) {
       include: [`test/${name}/**/*.test.ts`],
       environment: "node" as const,
       env,
-      setupFiles: name === "unit" ? ["test/support/property-sizes.ts"] : [],
+      setupFiles: [
+        "test/support/fast-equality.ts",
+        ...(name === "unit" ? ["test/support/property-sizes.ts"] : []),
+      ],
       testTimeout: (TIMEOUT_SECONDS[name] ?? DEFAULT_TIMEOUT_SECONDS) * 1000,
+      // The mutants run concurrently, each in a thread of its own.
+      ...(name === "sim" && { maxConcurrency: availableParallelism() }),
       hookTimeout: 200_000,
       expect: { poll: { timeout: POLL_MILLISECONDS } },
       // Tests of real processes often wait, for elections and TTLs, so one more file fits.
