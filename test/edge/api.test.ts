@@ -5,12 +5,12 @@
 import { describe } from "vitest";
 import { GATEWAY_SUITES } from "../api/all-suites.ts";
 import { PROGRESS_NOTIFY, runApiSuites, type Target } from "../api/api-suite.ts";
-import { startQuorate } from "../support/processes/cluster.ts";
+import { CHEAP_PASSWORDS, startQuorate } from "../support/processes/cluster.ts";
 import { GatewayChannel } from "../support/clients/gateway-channel.ts";
 import { startWorkerd } from "./edge.ts";
 import { urlsOf } from "./proxy-suite.ts";
 
-const flags = [`--watch-progress-notify-interval=${PROGRESS_NOTIFY}`];
+const flags = [`--watch-progress-notify-interval=${PROGRESS_NOTIFY}`, CHEAP_PASSWORDS];
 
 async function start(members: number): Promise<Target> {
   const cluster = await startQuorate({ members, flags });

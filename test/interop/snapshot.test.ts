@@ -12,6 +12,7 @@ import { KV, Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { Prng } from "../../shared/base/prng.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
 import {
+  BUNDLED,
   Cluster,
   MAIN,
   startEtcd,
@@ -24,7 +25,6 @@ import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
 
 const execute = promisify(execFile);
-const QUORATE = { label: "quorate", command: process.execPath, args: [MAIN] };
 /** The member flags that `restore` accepts. */
 const RESTORE_FLAGS =
   /^--(name|data-dir|initial-cluster|initial-cluster-token|initial-advertise-peer-urls)=/;
@@ -93,7 +93,7 @@ function restoreMember(file: string, member: Member, more: readonly string[] = [
 
 /** A cluster of restored members, started. */
 async function restored(file: string, members = 1, more: readonly string[] = []): Promise<Cluster> {
-  const cluster = owned(new Cluster(QUORATE, {}));
+  const cluster = owned(new Cluster(BUNDLED, {}));
   await cluster.found(members);
   for (const member of cluster.members) await restoreMember(file, member, more);
   await Promise.all(cluster.members.map((member) => member.start()));
@@ -337,7 +337,7 @@ describe("quorate snapshot", () => {
   test("restored to three members: the same state on each, and one without its data gets it sent", async () => {
     const { file, client: origin, last } = await saved();
     const expected = await viewOf(origin, 2n, last);
-    const cluster = owned(new Cluster(QUORATE, {}));
+    const cluster = owned(new Cluster(BUNDLED, {}));
     await cluster.found(3);
     const [first, second, empty] = cluster.members as [Member, Member, Member];
     for (const member of [first, second]) await restoreMember(file, member);

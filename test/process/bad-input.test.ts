@@ -8,7 +8,8 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { Child } from "../support/processes/child.ts";
-import { MAIN, startQuorate, type Cluster, type Member } from "../support/processes/cluster.ts";
+import { BUNDLED, MAIN, startQuorate } from "../support/processes/cluster.ts";
+import type { Cluster, Member, Program } from "../support/processes/cluster.ts";
 import { base64, postFetch } from "../support/clients/json-api.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { errorLines, logLines } from "../support/processes/process-log.ts";
@@ -30,17 +31,20 @@ afterEach(async () => {
   removeTempDir(directory);
 });
 
-const PROGRAM = { command: process.execPath, args: [MAIN] };
-
-async function spawn(args: readonly string[], program = PROGRAM): Promise<Child> {
-  const { command } = program;
-  const child = await Child.start({ command, args: [...program.args, ...args], cwd: directory });
+async function spawn(args: readonly string[], program: Program = BUNDLED): Promise<Child> {
+  const { command, env = {} } = program;
+  const child = await Child.start({
+    command,
+    args: [...program.args, ...args],
+    env,
+    cwd: directory,
+  });
   children.push(child);
   return child;
 }
 
 /** Runs a start that must fail with exit code 1 and exactly one error line, and returns that line. */
-async function refusal(args: readonly string[], program = PROGRAM): Promise<string> {
+async function refusal(args: readonly string[], program: Program = BUNDLED): Promise<string> {
   const child = await spawn(args, program);
   const timer = setTimeout(() => child.kill("SIGKILL"), REFUSAL_MILLISECONDS);
   await child.ended();
@@ -138,6 +142,7 @@ test("a disk without room for the log is named; with room it starts", async () =
   // The file size limit is 10 MiB (in 512-byte blocks), and the log's first segment needs 64.
   const script = 'ulimit -f 20000; exec "$0" "$@"';
   const text = await refusal(memberFlags(urls), {
+    label: "limited",
     command: "/bin/sh",
     args: ["-c", script, process.execPath, MAIN],
   });

@@ -2,7 +2,7 @@
  * Runs the production member (`node-runner/member.ts`) in a process that can simulate a power
  * failure. Its disk tracks unsynced writes, and it kills itself at a failpoint. It takes the
  * executable's flags, and `CrashPlan` as JSON in `QUORATE_TEST_CRASH`. Production code has no hooks
- * for this.
+ * for this. `crash-main.js` starts it.
  */
 import { parseArguments } from "../../node-runner/config/config.ts";
 import { NodeFiles } from "../../node-runner/files/node-files.ts";
@@ -30,7 +30,9 @@ export interface CrashPlan {
   readonly seed: number;
 }
 
-function run(plan: CrashPlan): void {
+/** `onRunning` is called before the member reports readiness. */
+export function run(onRunning?: () => void): void {
+  const plan = JSON.parse(process.env[CRASH_VARIABLE] ?? "") as CrashPlan;
   const logger = new Logger("info", (line) => void process.stderr.write(line));
   const prng = new Prng(plan.seed);
   let tear = (): void => {};
@@ -65,6 +67,7 @@ function run(plan: CrashPlan): void {
     },
     peerVersion: plan.peerVersion,
     around: (host) => passHost(host, pass),
+    onRunning: () => onRunning?.(),
     onFatal: (error) => stop("the member can't go on", error),
   }).then(
     (member) => {
@@ -75,5 +78,3 @@ function run(plan: CrashPlan): void {
     (error: unknown) => stop("failed to start", error),
   );
 }
-
-if (import.meta.main) run(JSON.parse(process.env[CRASH_VARIABLE] ?? "") as CrashPlan);

@@ -1,14 +1,15 @@
 /** Helpers that start the crashable member (`crash-child.ts`) and check how it exited. */
 import { cpSync, rmSync } from "node:fs";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
 import type { Member, Program } from "../support/processes/cluster.ts";
+import { bundleCrashChild } from "./crash-bundle.ts";
 import { CRASH_VARIABLE } from "./crash-child.ts";
 import type { CrashPlan } from "./crash-child.ts";
 
 export const CRASHABLE: Program = {
   label: "crash",
   command: process.execPath,
-  args: [fileURLToPath(new URL("crash-child.ts", import.meta.url))],
+  args: [join(import.meta.dirname, "crash-main.js"), bundleCrashChild()],
 };
 
 /** Small segments make logs roll over often. */

@@ -9,7 +9,7 @@ import { askSet } from "../../node-runner/member-set/set-protocol.ts";
 import type { Reply, Running } from "../../node-runner/member-set/set-protocol.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { Child } from "../support/processes/child.ts";
-import { MAIN } from "../support/processes/cluster.ts";
+import { BUNDLED } from "../support/processes/cluster.ts";
 import { runQuorate } from "../support/processes/command.ts";
 import { startKubernetesApi } from "../support/processes/kubernetes-api.ts";
 import type { KubernetesApi } from "../support/processes/kubernetes-api.ts";
@@ -49,7 +49,7 @@ const pod = (ordinal: number): Child => pods.get(ordinal) as Child;
 async function start(ordinals: readonly number[], more: readonly string[] = []): Promise<void> {
   for (const ordinal of ordinals) {
     const args = [
-      MAIN,
+      ...BUNDLED.args,
       `--name=db-${ordinal}`,
       `--data-dir=${volume(ordinal)}`,
       `--listen-client-urls=${clientUrl(ordinal)}`,
@@ -61,7 +61,7 @@ async function start(ordinals: readonly number[], more: readonly string[] = []):
       `--kubernetes-credentials-dir=${api.credentialsDir}`,
       ...more,
     ];
-    const env = { ...api.env, QUORATE_PEER_SECRET: SECRET };
+    const env = { ...BUNDLED.env, ...api.env, QUORATE_PEER_SECRET: SECRET };
     pods.set(ordinal, await Child.start({ command: process.execPath, args, env }));
   }
 }

@@ -3,7 +3,7 @@
  * members' peer URLs, so these are fixed; addresses that nothing else uses keep them free.
  */
 import { join } from "node:path";
-import { MAIN, Member, READY_TEXT } from "../support/processes/cluster.ts";
+import { BUNDLED, Member, READY_TEXT } from "../support/processes/cluster.ts";
 import type { EtcdClient } from "../support/clients/etcd-client.ts";
 
 const NAMES = ["m1", "m2", "m3"];
@@ -27,13 +27,12 @@ export function releasedMembers(root: string, count: number = NAMES.length): Mem
       `--initial-cluster=${initialCluster}`,
       "--initial-cluster-token=released",
     ];
-    const program = { label: "quorate", command: process.execPath, args: [MAIN] };
     return new Member({
       name,
       address,
       peerUrl,
       dataDir,
-      program,
+      program: BUNDLED,
       flags,
       env: {},
       readyText: READY_TEXT,

@@ -11,6 +11,8 @@ import { findTool } from "./tools.ts";
 
 /** A member logs it once it serves. */
 export const READY_TEXT = "ready to serve client requests";
+/** bcrypt's lowest cost, for suites that authenticate often. The default takes 64 times the CPU. */
+export const CHEAP_PASSWORDS = "--bcrypt-cost=4";
 /** The timeout of a start, generous enough for a member that is starved of CPU. */
 const READY_MILLISECONDS = 90_000;
 
@@ -257,15 +259,15 @@ export async function startEtcd(
 export const MAIN = fileURLToPath(new URL("../../../node-runner/main.ts", import.meta.url));
 
 /**
- * The executable runs a member from a cached bundle, which starts in half the CPU time of `MAIN`.
+ * The executable runs a member from a cached bundle, which starts in a third of the CPU time of `MAIN`.
  * Tuning is off, because tests of memory limits set V8's flags themselves.
  */
-const BUNDLED: Program = {
+export const BUNDLED = {
   label: "quorate",
   command: process.execPath,
   args: [fileURLToPath(new URL("../../../node-runner/bin/quorate.js", import.meta.url))],
   env: { QUORATE_TUNING: "off" },
-};
+} satisfies Program;
 
 /** Starts Quorate members directly, not through npx, so that signals reach them. */
 export async function startQuorate(
