@@ -10,6 +10,7 @@
  */
 import { assert } from "../../shared/base/assert.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { Aborter } from "../../shared/sdk/client/aborter.ts";
 import { runtimeTimer } from "./timers.ts";
 import type { After } from "./timers.ts";
 
@@ -21,12 +22,12 @@ export interface HedgeOptions {
   readonly after?: After;
 }
 
-/** Sends one attempt, which is abandoned when the signal aborts. */
-export type Ask<Answer> = (signal: AbortSignal) => Promise<Answer>;
+/** Sends one attempt, which is abandoned when the aborter fires. */
+export type Ask<Answer> = (aborter: Aborter) => Promise<Answer>;
 
 export interface Asks<Answer> {
   readonly first: Ask<Answer>;
-  /** The timeout of the first attempt, after which its signal aborts. */
+  /** The timeout of the first attempt, after which it is aborted. */
   readonly milliseconds: number;
   /** Sent once if the first attempt is slow. If it fails, the first attempt's result counts. */
   readonly second: Ask<Answer>;
@@ -67,8 +68,9 @@ export class Hedges {
     const { now, after } = this.#options;
     this.#tokens = Math.min(LIMITS.hedgeBurst, this.#tokens + LIMITS.hedgeShare);
     const began = now();
-    const firstAborter = new AbortController();
-    const asked = first(joined(signal, firstAborter));
+    const firstAborter = new Aborter();
+    const unfollow = follow(signal, firstAborter);
+    const asked = first(firstAborter);
     const late = Math.min(this.#late, milliseconds);
     const isLate = (await this.#isLate(asked, late)) && signal?.aborted !== true;
     // The timeout is set only for a slow read, so nearly all reads need a single timer.
@@ -86,6 +88,7 @@ export class Hedges {
       return { answer, by, losses };
     } finally {
       cancel();
+      unfollow();
       // If the first attempt lost, this is a lower bound of its latency.
       this.#learn(now() - began);
     }
@@ -129,11 +132,11 @@ export class Hedges {
 /** Resolves with the first response of the two, and aborts the other attempt. */
 function race<Answer>(
   asked: Promise<Answer>,
-  options: Pick<Asks<Answer>, "second" | "signal"> & { readonly firstAborter: AbortController },
+  options: Pick<Asks<Answer>, "second" | "signal"> & { readonly firstAborter: Aborter },
 ): Promise<Omit<Hedged<Answer>, "losses">> {
   const { second, signal, firstAborter } = options;
-  const secondAborter = new AbortController();
-  const other = second(joined(signal, secondAborter));
+  const secondAborter = new Aborter();
+  const other = second(secondAborter).finally(follow(signal, secondAborter));
   return new Promise((resolve, reject) => {
     asked
       .then((answer) => resolve({ answer, by: "first" }), reject)
@@ -148,6 +151,10 @@ function race<Answer>(
   });
 }
 
-function joined(signal: AbortSignal | undefined, aborter: AbortController): AbortSignal {
-  return signal === undefined ? aborter.signal : AbortSignal.any([signal, aborter.signal]);
+/** Aborts an attempt when the caller's signal aborts. The returned function stops that. */
+function follow(signal: AbortSignal | undefined, aborter: Aborter): () => void {
+  const abort = (): void => aborter.abort(signal?.reason);
+  if (signal?.aborted) abort();
+  signal?.addEventListener("abort", abort);
+  return () => signal?.removeEventListener("abort", abort);
 }

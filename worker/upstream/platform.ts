@@ -17,7 +17,7 @@ import { VoterRing } from "../voters/voter-ring.ts";
 import { jurisdictionOf } from "./location.ts";
 import { stubNamed } from "./stubs.ts";
 import type { ObjectNamespace } from "./stubs.ts";
-import { headWithin, untilAborted } from "./timers.ts";
+import { headWithin } from "./timers.ts";
 
 /** The Durable Object binding of the replicas. */
 export interface ReplicaEnv {
@@ -63,11 +63,10 @@ export function platformOf(
     const jurisdiction = jurisdictionOf(clusterEnv(env, voterAt(url)?.cluster));
     return stubNamed(env.PEER, object, { jurisdiction }).fetch(url, init);
   };
+  // An RPC can't be aborted. The client stops waiting for it at its timeout.
   const postBatch: FetchLike = async (url, init) => {
     const isForVoter = ring !== undefined && url.endsWith("/link") && VoterRing.owns(url);
-    const replies = isForVoter
-      ? await untilAborted(ring.link(url, init.body), init.signal)
-      : undefined;
+    const replies = isForVoter ? await ring.link(url, init.body) : undefined;
     if (replies === undefined) return request(url, init);
     return { status: 200, arrayBuffer: async () => bufferOf(replies) };
   };

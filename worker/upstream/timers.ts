@@ -38,15 +38,3 @@ export function withDeadline<Result>(
     () => new Error(`no response within ${milliseconds} ms`),
   );
 }
-
-/** Rejects once the signal aborts. It doesn't cancel the work. */
-export function untilAborted<Result>(
-  pending: Promise<Result>,
-  signal: AbortSignal,
-): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    if (signal.aborted) reject(signal.reason);
-    signal.addEventListener("abort", () => reject(signal.reason));
-    pending.then(resolve, reject);
-  });
-}

@@ -165,16 +165,14 @@ export class Upstream implements Caller {
       const { answer, losses } = await hedges.read({
         signal,
         milliseconds: timeoutMilliseconds / peers.length,
-        first: (given) =>
-          this.#askOnce(request, asked, {
-            timeoutMilliseconds,
-            signal: given,
-            isTimed: true,
-          }),
-        second: (given) => {
+        first: (aborter) => this.#askOnce(request, asked, { timeoutMilliseconds, signal, aborter }),
+        second: (aborter) => {
           this.#hedgesLeft -= 1;
           const next = peers[(peers.indexOf(asked) + 1) % peers.length] as string;
-          return this.#askOnce(request, next, { timeoutMilliseconds: rest(), signal: given });
+          return this.#askOnce(request, next, {
+            timeoutMilliseconds: rest(),
+            signal: aborter.signal,
+          });
         },
       });
       if (losses >= LIMITS.hedgeLossesMax) endpoints.leave(asked);
@@ -193,7 +191,7 @@ export class Upstream implements Caller {
   async #askOnce(
     request: Range,
     endpoint: string,
-    how: Pick<PostOptions, "timeoutMilliseconds" | "signal" | "isTimed">,
+    how: Pick<PostOptions, "timeoutMilliseconds" | "signal" | "aborter">,
   ): Promise<{ answer: LinkAnswerOf<"range">; welcome: LinkWelcome | undefined }> {
     const { platform, role, token } = this.#options;
     let welcome: LinkWelcome | undefined;

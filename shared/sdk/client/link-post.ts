@@ -18,6 +18,7 @@ import type {
   LinkWelcome,
 } from "../../wire/link.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
+import { Aborter } from "./aborter.ts";
 import { cancelledError, checkSize, deadlineError, errorOf, decodeReplies } from "./caller.ts";
 import { postUrl } from "./endpoints.ts";
 import type { Greeting } from "./link-connection.ts";
@@ -28,8 +29,8 @@ export interface PostOptions {
   readonly greeting: Greeting;
   readonly timeoutMilliseconds: number;
   readonly signal?: AbortSignal | undefined;
-  /** The caller runs its own timer, so only `signal` aborts the POST. */
-  readonly isTimed?: boolean;
+  /** For a caller that runs its own timer: then only this aborts the POST. */
+  readonly aborter?: Aborter;
   readonly traceparent?: string | undefined;
   readonly requireLeader: boolean;
   /** Whether the frames contain a write. */
@@ -118,26 +119,31 @@ async function post(
   url: string,
   options: PostOptions & { readonly body: Bytes },
 ): Promise<{ status: number; answer: Bytes }> {
-  const { body, signal, isTimed, timeoutMilliseconds, write } = options;
+  const { body, signal, timeoutMilliseconds, write } = options;
   const { token } = options.greeting;
   // The hello frame has the token too, but an edge authenticates by the header before it reads the
   // body.
   const bearer = typeof token === "string" && token && { authorization: `Bearer ${token}` };
-  const aborter = new AbortController();
-  const off = isTimed
+  const aborter = options.aborter ?? new Aborter();
+  const off = options.aborter
     ? undefined
     : limit({ milliseconds: timeoutMilliseconds, signal }, () => aborter.abort());
-  try {
+  const exchange = async (): Promise<{ status: number; answer: Bytes }> => {
     const response = await platform.fetch(url, {
       method: "POST",
       headers: { "content-type": "application/cbor", ...bearer },
       body,
-      signal: isTimed ? (signal as AbortSignal) : aborter.signal,
+      get signal() {
+        return aborter.signal;
+      },
     });
     return { status: response.status, answer: new Uint8Array(await response.arrayBuffer()) };
+  };
+  try {
+    return await aborter.race(exchange());
   } catch (cause) {
     if (signal?.aborted) throw cancelledError({ write, cause: signal.reason });
-    if (aborter.signal.aborted) throw deadlineError({ write, cause });
+    if (aborter.isAborted) throw deadlineError({ write, cause });
     const outcome = write && !neverSent(cause) ? "unknown" : "none";
     throw new RpcError("unavailable", messageOf(cause), { outcome, cause });
   } finally {

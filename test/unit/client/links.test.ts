@@ -274,6 +274,17 @@ test.each([
   expect(error.message).toContain(`HTTP ${status}: because of this`);
 });
 
+test("a POST times out even if fetch ignores its signal, which is aborted when read later", async () => {
+  const inits: { signal: AbortSignal }[] = [];
+  const fetch = (_: string, init: { signal: AbortSignal }): Promise<never> => {
+    inits.push(init);
+    return new Promise(() => undefined);
+  };
+  const store = open({ transport: "post", platform: { ...memoryPlatform({}), fetch } });
+  await failureOf(store.get("k", { timeoutMilliseconds: 50 }));
+  expect(new Set(inits.map(({ signal }) => signal.aborted))).toEqual(new Set([true]));
+});
+
 test("a service binding that refuses an upgrade says why", async () => {
   const refusal = Response.json({ title: "present a token" }, { status: 401 });
   const fetcher = { fetch: () => Promise.resolve(refusal) };

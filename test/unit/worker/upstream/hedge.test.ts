@@ -37,7 +37,7 @@ class Peer {
   aborted = 0;
   #settle: { resolve: (value: string) => void; reject: (error: Error) => void }[] = [];
 
-  readonly ask = (signal: AbortSignal): Promise<string> => {
+  readonly ask = ({ signal }: { signal: AbortSignal }): Promise<string> => {
     this.asked += 1;
     return new Promise((resolve, reject) => {
       const waiting = { resolve, reject };
