@@ -3,6 +3,7 @@
  * it starts Node, because changing V8's flags in a running VM is unsafe. `QUORATE_TUNING=off` turns them all off, and
  * a flag or variable that the operator has set keeps its value.
  */
+import { availableParallelism } from "node:os";
 
 /**
  * Limits the young generation to twice 16 MiB instead of twice 64. That saves 100 MB under writes, at the same CPU time
@@ -29,6 +30,18 @@ const INTERNAL_FLAGS = {
   ],
 };
 
+/** Node's default number of V8's background threads, whatever the number of cores. */
+const V8_THREADS = 4;
+
+/**
+ * Leaves one core to the main thread. Otherwise V8's collector and compilers take every core in bursts, and the
+ * event loop and the log's writes wait for one: on two cores, that adds half to the p99 under load.
+ */
+function threadFlags() {
+  const threads = Math.max(1, availableParallelism() - 1);
+  return threads < V8_THREADS ? [`--v8-pool-size=${threads}`] : [];
+}
+
 /** glibc creates up to eight arenas per core, and each keeps the pages that LMDB has freed. */
 const ENVIRONMENT = { MALLOC_ARENA_MAX: "2" };
 
@@ -41,7 +54,7 @@ export function tuning({ nodeMajor, execArgv, env }) {
   if (setting === "off") return { flags: [], env };
   if (setting !== "on") throw new Error(`QUORATE_TUNING is "${setting}"; expected "on" or "off"`);
   const given = [...execArgv, ...(env["NODE_OPTIONS"] ?? "").split(/\s+/)].map(flagName);
-  const wanted = [...FLAGS, ...(INTERNAL_FLAGS[nodeMajor] ?? [])];
+  const wanted = [...FLAGS, ...threadFlags(), ...(INTERNAL_FLAGS[nodeMajor] ?? [])];
   return {
     flags: wanted.filter((flag) => !given.includes(flagName(flag))),
     env: { ...ENVIRONMENT, ...env },

@@ -14,6 +14,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -106,6 +107,8 @@ describe("tuning", () => {
     const member = await settings({ args: ["--name", "m1"] });
     expect(member).toContain("--max-semi-space-size=16");
     expect(member).toContain("--heap-growing-percent=50");
+    const threads = Math.max(1, availableParallelism() - 1);
+    expect(member.includes(`--v8-pool-size=${threads}`)).toBe(threads < 4);
     expect(member.at(-1)).toBe("2");
     expect(await settings({ args: ["get", "k"] })).toEqual(["undefined"]);
   });

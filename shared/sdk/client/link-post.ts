@@ -90,7 +90,7 @@ const HTTP_STATUSES: Readonly<Record<number, StatusName>> = {
 };
 
 /** Converts an HTTP status other than 200 or 101 to an `RpcError`. */
-export function httpError(status: number, text: string, outcome: Outcome = "none"): RpcError {
+function httpError(status: number, text: string, outcome: Outcome = "none"): RpcError {
   const other = status >= 500 ? "unavailable" : "failedPrecondition";
   return new RpcError(HTTP_STATUSES[status] ?? other, text, { outcome });
 }
