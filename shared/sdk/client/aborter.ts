@@ -1,6 +1,6 @@
 /**
- * An `AbortController` that creates its signal on first use. In workerd, a signal with one listener
- * costs about 5 % of the edge's CPU time for a request, and an RPC to a Durable Object takes none.
+ * An `AbortController` that creates its signal on first use. An RPC to a Durable Object takes no
+ * signal, and in workerd an unused one costs about 2 % of the CPU time of a request.
  */
 export class Aborter {
   isAborted = false;

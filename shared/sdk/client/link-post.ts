@@ -133,6 +133,7 @@ async function post(
       method: "POST",
       headers: { "content-type": "application/cbor", ...bearer },
       body,
+      // A transport that can't abort doesn't read this, and `race` ends the wait for it.
       get signal() {
         return aborter.signal;
       },
