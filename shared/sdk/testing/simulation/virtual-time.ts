@@ -45,7 +45,8 @@ export class World {
   /** Schedules `run` after a delay, and returns a function that cancels it. */
   schedule(milliseconds: number, run: () => void): () => void {
     const microseconds = Math.round((this.now + Math.max(0, milliseconds)) * 1000);
-    const event: Scheduled = { time: microseconds / 1000, run };
+    // `run` may have stopped between two microseconds, and rounding must not move an event before that.
+    const event: Scheduled = { time: Math.max(this.now, microseconds / 1000), run };
     this.#scheduled += 1;
     const place = this.#scheduled % EVENTS_PER_MICROSECOND;
     this.#queue.push(microseconds * EVENTS_PER_MICROSECOND + place, event);
