@@ -12,7 +12,9 @@ import { Shipper } from "./shipper.ts";
 
 /** How long a graceful shutdown waits for the last upload. A member has 1.4 s for all of it. */
 const FLUSH_MILLISECONDS = 700;
-const FLUSH_SEGMENTS_MAX = 8;
+/** The bound of that upload, whose segments are all in memory at once. */
+const FLUSH_BYTES_MAX = 32 * 1024 * 1024;
+const UNFLUSHED = "the last writes are not in the backup until a leader runs again";
 
 export class ContinuousBackup {
   readonly #onBehind: () => void;
@@ -83,14 +85,17 @@ export class ContinuousBackup {
     const { objectBytes } = this.#settings.sizes ?? BACKUP_SIZES;
     const archive = openArchive(this.#settings, host, new Deadlines(host, FLUSH_MILLISECONDS));
     let from = position;
-    for (let count = 0; count < FLUSH_SEGMENTS_MAX && from.index < newest.index; count += 1) {
+    for (let bytes = 0; bytes < FLUSH_BYTES_MAX && from.index < newest.index;) {
       const { segment, pieces } = this.#backlog.cut(from, objectBytes);
       from = { ...from, ...segment };
+      for (const piece of pieces) bytes += piece.length;
       const written = archive.write(segmentName(segment), ...pieces).catch((error: unknown) => {
-        const text = "the last writes are not in the backup until a leader runs again";
-        host.report("warn", text, { error: messageOf(error) });
+        host.report("warn", UNFLUSHED, { error: messageOf(error) });
       });
       this.#awaitAtStop(written);
+    }
+    if (from.index < newest.index) {
+      host.report("warn", UNFLUSHED, { entries: newest.index - from.index });
     }
   }
 

@@ -43,7 +43,7 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
   ]),
   mutant("noLastUpload", "a graceful shutdown leaves the last writes out", CALM, [
     "continuous-backup.ts",
-    "count < FLUSH_SEGMENTS_MAX",
+    "bytes < FLUSH_BYTES_MAX",
     "false",
   ]),
   mutant("restoresLaterWrites", "a restore by time applies whole segments", CALM, [
