@@ -1,4 +1,5 @@
 /** A simulated cluster with clients, whose members back up to a faulty bucket. */
+import type { Bucket } from "../../../shared/peer/backup/bucket.ts";
 import type { BackupSettings } from "../../../shared/peer/backup/settings.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
@@ -52,7 +53,15 @@ export class BackedUpCluster {
       onDemand: false,
     });
     this.cluster.configure = (process) => {
-      const bucket = this.bucket.seenBy(process);
+      const seen = this.bucket.seenBy(process);
+      const bucket: Bucket = {
+        ...seen,
+        put: (name, bytes) => {
+          // A member may upload a write and stop before the next look.
+          this.#look();
+          return seen.put(name, bytes);
+        },
+      };
       const backup: BackupSettings = { bucket, retentionMilliseconds, sizes };
       return { backup, catchUpBytes };
     };
@@ -141,10 +150,14 @@ export class BackedUpCluster {
   }
 
   #look(): void {
-    for (const { peer } of this.cluster.members) {
-      const status = peer?.services.maintenance.status(OWN_CALL);
-      if (status)
-        this.spawn(status.then(({ header }) => this.auditor.sawRevision(header.revision)));
+    for (const { peer, process } of this.cluster.members) {
+      peer?.services.maintenance.status(OWN_CALL).then(
+        ({ header }) => this.auditor.sawRevision(header.revision),
+        (error: unknown) => {
+          // The member may crash in the same event, before it responds.
+          if (process?.alive === true) this.world.fail(String((error as Error).stack));
+        },
+      );
     }
   }
 

@@ -72,7 +72,8 @@ async function bucketFaults(world: World): Promise<Run> {
   bucket.state = world.prng.pick(["healthy", "full"]);
   await run.write(5000);
   bucket.state = world.prng.pick(["down", "full", "hangs"]);
-  const { operations } = await run.write(6000);
+  // A lease's client may still send a request after this, which would be in flight at the check.
+  const operations = [...(await run.write(6000)).operations];
   await world.run(world.now + 500);
   const failed = operations.filter(({ outcome }) => outcome === "unknown");
   if (failed.length > 0) world.fail(`${failed.length} requests failed while the bucket did`);
