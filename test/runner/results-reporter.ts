@@ -43,6 +43,10 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     ...[...module.errors(), ...unhandled].map(firstLine),
   ];
   if (failures.length === 0 && !module.ok()) failures.push("failed outside its tests");
+  const reasons = [...module.children.allTests("failed")].flatMap((test) => {
+    const [error] = test.result().errors ?? [];
+    return error === undefined ? [] : [[test.fullName, firstLine(error)] as const];
+  });
   const { collectDuration, duration } = module.diagnostic();
   return {
     file: relative(ROOT, module.moduleId).replaceAll("\\", "/"),
@@ -50,6 +54,7 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     passed: tests("passed").length,
     skipped: tests("skipped").length,
     failures,
+    reasons: Object.fromEntries(reasons),
   };
 }
 

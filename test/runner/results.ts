@@ -8,6 +8,8 @@ export interface FileResult {
   readonly skipped: number;
   /** The full titles of the failed tests, and a line for each error outside a test. */
   readonly failures: readonly string[];
+  /** The first line of each failed test's error, by title. It may name the seed of a random test. */
+  readonly reasons?: Readonly<Record<string, string>>;
   /** The failures of the first run, if the file passed its second. */
   readonly flaky?: readonly string[];
 }
@@ -55,7 +57,7 @@ export async function repeatFailures(
       mayRepeat({ file, source: host.readSource(file), failedTitles: failures });
     const again = isRepeated ? await host.runAlone(file) : [];
     const second = again.some(hasFailed) ? undefined : again.find((each) => each.file === file);
-    final.push(second === undefined ? first : { ...second, flaky: failures });
+    final.push(second === undefined ? first : { ...second, flaky: describeFailures(first) });
   }
   return final;
 }
@@ -77,10 +79,16 @@ export function summary(results: readonly FileResult[]): string {
     "Slowest files:",
     ...slowest.map(({ file, seconds }) => `${seconds.toFixed(0).padStart(6)} s  ${file}`),
     "",
-    ...results.flatMap(({ file, flaky = [] }) => flaky.map((title) => `FLAKY ${file}: ${title}`)),
-    ...results.flatMap(({ file, failures }) => failures.map((title) => `FAILED ${file}: ${title}`)),
+    ...results.flatMap(({ file, flaky = [] }) => flaky.map((text) => `FLAKY ${file}: ${text}`)),
+    ...results.flatMap((result) =>
+      describeFailures(result).map((text) => `FAILED ${result.file}: ${text}`),
+    ),
     `${passed} passed, ${failed} failed, ${skipped} skipped`,
   ].join("\n");
+}
+
+function describeFailures({ failures, reasons = {} }: FileResult): string[] {
+  return failures.map((title) => (reasons[title] ? `${title}: ${reasons[title]}` : title));
 }
 
 function hasFailed(result: FileResult): boolean {

@@ -1,9 +1,8 @@
 /** Whole clusters of production members in a simulated world: regressions first, then fresh seeds. */
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { replayCommand } from "./command-line.ts";
-import { runPool } from "./pool.ts";
-import type { SimulationOptions, SimulationResult } from "./simulation.ts";
+import { expectClean, freshRuns, total } from "./expect-clean.ts";
+import type { SimulationOptions } from "./simulation.ts";
 
 const FRESH_SEEDS = 200;
 
@@ -18,24 +17,6 @@ const regressions = readdirSync(folder).map((name) => ({
   name,
   ...(JSON.parse(readFileSync(new URL(name, folder), "utf8")) as Regression),
 }));
-
-/** Runs them all; fails with the commands that replay those that failed. */
-async function expectClean(runs: readonly SimulationOptions[]): Promise<SimulationResult[]> {
-  const bySeed = new Map(runs.map((run) => [run.seed, run]));
-  const results: SimulationResult[] = [];
-  await runPool(runs, {
-    ended: (result) => {
-      results.push(result);
-      return false;
-    },
-  });
-  const failed = results.flatMap(({ seed, failure }) =>
-    failure === undefined ? [] : [`${failure}\n${replayCommand(bySeed.get(seed) ?? { seed })}`],
-  );
-  expect(failed).toEqual([]);
-  expect(results.length).toBe(runs.length);
-  return results;
-}
 
 describe("regressions", () => {
   test.each(regressions)("$name stays fixed", async (each) => {
@@ -54,12 +35,7 @@ test("one seed twice gives one trace, another seed another", async () => {
 });
 
 test("fresh seeds: faults, then healing, then progress and clean histories", async () => {
-  const first = Math.floor(Math.random() * 1_000_000) * 1000;
-  process.stdout.write(`simulation: ${FRESH_SEEDS} seeds from ${first} on\n`);
-  const runs = Array.from({ length: FRESH_SEEDS }, (_, place) => ({ seed: first + place }));
-  const results = await expectClean(runs);
-  const sum = (name: string): number =>
-    results.reduce((total, { figures }) => total + (figures[name] ?? 0), 0);
+  const results = await expectClean(freshRuns(FRESH_SEEDS));
   // Faults that never happen would prove nothing.
   const counted = [
     "acknowledged",
@@ -75,8 +51,8 @@ test("fresh seeds: faults, then healing, then progress and clean histories", asy
     "ended",
   ];
   for (const name of counted) {
-    expect(sum(name), name).toBeGreaterThan(0);
+    expect(total(results, name), name).toBeGreaterThan(0);
   }
   // Progress isn't required of these runs, so they must be rare.
-  expect(sum("orphaned")).toBeLessThan(FRESH_SEEDS / 30);
+  expect(total(results, "orphaned")).toBeLessThan(FRESH_SEEDS / 30);
 });

@@ -96,6 +96,13 @@ describe("a failed file", () => {
     ]);
   });
 
+  test("is printed with its error, which may have the only record of a seed", async () => {
+    const first = [{ ...failedResult(FILE, "works"), reasons: { works: "seed 7 fails" } }];
+    const line = `${FILE}: works: seed 7 fails\n`;
+    expect(summary(first)).toContain(`FAILED ${line}`);
+    expect(summary((await repeat(first, [passing(FILE)])).results)).toContain(`FLAKY ${line}`);
+  });
+
   test.each([
     ["fails again", [failedResult(FILE, "another test")]],
     ["passes while vitest fails", [passing(FILE), failedResult(NO_FILE, "exited with code 1")]],
