@@ -15,7 +15,6 @@ import { projectRoot } from "./modern-node.js";
  */
 const OPTIONS = {
   absWorkingDir: projectRoot,
-  entryPoints: ["node-runner/main.ts"],
   bundle: true,
   write: false,
   metafile: true,
@@ -54,8 +53,8 @@ export function buildOnce(options) {
 }
 
 /** Returns the bundle's text and the paths of its input files. */
-export function bundle() {
-  const { outputFiles, metafile } = buildOnce(OPTIONS);
+export function bundle(entryPoint = "node-runner/main.ts") {
+  const { outputFiles, metafile } = buildOnce({ ...OPTIONS, entryPoints: [entryPoint] });
   return { text: outputFiles[0].text, paths: Object.keys(metafile.inputs) };
 }
 
