@@ -5,7 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import type { ConnectionOptions } from "node:tls";
 import { WebSocket } from "ws";
-import { responseError } from "../shared/sdk/client/link-post.ts";
+import { ResponseError } from "../shared/sdk/client/link-post.ts";
 import type { SocketLike } from "../shared/sdk/client/platform.ts";
 
 /** The default close timeout would keep a program alive for 30 s after a member goes silent. */
@@ -20,7 +20,7 @@ export function openLinkSocket(url: string, tls: ConnectionOptions = {}): Socket
   const socket = new WebSocket(url, { ...tls, ...SOCKET_OPTIONS });
   socket.once("unexpected-response", (_request, response) => {
     void readRefusal(response).then((body) => {
-      socket.emit("error", responseError("the server", response.statusCode ?? 0, body));
+      socket.emit("error", new ResponseError("the server", response.statusCode ?? 0, body));
       socket.terminate();
     });
   });

@@ -7,7 +7,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { responseError } from "../../shared/sdk/client/link-post.ts";
+import { ResponseError } from "../../shared/sdk/client/link-post.ts";
 import { executablePath, isCheckout, packageRoot } from "../package-root.ts";
 import { onParentGone } from "../parent-pipe.ts";
 import { readLocalSecrets } from "../project/local-secrets.ts";
@@ -243,7 +243,7 @@ async function checkSettings(edge: EdgeLaunch): Promise<void> {
   if (response === undefined) throw new Error("the edge has started, but doesn't respond");
   const { status, body } = response;
   if (status === 200 || status === UNAUTHORIZED) return;
-  const { message } = responseError("the edge", status, utf8(body));
+  const { message } = new ResponseError("the edge", status, utf8(body));
   throw new Error(`${message}\nIts settings are in .dev.vars, or else in .env and .env.local.`);
 }
 

@@ -2,6 +2,7 @@
  * The client interface that every command uses, in etcd's messages. `member-client.ts` implements it
  * for members and `edge-client.ts` for an edge. Every failure is an `RpcError`.
  */
+import { ResponseError } from "../../../shared/sdk/client/link-post.ts";
 import type { HttpRequest, HttpResult } from "./http-request.ts";
 import type {
   MethodName,
@@ -32,10 +33,13 @@ export type LinkPut = RequestOf<"put"> & { readonly ttl?: number };
 
 /** The writes that can do more over Quorate's link than in etcd's API. */
 export interface Link {
-  /** True if the last request got a 404: the server has no link, as etcd doesn't. */
-  readonly isMissing: boolean;
   put(request: LinkPut): Promise<ReplyOf<"put">>;
   txn(request: RequestOf<"txn">): Promise<ReplyOf<"txn">>;
+}
+
+/** True if a call on a link failed because the server has none, as etcd doesn't. */
+export function isLinkMissing(error: unknown): boolean {
+  return error instanceof ResponseError && error.httpStatus === 404;
 }
 
 /** Leaving the `for await` loop cancels the watch. */

@@ -8,7 +8,6 @@ import { EMPTY } from "../../../shared/base/bytes.ts";
 import type * as store from "../../../shared/base/key-value.ts";
 import type { Caller, WatchHandle } from "../../../shared/sdk/client/caller.ts";
 import { Endpoints } from "../../../shared/sdk/client/endpoints.ts";
-import type { FetchLike } from "../../../shared/sdk/client/platform.ts";
 import { PostCaller } from "../../../shared/sdk/client/post-caller.ts";
 import type { Token } from "../../../shared/sdk/client/token.ts";
 import { WriteLanes } from "../../../shared/sdk/client/write-lanes.ts";
@@ -48,19 +47,13 @@ export class LinkClient implements Link {
   readonly #methods: Methods;
   #clusterId = 0n;
   #memberId = 0n;
-  isMissing = false;
 
   constructor({ endpoints, tls, token, callMilliseconds }: LinkOptions) {
     const platform = platformWith(tls);
-    const fetch: FetchLike = async (url, init) => {
-      const response = await platform.fetch(url, init);
-      this.isMissing = response.status === 404;
-      return response;
-    };
     this.#caller = new PostCaller({
       lanes: new WriteLanes((count) => platform.randomBytes(count)),
       endpoints: new Endpoints(endpoints.map(urlOf)),
-      platform: { ...platform, fetch },
+      platform,
       role: "client",
       token,
       timeoutMilliseconds: callMilliseconds,

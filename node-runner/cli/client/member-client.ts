@@ -69,7 +69,7 @@ const REQUIRE_LEADER: Metadata = [["hasleader", "true"]];
 
 const refuseLink = (): Promise<never> =>
   Promise.reject(new RpcError("unimplemented", "commands don't use /link over a Unix socket"));
-const NO_LINK: Link = { isMissing: false, put: refuseLink, txn: refuseLink };
+const NO_LINK: Link = { put: refuseLink, txn: refuseLink };
 
 interface Policy {
   /** Sending it twice does no harm. */

@@ -4,6 +4,7 @@
  * leases instead.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
+import { isLinkMissing } from "./cluster-client.ts";
 import type { ClusterClient, Link } from "./cluster-client.ts";
 
 export class TtlWrites {
@@ -33,7 +34,7 @@ export class TtlWrites {
       if (!(error instanceof RpcError) || error.outcome === "unknown") throw error;
       this.#hasFailed = true;
       const result = await byLease();
-      if (!link.isMissing) {
+      if (!isLinkMissing(error)) {
         this.#warn(
           `Warning: the TTL is a lease, which a new leader starts again, because /link failed: ${error.message}\n`,
         );

@@ -6,6 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { isLinkMissing } from "../client/cluster-client.ts";
 import type { ClusterClient } from "../client/cluster-client.ts";
 import { METHODS } from "../client/messages.ts";
 import type { Reply, ReplyOf, RequestOf } from "../client/messages.ts";
@@ -244,7 +245,7 @@ async function putWithDurableTtl(
   } catch (cause) {
     if (!(cause instanceof RpcError)) throw cause;
     const isRefused = cause.code === "invalidAuthToken";
-    if (!isRefused && !link.isMissing && cause.status !== "unimplemented") throw cause;
+    if (!isRefused && !isLinkMissing(cause) && cause.status !== "unimplemented") throw cause;
     const need = isRefused ? "the members' secret (--token) or a user" : "a Quorate member or edge";
     const advice = `--durable-ttl uses /link, which needs ${need}. --ttl works without it.`;
     throw new CommandFailure(`${cause.message}\n${advice}`, EXIT.failed, { cause });

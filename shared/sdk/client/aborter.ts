@@ -3,7 +3,6 @@
  * signal, and in workerd an unused one costs about 2 % of the CPU time of a request.
  */
 export class Aborter {
-  isAborted = false;
   #controller: AbortController | undefined;
   #reject: ((reason: unknown) => void) | undefined;
 
@@ -11,8 +10,11 @@ export class Aborter {
     return (this.#controller ??= new AbortController()).signal;
   }
 
+  get isAborted(): boolean {
+    return this.#controller?.signal.aborted ?? false;
+  }
+
   abort(reason?: unknown): void {
-    this.isAborted = true;
     (this.#controller ??= new AbortController()).abort(reason);
     this.#reject?.(this.signal.reason);
   }

@@ -5,7 +5,7 @@
 import { EMPTY } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import * as LIMITS from "../../base/link-limits.ts";
-import { responseError } from "./link-post.ts";
+import { ResponseError } from "./link-post.ts";
 import { within } from "./platform.ts";
 import type { ClientPlatform, ResponseLike, SocketLike } from "./platform.ts";
 
@@ -38,7 +38,7 @@ export function fetcherPlatform(fetcher: Fetcher): Pick<ClientPlatform, "fetch" 
       const response = await fetcher.fetch(url.replace(/^ws/, "http"), init);
       const { webSocket, status } = response;
       if (!webSocket) {
-        const refusal = (body = EMPTY): Error => responseError("the edge", status, body);
+        const refusal = (body = EMPTY): Error => new ResponseError("the edge", status, body);
         const bounds = { milliseconds: LIMITS.clientConnectMilliseconds };
         const body = await within(response.arrayBuffer(), bounds, () => refusal());
         throw refusal(new Uint8Array(body));

@@ -16,7 +16,7 @@ import { closedError, decodeReplies, errorOf } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
 import { postUrl } from "./endpoints.ts";
 import type { CallerOptions } from "./link-caller.ts";
-import { responseError } from "./link-post.ts";
+import { ResponseError } from "./link-post.ts";
 import { limit } from "./platform.ts";
 import { withToken } from "./token.ts";
 
@@ -60,7 +60,7 @@ export class EventLink {
       });
       const { status, body } = response as typeof response & { body: { getReader(): ChunkReader } };
       if (status === 200) return body.getReader();
-      throw responseError(endpoint, status, new Uint8Array(await response.arrayBuffer()));
+      throw new ResponseError(endpoint, status, new Uint8Array(await response.arrayBuffer()));
     }).catch((error: unknown) => {
       throw this.#failure(endpoint, error);
     });

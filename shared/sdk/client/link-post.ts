@@ -51,7 +51,7 @@ export async function postFrames(
   checkSize(body.length);
   const { status, answer } = await post(platform, postUrl(endpoint), { ...options, body });
   const outcome = write && mayHaveArrived(status) ? "unknown" : "none";
-  if (status !== 200) throw responseError(endpoint, status, answer, outcome);
+  if (status !== 200) throw new ResponseError(endpoint, status, answer, outcome);
   const replies = decodeReplies(endpoint, answer, outcome);
   for (const frame of replies) {
     if (frame.kind === "bye") throw errorOf(frame.failure);
@@ -89,20 +89,16 @@ const HTTP_STATUSES: Readonly<Record<number, StatusName>> = {
   429: "resourceExhausted",
 };
 
-/** Converts an HTTP status other than 200 or 101 to an `RpcError`. */
-function httpError(status: number, text: string, outcome: Outcome = "none"): RpcError {
-  const other = status >= 500 ? "unavailable" : "failedPrecondition";
-  return new RpcError(HTTP_STATUSES[status] ?? other, text, { outcome });
-}
+/** The error of a response whose status is neither 200 nor 101. */
+export class ResponseError extends RpcError {
+  readonly httpStatus: number;
 
-/** Converts a response with a status other than 200 to an `RpcError`. */
-export function responseError(
-  endpoint: string,
-  status: number,
-  body: Bytes,
-  outcome?: Outcome,
-): RpcError {
-  return httpError(status, `${endpoint} responded with HTTP ${status}${reasonOf(body)}`, outcome);
+  constructor(endpoint: string, status: number, body: Bytes, outcome: Outcome = "none") {
+    const other = status >= 500 ? "unavailable" : "failedPrecondition";
+    const text = `${endpoint} responded with HTTP ${status}${reasonOf(body)}`;
+    super(HTTP_STATUSES[status] ?? other, text, { outcome });
+    this.httpStatus = status;
+  }
 }
 
 /** Extracts the title of a problem+json body, as members and edges send it. */
