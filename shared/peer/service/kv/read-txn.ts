@@ -16,20 +16,40 @@ import type { ServiceContext } from "../context.ts";
 export function openReadTxn(
   op: TxnOp,
   context: ServiceContext,
-  { takerAt }: TxnOptions,
+  options: TxnOptions,
 ): Cursor<TxnAnswer> {
-  const { store, counts } = context.state;
-  const header = context.header();
-  const revisions = { revision: store.revision, compactRevision: store.compactRevision };
-  /** The bytes of the finished ranges, and with those of the current one. */
-  let [bytesBefore, heldBytes] = [0, 0];
-  const fits = ({ keys, bytes }: Gathered): boolean => {
-    heldBytes = bytesBefore + bytes + keys * KEY_VALUE_OVERHEAD_BYTES;
-    return bytesBefore === 0 || !isTooLarge(heldBytes, context);
-  };
+  const txn = new ReadTxn(op, context, options);
+  return context.state.store.openReads(
+    (reader, meter) => txn.read(reader, meter),
+    () => txn.heldBytes,
+  );
+}
 
-  function* read(reader: SteppedReader, meter: StepMeter): Steps<TxnAnswer> {
-    const path = yield* decidePath(op, reader, meter);
+/**
+ * This is a class because V8 gives each generator closure a prototype and hidden classes of its own.
+ * Creating and collecting those would cost about as much as a small transaction's reads.
+ */
+class ReadTxn {
+  readonly #op: TxnOp;
+  readonly #context: ServiceContext;
+  readonly #options: TxnOptions;
+  /** The bytes of the finished ranges. */
+  #bytesBefore = 0;
+  /** The bytes of the finished ranges and of the current one. */
+  heldBytes = 0;
+
+  constructor(op: TxnOp, context: ServiceContext, options: TxnOptions) {
+    this.#op = op;
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /** Its first step must run at the revision at which `reader` was opened. */
+  *read(reader: SteppedReader, meter: StepMeter): Steps<TxnAnswer> {
+    const { store, counts } = this.#context.state;
+    const header = this.#context.header();
+    const revisions = { revision: store.revision, compactRevision: store.compactRevision };
+    const path = yield* decidePath(this.#op, reader, meter);
     const ranges = chosenOps(path).map((range) => {
       assert(range.kind === "range", "a transaction that only reads has only ranges");
       const code = refusedRevision(range, revisions);
@@ -38,18 +58,22 @@ export function openReadTxn(
     });
     counts.ranges += ranges.length;
     counts.transaction(ranges.length);
+    const fits = (gathered: Gathered): boolean => this.#fits(gathered);
     const results: OpResult[] = [];
     for (const [position, range] of ranges.entries()) {
-      const taker = range.rangeEnd.length === 0 ? undefined : takerAt?.(position);
+      const taker = range.rangeEnd.length === 0 ? undefined : this.#options.takerAt?.(position);
       const result = yield* reader.readRange(range, { meter, taker, fits });
-      if (result === undefined) throw tooLarge(context);
+      if (result === undefined) throw tooLarge(this.#context);
       results.push({ kind: "range", revision: header.revision, result });
-      bytesBefore = heldBytes;
+      this.#bytesBefore = this.heldBytes;
     }
     return { header, succeeded: path.succeeded, results };
   }
 
-  return store.openReads(read, () => heldBytes);
+  #fits({ keys, bytes }: Gathered): boolean {
+    this.heldBytes = this.#bytesBefore + bytes + keys * KEY_VALUE_OVERHEAD_BYTES;
+    return this.#bytesBefore === 0 || !isTooLarge(this.heldBytes, this.#context);
+  }
 }
 
 /** One range may return the whole store. A transaction must not multiply that. */
