@@ -62,6 +62,12 @@ export class Outbox {
     this.#afterDurable = this.#afterDurable.filter((message) => message.type !== "appendReply");
   }
 
+  /** Makes all queued messages wait for the log, except snapshots, which name the current state. */
+  holdUntilDurable(): void {
+    this.#afterDurable.unshift(...this.#now.filter(({ type }) => type !== "snapshot"));
+    this.#now = this.#now.filter(({ type }) => type === "snapshot");
+  }
+
   take(): readonly Message[] {
     if (this.#now.length === 0) return NO_MESSAGES;
     const messages = this.#now;

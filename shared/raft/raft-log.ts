@@ -229,6 +229,12 @@ export class RaftLog {
     return entries;
   }
 
+  /** The committed entries after `index` that have not been handed out yet. */
+  backlogAfter(index: number): readonly Entry[] {
+    const first = Math.max(index, this.#applying) + 1;
+    return first > this.#commit ? NO_ENTRIES : this.slice(first, this.#commit + 1, Infinity);
+  }
+
   /** The state machine holds all entries up to `index`. */
   appliedTo(index: number): void {
     assert(index <= this.#applying, "applied {}, handed out up to {}", index, this.#applying);

@@ -82,6 +82,8 @@ const NO_READ_STATES: readonly ReadState[] = [];
 class Raft implements RaftNode {
   readonly #core: Core;
   #sequence = 0;
+  /** The last batch whose commit index covers a membership change; 0 once it is durable. */
+  #changeSequence = 0;
   /** The states as they were last handed out. */
   #hardState: HardState;
   #softState: SoftState;
@@ -183,6 +185,10 @@ class Raft implements RaftNode {
     return lacking.length > 0;
   }
 
+  get isSyncingMembership(): boolean {
+    return this.#changeSequence > 0;
+  }
+
   tellCommit(): void {
     tellCommit(this.#core);
   }
@@ -209,6 +215,7 @@ class Raft implements RaftNode {
     if (core.replicationDue) replicate(core);
     this.#sequence += 1;
     const termOrVoteChanged = this.#termOrVoteChanged;
+    const commitBefore = this.#hardState.commit;
     const hardState = this.#takeHardState();
     const entries = core.log.takeEntries();
     const snapshot = core.log.takeSnapshot();
@@ -222,9 +229,13 @@ class Raft implements RaftNode {
     }
     assertAfterSnapshot(entries, snapshot);
     const committed = this.#takeCommitted();
-    // A removed member may be gone for good when this one recovers from a crash. So the commit
-    // index is synced: this member must not need the other's vote to learn it again.
-    const changesMembers = committed.some(({ kind }) => kind === "membership");
+    // A removed member may be gone for good when this one recovers from a crash, so this one must
+    // not need its vote to learn the commit index again. That index is therefore synced, and before
+    // any message leaves that could tell the removed member to go.
+    const changesMembers =
+      committed.some(isMembership) || core.log.backlogAfter(commitBefore).some(isMembership);
+    if (changesMembers) this.#changeSequence = this.#sequence;
+    if (this.isSyncingMembership) core.outbox.holdUntilDurable();
     return {
       sequence: this.#sequence,
       softState: this.#takeSoftState(),
@@ -241,6 +252,7 @@ class Raft implements RaftNode {
 
   persisted(sequence: number): void {
     assert(sequence <= this.#sequence, "persisted {}, handed out {}", sequence, this.#sequence);
+    if (sequence >= this.#changeSequence) this.#changeSequence = 0;
     const claim = this.#core.log.persisted(sequence);
     if (claim === undefined) return;
     ownVoteDurable(this.#core, claim);
@@ -501,6 +513,10 @@ class Raft implements RaftNode {
     this.#softState = { role, leader };
     return this.#softState;
   }
+}
+
+function isMembership({ kind }: Entry): boolean {
+  return kind === "membership";
 }
 
 function assertAfterSnapshot(entries: readonly Entry[], snapshot: SnapshotMark | undefined): void {

@@ -184,7 +184,7 @@ export interface Ready {
   readonly messages: readonly Message[];
   /**
    * May leave only once this batch's writes and all earlier ones are durable: votes and
-   * acknowledgements.
+   * acknowledgements, and all but snapshots while `isSyncingMembership`.
    */
   readonly messagesAfterDurable: readonly Message[];
   /**
@@ -343,6 +343,11 @@ export interface RaftNode {
   readonly heldCommit: number;
   /** Sends the held commits up to `index`. Returns false if all members know them already. */
   releaseCommits(index: number): boolean;
+  /**
+   * True until the commit of a membership change is durable here. A crash would undo the change, so
+   * a removed member must not be sent away yet.
+   */
+  readonly isSyncingMembership: boolean;
   /** Tells the voters the commit index. A removed member calls this before it exits. */
   tellCommit(): void;
   /**

@@ -157,7 +157,7 @@ export const MUTANTS: readonly Mutant[] = [
           "    if (message.term <= core.term || this.#enterTermOf(message)) this.#dispatch(message);",
       },
     ],
-    seedsFrom: 2,
+    seedsFrom: 3,
     seedsMax: 60,
   },
   {
@@ -302,7 +302,7 @@ export const MUTANTS: readonly Mutant[] = [
     else inFlight.waiters = [...inFlight.waiters, { owner, deadline }];`,
       },
     ],
-    seedsFrom: 1010,
+    seedsFrom: 1049,
     seedsMax: 200,
   },
   {

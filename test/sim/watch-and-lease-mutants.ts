@@ -119,7 +119,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
       },
     ],
     ttl: true,
-    seedsFrom: 79,
+    seedsFrom: 91,
     seedsMax: 60,
   },
   {

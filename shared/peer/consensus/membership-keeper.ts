@@ -76,7 +76,8 @@ export class MembershipKeeper {
   }
 
   ticked(now: number): void {
-    const gone = [...this.#leaving].filter(([, { until }]) => until <= now);
+    const { isSyncingMembership } = this.#parts.consensus.raft;
+    const gone = [...this.#leaving].filter(([, { until }]) => until <= now && !isSyncingMembership);
     for (const [id] of gone) this.#leaving.delete(id);
     if (gone.length > 0) this.#tellTransport();
     this.#leadIfAlone();

@@ -366,6 +366,45 @@ describe("reads, transfer and members", () => {
     expect(raft.status().lastIndex).toBe(1);
   });
 
+  describe.each([
+    ["the leader", "1", "2"],
+    ["the follower", "2", "1"],
+  ])("thesis 4.2.2: of two voters, %s is removed", (_, removed, remaining) => {
+    /** Runs until the removed voter may exit. The other flushes the commit only if all wait for it. */
+    function removal(backlog: readonly string[]): Cluster {
+      const cluster = new Cluster({ voters: 2, tuning: { committedBytesMax: 8 } });
+      cluster.elect("1");
+      const [gone, left] = [cluster.host(removed), cluster.host(remaining)];
+      const change = { kind: "membership", data: encodeChange(`remove:${removed}`) } as const;
+      cluster.host("1").raft.propose([...backlog.map(command), change]);
+      const { lastIndex } = cluster.host("1").raft;
+      const mayExit = () => gone.raft.role !== "leader" && gone.appliedIndex === lastIndex;
+      for (let round = 0; round < 100 && !mayExit(); round += 1) {
+        const isStuck = cluster.parcels.length === 0 && !left.raft.hasReady();
+        if (isStuck || left.raft.status().commit < lastIndex) left.flush();
+        if (left.raft.hasReady()) left.process();
+        cluster.deliver();
+        while (gone.raft.hasReady()) gone.process();
+        gone.flush();
+      }
+      expect(mayExit()).toBe(true);
+      return cluster;
+    }
+
+    test.each([
+      ["alone", []],
+      ["behind entries that wait to be applied", Array<string>(8).fill("a long entry")],
+    ])("%s: the other leads after a crash, without its vote", (_name, backlog) => {
+      const cluster = removal(backlog);
+      const left = cluster.host(remaining);
+      left.restart();
+      cluster.settle(isolate(removed));
+      left.raft.campaign();
+      cluster.settle(isolate(removed));
+      expect(left.raft.role).toBe("leader");
+    });
+  });
+
   test("thesis 3.10: a transferee is elected at once, in one new term", () => {
     const cluster = new Cluster();
     cluster.elect("1");
