@@ -469,6 +469,7 @@ function peerConfig(
     },
     watchLimits: {
       total: Math.floor(heapBytes / LIMITS.watchHeapBytes),
+      totalSetting: "Node's --max-old-space-size",
       perConnection: config.watchesPerConnectionMax,
       setting: "--max-watches-per-connection",
     },

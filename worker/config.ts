@@ -7,7 +7,8 @@ import { itemLimit, type ItemLimit } from "../shared/api/request-items.ts";
 import { LIMITS } from "../shared/base/limits.ts";
 import { Endpoints } from "../shared/sdk/client/endpoints.ts";
 import { hostedMembers, hostedUrl } from "./durable/hosted-members.ts";
-import { requestBytesMaxOf, serverlessOf, txnOpsMaxOf } from "./durable/serverless-config.ts";
+import { checkMemberLimits, requestBytesMaxOf, txnOpsMaxOf } from "./durable/member-limits.ts";
+import { serverlessOf } from "./durable/serverless-config.ts";
 import { StoreObjects } from "./durable/store-objects.ts";
 import { VoterRing } from "./voters/voter-ring.ts";
 import { jurisdictionOf } from "./upstream/location.ts";
@@ -173,6 +174,7 @@ function configBy(env: EdgeEnv): EdgeConfig {
   // Reject these settings now if they are invalid, and not at the first call to an object.
   jurisdictionOf(env);
   readStoresPerTenant(env);
+  checkMemberLimits(env);
   const limits = limitsOf(env);
   const hubs = hubsOf(env);
   const { secret, secretAlso } = secretsOf(env);

@@ -325,6 +325,8 @@ export const LIMITS = {
   watchesPerConnectionMax: 100_000,
   /** JS heap per watch that a member admits. One takes up to 1.5 KiB. */
   watchHeapBytes: 4 * KIB,
+  /** The watches of a member that can't tell its memory. They take under half of a Durable Object's. */
+  durableWatchesMax: 40_000,
   /** Watchers that one catch-up pass serves (etcd: the same). */
   watchersPerPassMax: 512,
   /**

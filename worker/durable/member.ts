@@ -19,7 +19,6 @@ import type { HelloRefusal } from "../../shared/peer/member-links/hello-check.ts
 import { DataLostError } from "../../shared/peer/admission/admission.ts";
 import { WaitingCalls, type Schedule } from "../../shared/peer/member-links/waiting-calls.ts";
 import { MemberRemovedError } from "../../shared/peer/consensus/membership-keeper.ts";
-import type { CallerLimitsConfig } from "../../shared/peer/service/auth/named-limits.ts";
 import { startPeer } from "../../shared/peer/start-peer.ts";
 import type { ToldMember } from "../../shared/wire/peer-call.ts";
 import { PEER_VERSION, type PeerHello } from "../../shared/wire/peer-codec.ts";
@@ -31,6 +30,7 @@ import type { HostedMember } from "./hosted-members.ts";
 import { IdentityStore, type MemberIdentity } from "./member-identity.ts";
 import { MemberTransport } from "./member-transport.ts";
 import { ObjectTimers } from "./object-timers.ts";
+import type { MemberLimits } from "./member-limits.ts";
 import { DURABLE_CONFIG, type ServedPeer } from "./peer-node.ts";
 import { MemberSocket } from "./member-socket.ts";
 import type { Sql } from "./sql.ts";
@@ -52,10 +52,8 @@ export interface DurableMemberOptions {
   /** A second accepted secret, for rotation. */
   readonly secretAlso?: string | undefined;
   readonly tickMilliseconds: number;
-  /** The limit for its own proposals; other members' entries may be larger. The default is etcd's. */
-  readonly requestBytesMax?: number;
-  readonly txnOpsMax?: number;
-  readonly callerLimits?: CallerLimitsConfig | undefined;
+  /** The limits of its own callers' requests; other members' entries may be larger. */
+  readonly limits?: Partial<MemberLimits>;
   /** Only the quota applies here; the default one, if absent. */
   readonly storage?: StorageSettings | undefined;
   readonly report: Host["report"];
@@ -269,9 +267,7 @@ export class DurableMember {
         joinThrough: told,
         backup: this.#options.backup,
         tickMilliseconds,
-        requestBytesMax: this.#options.requestBytesMax ?? LIMITS.requestBytesMax,
-        txnOpsMax: this.#options.txnOpsMax ?? LIMITS.txnOpsMax,
-        callerLimits: this.#options.callerLimits,
+        ...this.#options.limits,
       });
       this.#running = { ...identity, peer, fence: this.#fence, transport };
     } catch (error) {

@@ -10,6 +10,7 @@ import type { Host } from "../../shared/peer/host.ts";
 import { startPeer } from "../../shared/peer/start-peer.ts";
 import { createDurableHost } from "./durable-host.ts";
 import { Fence } from "./fence.ts";
+import type { MemberLimits } from "./member-limits.ts";
 import type { Sql } from "./sql.ts";
 import { voterStorageConfig } from "./storage-config.ts";
 import type { StorageSettings } from "./storage-settings.ts";
@@ -24,10 +25,8 @@ export interface PeerNodeOptions {
   readonly name: string;
   stubOf(name: string): PeerStub;
   readonly tickMilliseconds: number;
-  /** Defaults to etcd's limit. */
-  readonly requestBytesMax?: number;
-  readonly txnOpsMax?: number;
-  readonly callerLimits?: PeerConfig["callerLimits"];
+  /** The default limits, and none per caller, if absent. */
+  readonly limits?: Partial<MemberLimits>;
   /** The default quota and no retention, if absent. */
   readonly storage?: StorageSettings | undefined;
   readonly backup?: PeerConfig["backup"];
@@ -96,9 +95,7 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     followsWrites: true,
     backup: options.backup,
     tickMilliseconds: options.tickMilliseconds,
-    requestBytesMax: options.requestBytesMax ?? LIMITS.requestBytesMax,
-    txnOpsMax: options.txnOpsMax ?? LIMITS.txnOpsMax,
-    callerLimits: options.callerLimits,
+    ...options.limits,
   });
   return {
     clusterId: voters.clusterId,

@@ -35,11 +35,11 @@ import { DurableMember } from "./member.ts";
 import { serveObjectRoute } from "./object-routes.ts";
 import { routeOf } from "./object-url.ts";
 import { ObjectSleep } from "./object-sleep.ts";
+import { readMemberLimits } from "./member-limits.ts";
 import { startPeerNode } from "./peer-node.ts";
 import type { ServedPeer } from "./peer-node.ts";
 import { addressOf } from "./roster.ts";
-import { readCallerLimits } from "../auth/limit-settings.ts";
-import { requestBytesMaxOf, serverlessOf, tickOf, txnOpsMaxOf } from "./serverless-config.ts";
+import { serverlessOf, tickOf } from "./serverless-config.ts";
 import { readStorageSettings } from "./storage-settings.ts";
 import type { Delivery, PeerStub } from "./stub-transport.ts";
 import type { LinkResult } from "./voter-control.ts";
@@ -82,10 +82,7 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
     const env = clusterEnv(this.env, addressOf(name)?.cluster);
     const member = memberOfObject(name, env);
     const parts = {
-      requestBytesMax: requestBytesMaxOf(env),
-      txnOpsMax: txnOpsMaxOf(env),
-      // The edge counts the watches and writes of its callers itself.
-      callerLimits: { leases: readCallerLimits(env).leases },
+      limits: readMemberLimits(env),
       storage: readStorageSettings(env),
       backup: readBackupSettings(env),
       sql: context.storage.sql,

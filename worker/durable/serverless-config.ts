@@ -1,11 +1,11 @@
 /** Parses the settings of a serverless store. */
-import { LIMITS } from "../../shared/base/limits.ts";
 import { readBackupSettings, type BackupEnv } from "../backup/backup-settings.ts";
 import { listOf, misconfigured, numberOf } from "../settings.ts";
 import type { ControllerStub } from "../stores/store-entry.ts";
 import { jurisdictionOf, regionsIn, type JurisdictionEnv } from "../upstream/location.ts";
 import type { ObjectNamespace } from "../upstream/stubs.ts";
 import type { HostedEnv } from "./hosted-members.ts";
+import type { MemberLimitsEnv } from "./member-limits.ts";
 import { readStorageSettings, type StorageEnv } from "./storage-settings.ts";
 import type { PeerStub } from "./stub-transport.ts";
 import type { ControlStub } from "./voter-control.ts";
@@ -13,7 +13,8 @@ import type { ControlStub } from "./voter-control.ts";
 export type VoterStub = PeerStub & ControlStub & ControllerStub & { fetch: typeof fetch };
 
 /** The bindings and variables of a serverless store's Worker. */
-export interface ServerlessEnv extends HostedEnv, StorageEnv, BackupEnv, JurisdictionEnv {
+export interface ServerlessEnv
+  extends HostedEnv, StorageEnv, BackupEnv, JurisdictionEnv, MemberLimitsEnv {
   /** The members' Durable Objects. With this binding, QUORATE_PEERS is not needed. */
   readonly PEER?: ObjectNamespace<VoterStub>;
   readonly QUORATE_CLUSTER?: string;
@@ -23,10 +24,6 @@ export interface ServerlessEnv extends HostedEnv, StorageEnv, BackupEnv, Jurisdi
   readonly QUORATE_VOTER_REGIONS?: string;
   /** Milliseconds between heartbeats. The election timeout is ten times that. */
   readonly QUORATE_TICK_MS?: string;
-  /** The largest request, like `--max-request-bytes` of a Node member. */
-  readonly QUORATE_MAX_REQUEST_BYTES?: string;
-  /** Operations per transaction, like `--max-txn-ops` of a Node member. */
-  readonly QUORATE_MAX_TXN_OPS?: string;
   /** Rejected if set: the leader lease needs a monotonic clock, which Durable Objects don't have. */
   readonly QUORATE_LEASE_READS?: string;
 }
@@ -101,23 +98,6 @@ export function regionsFault(
 /** Returns the tick in milliseconds, or `usual` if the variable is not set. */
 export function tickOf({ QUORATE_TICK_MS }: ServerlessEnv, usual: number): number {
   return numberOf("QUORATE_TICK_MS", QUORATE_TICK_MS, { usual, min: 10, max: 10_000 });
-}
-
-/** Returns the size in bytes of the largest request that the edge and its members accept. */
-export function requestBytesMaxOf({ QUORATE_MAX_REQUEST_BYTES }: ServerlessEnv): number {
-  return numberOf("QUORATE_MAX_REQUEST_BYTES", QUORATE_MAX_REQUEST_BYTES, {
-    usual: LIMITS.requestBytesMax,
-    max: LIMITS.edgeRequestBytesMax,
-    advice: ": the link protocol carries no more; send larger requests to Node members by gRPC",
-  });
-}
-
-/** Returns the operations per transaction that the edge and its members accept. */
-export function txnOpsMaxOf({ QUORATE_MAX_TXN_OPS }: ServerlessEnv): number {
-  return numberOf("QUORATE_MAX_TXN_OPS", QUORATE_MAX_TXN_OPS, {
-    usual: LIMITS.txnOpsMax,
-    max: 1_000_000,
-  });
 }
 
 /**

@@ -17,6 +17,8 @@ export function memberStorageConfig({ quotaBytes } = DEFAULT_STORAGE) {
       quota: "QUORATE_QUOTA_BYTES",
       requestBytes: "QUORATE_MAX_REQUEST_BYTES",
       txnOps: "QUORATE_MAX_TXN_OPS",
+      writeResponseBytes: "QUORATE_MAX_WRITE_RESPONSE_BYTES",
+      writeScannedRows: "QUORATE_MAX_WRITE_SCANNED_ROWS",
     },
   } satisfies Partial<PeerConfig>;
 }

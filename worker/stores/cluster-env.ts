@@ -27,7 +27,11 @@ export function clusterEnv<Env extends ServerlessEnv>(env: Env, cluster: string 
       QUORATE_JURISDICTION: "",
       QUORATE_QUOTA_BYTES: String(DIRECTORY_QUOTA_BYTES),
       QUORATE_RETENTION: "1h",
+      // The limits are meant for the stores' callers, and low ones would break the directory.
       QUORATE_MAX_REQUEST_BYTES: "",
+      QUORATE_MAX_TXN_OPS: "",
+      QUORATE_MAX_WRITE_RESPONSE_BYTES: "",
+      QUORATE_MAX_WRITE_SCANNED_ROWS: "",
     };
   }
   const store = cluster === undefined ? undefined : parseStoreCluster(cluster);

@@ -11,13 +11,13 @@ export interface WatchLimits {
   /** The watches of all connections together. */
   readonly total: number;
   readonly perConnection: number;
-  /** The name of the setting for `perConnection`, if the host has one. */
+  /** The names of the settings for `total` and `perConnection`, if the host has them. */
+  readonly totalSetting?: string | undefined;
   readonly setting?: string | undefined;
 }
 
-/** For hosts that can't tell their memory. That many watches take under half of a Durable Object's. */
 const DEFAULT_LIMITS: WatchLimits = {
-  total: 40_000,
+  total: LIMITS.durableWatchesMax,
   perConnection: LIMITS.watchesPerConnectionMax,
 };
 
@@ -43,16 +43,14 @@ export class WatchBudget {
 
   /** Returns why the connection can't have this watch too, or undefined if it can. */
   refusal(connection: object, watch: Keys): string | undefined {
-    const { total, perConnection, setting } = this.#limits;
+    const { total, totalSetting, perConnection, setting } = this.#limits;
     const held = this.#byConnection.get(connection) ?? 0;
     const wanted = held + weightOf(watch);
-    const advice = "cancel those that are no longer needed";
     if (wanted > perConnection) {
-      const raise = setting === undefined ? "" : `, or raise ${setting}`;
-      return `${TOO_MANY}: the limit is ${perConnection} per connection: ${advice}${raise}`;
+      return `${TOO_MANY}: the limit is ${perConnection} per connection: ${adviceWith(setting)}`;
     }
     if (wanted <= total - this.#total) return undefined;
-    return `${TOO_MANY}: this connection has ${held}, its share of the ${total} that fit in the member's memory: ${advice}`;
+    return `${TOO_MANY}: this connection has ${held}, its share of the ${total} that fit in the member's memory: ${adviceWith(totalSetting)}`;
   }
 
   take(connection: object, watch: Keys): void {
@@ -67,6 +65,11 @@ export class WatchBudget {
     this.#byConnection.set(connection, (this.#byConnection.get(connection) ?? 0) + weight);
     this.#total += weight;
   }
+}
+
+function adviceWith(setting: string | undefined): string {
+  const advice = "cancel those that are no longer needed";
+  return setting === undefined ? advice : `${advice}, or raise ${setting}`;
 }
 
 function weightOf({ key, rangeEnd }: Keys): number {
