@@ -1,6 +1,11 @@
 /** Starts the two sides of the comparison, etcd and Quorate, each with its default settings. */
 import { fileURLToPath } from "node:url";
-import { startEtcd, startQuorate, type Cluster } from "../support/processes/cluster.ts";
+import {
+  startEtcd,
+  startQuorate,
+  type Cluster,
+  type Program,
+} from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 
@@ -37,13 +42,24 @@ export async function startMembers(
   { etcd, flags = [] }: { readonly etcd?: string | undefined; readonly flags?: string[] } = {},
 ): Promise<Cluster> {
   if (side === "etcd") return startEtcd({ members, flags, command: etcd });
-  const program = { label: "quorate", command: process.execPath, args: [EXECUTABLE] };
-  return startQuorate({ members, flags, program });
+  return startQuorate({ members, flags, program: programOf(EXECUTABLE) });
+}
+
+function programOf(executable: string): Program {
+  return { label: "quorate", command: process.execPath, args: [executable] };
 }
 
 /** Starts one side with fresh data. */
 export async function startSide(side: Side, members: number, etcd?: string): Promise<Server> {
-  const cluster = await startMembers(side, members, { etcd });
+  return serverOf(await startMembers(side, members, { etcd }));
+}
+
+/** Starts Quorate from another checkout's executable, with fresh data. */
+export async function startCheckout(executable: string, members: number): Promise<Server> {
+  return serverOf(await startQuorate({ members, program: programOf(executable) }));
+}
+
+async function serverOf(cluster: Cluster): Promise<Server> {
   return {
     addresses: await leaderFirst(cluster),
     pids: cluster.members.map((member) => member.child.pid),

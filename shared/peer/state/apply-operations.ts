@@ -10,6 +10,7 @@ import { EMPTY } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { BatchWriter } from "../../backend/backend.ts";
 import type { Lessor } from "../../lease/lessor.ts";
+import { isPlainGet, readPlainGet } from "../../mvcc/plain-get.ts";
 import { type Steps, inOneStep } from "../../mvcc/step-meter.ts";
 import type { MvccStore, WriteTransaction } from "../../mvcc/store.ts";
 import type { KeyState, KeyValue, RangeQuery } from "../../mvcc/types.ts";
@@ -162,7 +163,10 @@ export function* applyTxn(op: TxnOp, write: SteppedWrite): Steps<OpResult | Refu
       : followBranches(op, write.branches.values());
   const operations = flatten(path);
   if (write.branches === undefined) {
-    const refusal = (yield* checkPath(path, write)) ?? (yield* checkQuotas(operations, write));
+    let refusal = yield* checkPath(path, write);
+    if (operations.some((each) => each.kind === "put" && write.quotas.follows(each.key))) {
+      refusal ??= yield* checkQuotas(operations, write);
+    }
     if (refusal !== undefined) {
       write.publish();
       return refusal;
@@ -256,7 +260,10 @@ function* runOperations(operations: readonly Leaf[], write: SteppedWrite): Steps
     } else {
       counts.ranges += 1;
       if (results.list === undefined) continue;
-      const result = yield* txn.readRange(op, { meter, fits: results.fits });
+      const reading = { meter, fits: results.fits };
+      const result = isPlainGet(op)
+        ? readPlainGet(txn, op, reading)
+        : yield* txn.readRange(op, reading);
       if (result === undefined) results.drop();
       else results.add({ kind: "range", revision: revisionOf(txn), result });
     }

@@ -3,6 +3,7 @@ import { RpcError, rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import { operationRefusal } from "../../../auth/command-rules.ts";
 import { assert } from "../../../base/assert.ts";
+import { resultOfGet } from "../../../mvcc/plain-get.ts";
 import type { KeyValueTaker } from "../../../mvcc/store.ts";
 import type { RangeQuery } from "../../../mvcc/types.ts";
 import type { DeleteRangeOp, Op, PutOp, TxnOp } from "../../../wire/command.ts";
@@ -29,7 +30,7 @@ import type { Quota } from "./quota.ts";
 import { firstStepBytes, RangeCaller, readRange, runCursor } from "./range-reader.ts";
 import { streamRange } from "./range-stream.ts";
 import { agedBy, ReadPacer } from "./read-pacer.ts";
-import { openReadTxn } from "./read-txn.ts";
+import { openReadTxn, soleGetOf } from "./read-txn.ts";
 import { checkDeleteRange, checkKey, checkPut, checkTxn } from "./request-checks.ts";
 import { putCost, requestBytes, txnCost } from "./request-size.ts";
 import { checkWriteBounds, mayExceedBounds } from "./write-bounds.ts";
@@ -181,21 +182,9 @@ export class ReplicatedKv implements KvService {
   }
 
   async txn(op: TxnOp, options: TxnOptions, call: CallContext): Promise<TxnAnswer> {
-    const { config, state, turns } = this.#context;
+    const { config } = this.#context;
     checkTxn(op, config.txnOpsMax, settingNamesOf(config).txnOps);
-    if (onlyReads(op)) {
-      const needs: Need = (subject) => operationRefusal(op, subject);
-      const caller = new RangeCaller(call);
-      const readNow = (): TxnAnswer | Promise<TxnAnswer> => {
-        const found = runCursor(openReadTxn(op, this.#context, options), state, turns, caller);
-        this.#pacer.count(call, caller.firstStepBytes, found);
-        return found;
-      };
-      const read = this.#timed("txn", () =>
-        this.#pacer.mustWait(call) ? this.#inTurn(call, needs, readNow) : readNow(),
-      );
-      return this.#context.atReadPoint(options, call, needs, read);
-    }
+    if (onlyReads(op)) return this.#readTxn(op, options, call);
     this.#checkSize(op);
     if (mayExceedBounds(op, this.#context.config)) await checkWriteBounds(op, this.#context, call);
     const cost = txnCost(op);
@@ -206,6 +195,42 @@ export class ReplicatedKv implements KvService {
         return { header, succeeded: result.succeeded, results: result.results };
       });
     return this.#explained(op, cost > 0 ? this.#quota.within(cost, call, write) : write());
+  }
+
+  #readTxn(op: TxnOp, options: TxnOptions, call: CallContext): Promise<TxnAnswer> {
+    const needs: Need = (subject) => operationRefusal(op, subject);
+    const get = soleGetOf(op);
+    const readNow = get ? () => this.#getAsTxn(get, call) : this.#inSteps(op, options, call);
+    const read = this.#timed("txn", () =>
+      this.#pacer.mustWait(call) ? this.#inTurn(call, needs, readNow) : readNow(),
+    );
+    return this.#context.atReadPoint(options, call, needs, read);
+  }
+
+  #getAsTxn({ key }: RangeQuery, call: CallContext): TxnAnswer {
+    const { store, counts } = this.#context.state;
+    counts.ranges += 1;
+    counts.transaction(1);
+    const header = this.#context.header();
+    const result = resultOfGet(store.get(key));
+    this.#pacer.count(call, firstStepBytes(result, undefined), result);
+    const results = [{ kind: "range", revision: header.revision, result } as const];
+    return { header, succeeded: true, results };
+  }
+
+  /** Returns the function that begins a read-only transaction. A cancellation counts from now on. */
+  #inSteps(
+    op: TxnOp,
+    options: TxnOptions,
+    call: CallContext,
+  ): () => TxnAnswer | Promise<TxnAnswer> {
+    const { state, turns } = this.#context;
+    const caller = new RangeCaller(call);
+    return () => {
+      const found = runCursor(openReadTxn(op, this.#context, options), state, turns, caller);
+      this.#pacer.count(call, caller.firstStepBytes, found);
+      return found;
+    };
   }
 
   /** Names the prefix and its limit if a quota refuses the write. */

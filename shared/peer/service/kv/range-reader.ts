@@ -4,6 +4,7 @@
  */
 import { rpcError } from "../../../api/errors.ts";
 import { LIMITS } from "../../../base/limits.ts";
+import { isPlainGet, resultOfGet } from "../../../mvcc/plain-get.ts";
 import type { Cursor, KeyValueTaker, MvccStore } from "../../../mvcc/store.ts";
 import type { RangeQuery, RangeResult } from "../../../mvcc/types.ts";
 import type { CallContext } from "../../services.ts";
@@ -41,7 +42,6 @@ const PORTION = {
   rows: LIMITS.stepRowsMax / PORTIONS_MAX,
   bytes: LIMITS.stepBytesMax / PORTIONS_MAX,
 } as const;
-const NOTHING: RangeResult = { kvs: [], count: 0, more: false };
 
 /**
  * Returns the result directly if it is cheap or fits in one portion, and a promise otherwise.
@@ -55,10 +55,7 @@ export function readRange(
   taker?: KeyValueTaker,
 ): RangeResult | Promise<RangeResult> {
   const { store } = state;
-  if (isPlainPoint(query)) {
-    const kv = store.get(query.key);
-    return kv === undefined ? NOTHING : { kvs: [kv], count: 1, more: false };
-  }
+  if (isPlainGet(query)) return resultOfGet(store.get(query.key));
   if (query.rangeEnd.length === 0) {
     const result = store.range(query);
     if ("code" in result) throw rpcError(result.code);
@@ -131,18 +128,4 @@ function finish<Result>(cursor: Cursor<Result>): Result {
   const result = cursor.result();
   cursor.close();
   return result;
-}
-
-/** Whether the query asks for the newest version of one key, without filters or projections. */
-function isPlainPoint(query: RangeQuery): boolean {
-  return (
-    query.rangeEnd.length === 0 &&
-    query.revision <= 0 &&
-    !query.keysOnly &&
-    !query.countOnly &&
-    query.minModRevision === 0 &&
-    query.maxModRevision === 0 &&
-    query.minCreateRevision === 0 &&
-    query.maxCreateRevision === 0
-  );
 }

@@ -3,14 +3,23 @@ import { rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import { assert } from "../../../base/assert.ts";
 import { KEY_VALUE_OVERHEAD_BYTES } from "../../../mvcc/key-value-proto.ts";
+import { isPlainGet, readPlainGet } from "../../../mvcc/plain-get.ts";
 import type { StepMeter, Steps } from "../../../mvcc/step-meter.ts";
 import type { Cursor, Gathered, SteppedReader } from "../../../mvcc/store.ts";
+import type { RangeQuery } from "../../../mvcc/types.ts";
 import type { TxnOp } from "../../../wire/command.ts";
 import { settingNamesOf } from "../../peer.ts";
 import type { OpResult, TxnAnswer, TxnOptions } from "../../services.ts";
 import { refusedRevision } from "../../state/apply-operations.ts";
 import { chosenOps, decidePath } from "../../state/compares.ts";
 import type { ServiceContext } from "../context.ts";
+
+/** Returns the get of a transaction that does nothing else. etcd's STM sends one for each key that it reads. */
+export function soleGetOf({ compares, success }: TxnOp): RangeQuery | undefined {
+  const [op] = success;
+  const isSole = compares.length === 0 && success.length === 1;
+  return isSole && op?.kind === "range" && isPlainGet(op) ? op : undefined;
+}
 
 /** Opens the transaction at the current revision. Its steps throw `RpcError` if it is refused. */
 export function openReadTxn(
@@ -61,8 +70,12 @@ class ReadTxn {
     const fits = (gathered: Gathered): boolean => this.#fits(gathered);
     const results: OpResult[] = [];
     for (const [position, range] of ranges.entries()) {
+      if (meter.isSpent) yield;
       const taker = range.rangeEnd.length === 0 ? undefined : this.#options.takerAt?.(position);
-      const result = yield* reader.readRange(range, { meter, taker, fits });
+      const reading = { meter, taker, fits };
+      const result = isPlainGet(range)
+        ? readPlainGet(reader, range, reading)
+        : yield* reader.readRange(range, reading);
       if (result === undefined) throw tooLarge(this.#context);
       results.push({ kind: "range", revision: header.revision, result });
       this.#bytesBefore = this.heldBytes;

@@ -15,35 +15,38 @@ export function readLeaseKeys(
   caller: RangeCaller,
 ): readonly Bytes[] | Promise<readonly Bytes[]> {
   const keysMax = config.writeBounds?.response.keys ?? Infinity;
-  const keys: Bytes[] = [];
-  let heldBytes = 0;
   const meter = new StepMeter();
-
-  function* list(reader: BackendReader): Steps<readonly Bytes[]> {
-    let next: Bytes | undefined = EMPTY;
-    const take = (key: Bytes): boolean => {
-      if (meter.isSpent) {
-        next = key;
-        return false;
-      }
-      meter.spend(1, key.length);
-      heldBytes += key.length;
-      keys.push(key);
-      return true;
-    };
-    for (;;) {
-      const from: Bytes = next;
-      next = undefined as Bytes | undefined;
-      scanAttachments(reader, id, take, from);
-      if (keys.length > keysMax) {
-        const detail = `the lease has over ${keysMax} keys, too many to list: read them by range`;
-        throw new LimitError("requestTooLarge", detail);
-      }
-      if (next === undefined) return keys;
-      yield;
-    }
-  }
-
-  const work = (reader: BackendReader) => new SteppedWork(list(reader), meter, () => heldBytes);
+  const work = (reader: BackendReader) =>
+    new SteppedWork(listKeys(reader, id, meter, keysMax), meter, () => meter.bytesSpent);
   return runCursor(openCursor(state.backend, work), state, turns, caller);
+}
+
+function* listKeys(
+  reader: BackendReader,
+  id: bigint,
+  meter: StepMeter,
+  keysMax: number,
+): Steps<readonly Bytes[]> {
+  const keys: Bytes[] = [];
+  let next: Bytes | undefined = EMPTY;
+  const take = (key: Bytes): boolean => {
+    if (meter.isSpent) {
+      next = key;
+      return false;
+    }
+    meter.spend(1, key.length);
+    keys.push(key);
+    return true;
+  };
+  for (;;) {
+    const from: Bytes = next;
+    next = undefined as Bytes | undefined;
+    scanAttachments(reader, id, take, from);
+    if (keys.length > keysMax) {
+      const detail = `the lease has over ${keysMax} keys, too many to list: read them by range`;
+      throw new LimitError("requestTooLarge", detail);
+    }
+    if (next === undefined) return keys;
+    yield;
+  }
 }
