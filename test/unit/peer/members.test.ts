@@ -297,6 +297,29 @@ describe("removing", () => {
     await gone.stop();
   });
 
+  test("nobody sends it away before its removal is durable there", async () => {
+    const { cluster, clock, leader } = await start({ members: 2 });
+    const leading = await leader();
+    await clock.advance(HEALTHY_MILLISECONDS);
+    const gone = cluster.followers[0] as InProcessMember;
+    const { log } = leading;
+    const report = log.onDurable;
+    const changeIndex = log.lastIndex + 1;
+    let lastHeld = 0;
+    log.onDurable = (sequence) => {
+      if ((log.hardState?.commit ?? 0) < changeIndex) report(sequence);
+      else lastHeld = sequence;
+    };
+    await remove(leading, gone.id);
+    await clock.advance(5000);
+    expect(gone.fatal).toBeUndefined();
+    log.onDurable = report;
+    report(lastHeld);
+    await clock.until(() => gone.fatal !== undefined);
+    expect(gone.fatal).toBeInstanceOf(MemberRemovedError);
+    await gone.stop();
+  });
+
   test("a leader hands over, and then stops", async () => {
     const { settled, clock, leader } = await start({ members: 3 });
     const leading = await leader();
