@@ -18,7 +18,8 @@ import type { ServiceContext } from "../context.ts";
 export function soleGetOf({ compares, success }: TxnOp): RangeQuery | undefined {
   const [op] = success;
   const isSole = compares.length === 0 && success.length === 1;
-  return isSole && op?.kind === "range" && isPlainGet(op) ? op : undefined;
+  // Unlike a range, a transaction may refuse a negative revision (`refusedRevision`).
+  return isSole && op?.kind === "range" && op.revision === 0 && isPlainGet(op) ? op : undefined;
 }
 
 /** Opens the transaction at the current revision. Its steps throw `RpcError` if it is refused. */
