@@ -93,27 +93,32 @@ function startCluster(voters: number): Member[] {
   return members;
 }
 
+/** Waits at an object's output gate. An aborted object's outputs are never sent. */
+async function passGate(object: { storage: Storage; fatal(): Error | undefined }): Promise<void> {
+  await object.storage.durable();
+  if (object.fatal() !== undefined) throw new Error("the object was aborted");
+}
+
 function startNode(
   name: string,
   storage: Storage,
   { voters, members }: { readonly voters: number; readonly members: readonly Member[] },
 ): PeerNode {
   const own = (): Member | undefined => members.find((each) => each.name === name);
-  // An aborted object's outputs are never sent.
-  const leaves = async (): Promise<void> => {
-    await storage.durable();
-    if (own()?.fatal !== undefined) throw new Error("the object was aborted");
-  };
   const stubOf = (to: string): PeerStub => {
-    const target = (): PeerStub => {
+    // A call is an output of the caller, and its result an output of the receiver.
+    const call = async <Result>(send: (stub: PeerStub) => Promise<Result>): Promise<Result> => {
+      await passGate({ storage, fatal: () => own()?.fatal });
       const member = members.find((each) => each.name === to);
       if (member === undefined || member.fatal !== undefined) throw new Error("nobody there");
-      return member.node.receiver;
+      const result = await send(member.node.receiver);
+      await passGate({ storage: member.storage, fatal: () => member.fatal });
+      return result;
     };
     return {
-      deliver: (...frame) => leaves().then(() => target().deliver(...frame)),
-      ask: (...frame) => leaves().then(() => target().ask(...frame)),
-      stream: (...frame) => leaves().then(() => target().stream(...frame)),
+      deliver: (...frame) => call((stub) => stub.deliver(...frame)),
+      ask: (...frame) => call((stub) => stub.ask(...frame)),
+      stream: (...frame) => call((stub) => stub.stream(...frame)),
     };
   };
   return startPeerNode({
