@@ -4,6 +4,9 @@
  */
 import type { Bytes } from "./bytes.ts";
 
+/** The prefix of Quorate's own keys, such as quotas and read leases. */
+export const RESERVED = "\0quorate/";
+
 export interface KeyValue {
   readonly key: Bytes;
   readonly value: Bytes;

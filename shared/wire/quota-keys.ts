@@ -8,13 +8,11 @@
  * Either limit may be absent. The usage is absent while the existing keys are being counted.
  */
 import { type Bytes, prefixEnd, textOf, utf8 } from "../base/bytes.ts";
-import type { KeyRange } from "../base/key-value.ts";
+import { type KeyRange, RESERVED } from "../base/key-value.ts";
 
 export const QUOTAS = "\0quorate/quotas/";
 export const USAGE = "\0quorate/usage/";
 const USAGE_END = "\0quorate/usage0";
-/** Quorate's own keys count towards no quota. */
-const RESERVED = "\0quorate/";
 
 /** Each write looks its key up once for every length that some quota's prefix has. */
 export const QUOTA_PREFIX_BYTES_MAX = 256;
@@ -45,7 +43,7 @@ export function after(text: string, key: Bytes): Bytes | undefined {
   return key.subarray(text.length);
 }
 
-/** Whether the key is one of Quorate's own, such as a quota or a read lease. */
+/** Whether the key is one of Quorate's own, which count towards no quota. */
 export function isReserved(key: Bytes): boolean {
   return after(RESERVED, key) !== undefined;
 }

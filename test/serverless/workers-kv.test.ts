@@ -49,7 +49,7 @@ test("a replica serves metadata and bulk reads under its lease, and follows a va
     const echo = await fetch(`${url}/large`, { method: "POST", body: large });
     expect(large.equals(Buffer.from(await echo.arrayBuffer()))).toBe(true);
   }
-  expect(await call("list", { prefix: "a" })).toMatchObject({
+  expect(await call("list", { limit: 1 })).toMatchObject({
     keys: [{ name: "a", metadata: "2", expiration: expect.any(Number) }],
   });
 });

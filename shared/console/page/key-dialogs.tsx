@@ -1,6 +1,7 @@
 /** The dialogs of the Keys view: a key's TTL, a folder's size and deletion, and the export. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { RESERVED } from "../../base/key-value.ts";
 import { ConflictError, replace } from "../../sdk/client/index.ts";
 import { Dialog, FormDialog } from "./dialogs.tsx";
 import { Facts, Loading, Problem, Progress } from "./elements.tsx";
@@ -10,7 +11,7 @@ import { useLoaded } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
 import { exportKeys } from "./key-export.ts";
 import { countKeys } from "./key-facts.ts";
-import { RESERVED_FOLDER, nameOf, selectorOf, shown } from "./key-name.ts";
+import { nameOf, selectorOf, shown } from "./key-name.ts";
 import type { KeyName } from "./key-name.ts";
 import type { KeySearch } from "./key-pattern.ts";
 import { problemText } from "./session.ts";
@@ -109,7 +110,7 @@ export function FolderDialog({ onDeleted, ...props }: FolderProps): JSX.Element 
           <Icon name="export" />
           Export
         </button>
-        {!name.startsWith(RESERVED_FOLDER) && (
+        {!name.startsWith(RESERVED) && (
           <button type="button" class="danger" onClick={() => setAction("delete")}>
             <Icon name="delete" />
             Delete…

@@ -13,9 +13,6 @@ export type KeyName = string;
 export const nameOf: (bytes: Bytes) => KeyName = toBinaryString;
 export const bytesOf: (name: KeyName) => Bytes = fromBinaryString;
 
-/** Quorate keeps quotas and read leases here. */
-export const RESERVED_FOLDER: KeyName = "\0quorate/";
-
 /** Selects the keys that start with a prefix, which may be empty. */
 export function selectorOf(prefix: KeyName): { readonly all: true } | { readonly prefix: Bytes } {
   return prefix === "" ? { all: true } : { prefix: bytesOf(prefix) };

@@ -14,6 +14,7 @@ import {
 import { Fragment } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { JSX } from "preact";
+import { RESERVED } from "../../base/key-value.ts";
 import { Empty, Problem } from "./elements.tsx";
 import { readFolder } from "./folder-page.ts";
 import type { Child, FolderPage } from "./folder-page.ts";
@@ -22,7 +23,7 @@ import { useRedraw } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
 import { keyReader } from "./key-facts.ts";
 import { KnownFolders } from "./known-folders.ts";
-import { RESERVED_FOLDER, foldersOf, shown } from "./key-name.ts";
+import { foldersOf, shown } from "./key-name.ts";
 import type { KeyName } from "./key-name.ts";
 import { readMatches } from "./key-pattern.ts";
 import type { KeySearch } from "./key-pattern.ts";
@@ -243,9 +244,7 @@ export function KeyTree(props: KeyTreeProps): JSX.Element {
                     <span class="sign">{kind === "folder" && <Icon name="next" />}</span>
                     {kind !== "more" && <Icon name={ROW_ICONS[kind]} />}
                     <span class="label">{label}</span>
-                    {kind === "folder" && name === RESERVED_FOLDER && (
-                      <span class="badge">internal</span>
-                    )}
+                    {kind === "folder" && name === RESERVED && <span class="badge">internal</span>}
                   </span>
                   {kind === "folder" && (
                     <FolderCells session={session} name={name} version={version} />

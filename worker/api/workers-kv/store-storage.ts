@@ -29,6 +29,7 @@ import {
   utf8,
 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { RESERVED } from "../../../shared/base/key-value.ts";
 import { clientTxnOps } from "../../../shared/base/link-limits.ts";
 import type { Selector } from "../../../shared/sdk/client/keys.ts";
 import {
@@ -144,30 +145,36 @@ export class StoreStorage implements KvStorage {
   }
 
   list({ prefix, after, limit }: PageQuery): Promise<KeyPage> {
-    return asKv(async () => {
-      const start = prefix === "" ? FIRST_KEY : utf8(prefix);
-      const from = after === undefined || compareBytes(after, start) < 0 ? start : keyAfter(after);
-      const range = { from, to: prefixEnd(utf8(prefix)) ?? ATTRIBUTES };
-      const { kvs, more, header, expiries } = await this.#keysWithExpiries(range, limit);
-      const names = kvs.map(({ key }) => this.#store.view.space.decode(key));
-      const [first, last] = [names[0], names.at(-1)];
-      if (first === undefined || last === undefined) return { keys: [] };
-      const span = {
-        from: concatBytes(ATTRIBUTES, first),
-        to: keyAfter(concatBytes(ATTRIBUTES, last)),
-      };
-      const { entries } = await this.#store.list(span, { revision: header.revision });
-      const byName = new Map(entries.map((each) => [each.key.slice(1), each]));
-      const keys = kvs.flatMap((kv, position) => {
-        if (isReserved(kv.key)) return [];
-        const name = textOf(names[position] as Bytes);
-        const expiresAt = expiries?.[position];
-        const ofKey = expiresAt ? Math.floor(expiresAt / 1000) : undefined;
-        const { metadata, expiration = ofKey } = attributes(kv, byName.get(name));
-        return [{ name, expiration, metadata: JSON.stringify(metadata) }];
-      });
-      return { keys, last: more ? last : undefined };
+    const start = prefix === "" ? FIRST_KEY : utf8(prefix);
+    const from = after === undefined || compareBytes(after, start) < 0 ? start : keyAfter(after);
+    return asKv(() => this.#page(from, prefixEnd(utf8(prefix)) ?? ATTRIBUTES, limit));
+  }
+
+  async #page(from: Bytes, to: Bytes, limit: number): Promise<KeyPage> {
+    const { kvs, more, header, expiries } = await this.#keysWithExpiries({ from, to }, limit);
+    const names = kvs.map(({ key }) => this.#store.view.space.decode(key));
+    const [first, last] = [names[0], names.at(-1)];
+    if (first === undefined || last === undefined) return { keys: [] };
+    const span = {
+      from: concatBytes(ATTRIBUTES, first),
+      to: keyAfter(concatBytes(ATTRIBUTES, last)),
+    };
+    const { entries } = await this.#store.list(span, { revision: header.revision });
+    const byName = new Map(entries.map((each) => [each.key.slice(1), each]));
+    const keys = kvs.flatMap((kv, position) => {
+      if (isReserved(kv.key)) return [];
+      const name = textOf(names[position] as Bytes);
+      const expiresAt = expiries?.[position];
+      const ofKey = expiresAt ? Math.floor(expiresAt / 1000) : undefined;
+      const { metadata, expiration = ofKey } = attributes(kv, byName.get(name));
+      return [{ name, expiration, metadata: JSON.stringify(metadata) }];
     });
+    if (!more || keys.length === kvs.length) return { keys, last: more ? last : undefined };
+    // Reserved keys took some of the page's places. They are adjacent, so one more read fills it.
+    const pastReserved = prefixEnd(utf8(RESERVED).subarray(this.#store.scope.prefix.length)) ?? to;
+    const next = compareBytes(last, pastReserved) < 0 ? pastReserved : keyAfter(last);
+    const rest = await this.#page(next, to, limit - keys.length);
+    return { keys: [...keys, ...rest.keys], last: rest.last };
   }
 
   async finishMove(): Promise<void> {

@@ -94,6 +94,24 @@ describe("an entry", () => {
   );
 });
 
+test("reserved keys take no place in a page, whatever its limit", () =>
+  simulate({ seed: 1, faults: [] }, async ({ store }) => {
+    const kv = new StoreStorage(store.as(bytes));
+    const names = ["\0a", "\0quorate0", "a", "b", "c"];
+    for (const name of names) await kv.put(name, utf8(""), {});
+    for (const prefix of "xyz") await store.put(`\0quorate/quotas/${prefix}`, "{}");
+    for (let limit = 1; limit <= 9; limit += 1) {
+      let after: Bytes | undefined;
+      for (let start = 0; start < names.length; start += limit) {
+        const page = await kv.list({ prefix: "", after, limit });
+        expect(page.keys.map(({ name }) => name)).toEqual(names.slice(start, start + limit));
+        after = page.last;
+      }
+      expect(after).toBeUndefined();
+    }
+    expect(await kv.list({ prefix: "\0quorate/", limit: 1 })).toEqual({ keys: [] });
+  }));
+
 describe("beside release dba6851", () => {
   /** The transaction of that release's `put`. */
   const oldPut = (store: Store<Bytes>, name: string, value: string, json?: string, ttl?: number) =>
