@@ -9,8 +9,9 @@
  * - A key below another base's marker is never taken for a legacy item.
  * - `clear` deletes no legacy item. It hides those that are older than the marker's "cleared".
  */
-import { utf8 } from "../../base/bytes.ts";
+import { prefixEnd, utf8 } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { RESERVED } from "../../base/key-value.ts";
 import { bytes, key as keyIs, nested, put, remove } from "../client/index.ts";
 import type { Entry, Operation, Store } from "../client/index.ts";
 
@@ -36,13 +37,23 @@ export function itemsAt(store: Store<string>, base: string): Items {
       const { entries } = await view.list({ prefix }, { keysOnly: true });
       return entries.map(({ key }) => key).filter(isItemName);
     },
-    clear: (prefix) => view.delete(prefix === "" ? { all: true } : { prefix }),
+    clear: (prefix) => {
+      if (prefix !== "") return view.delete({ prefix });
+      if (view.scope.prefix.length > 0) return view.delete({ all: true });
+      // Without a base, the store's quotas and read leases lie among the items.
+      return view.txn({
+        do: [
+          remove({ from: "\0", to: RESERVED }),
+          remove({ from: prefixEnd(utf8(RESERVED)) as Bytes }),
+        ],
+      });
+    },
   };
 }
 
 /** Whether a key can be an item's. unstorage strips a trailing ":", so those are markers. */
 export function isItemName(key: string): boolean {
-  return key !== "" && !key.endsWith(":");
+  return key !== "" && !key.endsWith(":") && !key.startsWith(RESERVED);
 }
 
 const MARKER = ":";

@@ -6,6 +6,7 @@ import { beforeEach, expect, test } from "vitest";
 import quorate from "../../../shared/sdk/adapters/unstorage.ts";
 import type { QuorateDriver } from "../../../shared/sdk/adapters/unstorage.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
+import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
 
 const cases = caseStores();
@@ -30,6 +31,18 @@ test("items are put, read one by one or together, and removed", async () => {
   await driver.removeItem("a:b");
   expect(await driver.hasItem("a:b")).toBe(false);
   expect(await driver.getItem("a:b")).toBeNull();
+});
+
+test("without a base, the store's own keys are neither listed nor cleared", async () => {
+  await using cluster = await startTestCluster();
+  const whole = cluster.connect();
+  const bare = quorate({ store: whole, base: "" });
+  await whole.put("\0quorate/quotas/a", "{}");
+  for (const name of ["\0a", "a"]) await bare.setItem(name, "1");
+  expect(await bare.getKeys()).toEqual(["\0a", "a"]);
+  await bare.clear();
+  const { entries } = await whole.list({ all: true });
+  expect(entries.map(({ key }) => key)).toEqual(["\0quorate/quotas/a"]);
 });
 
 test("raw values are bytes; other objects are refused", async () => {
