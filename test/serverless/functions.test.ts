@@ -258,6 +258,17 @@ describe.each([1, 3])("a serverless store of %i voters", (voters) => {
     expect([letter?.attempts, letter?.error]).toEqual([3, "it timed out after 1000 ms"]);
   });
 
+  test("the directory of named stores runs no jobs", async () => {
+    await edge.platform.clear();
+    // A store's first write starts its schedules. The first named store is the directory's first write.
+    const store = clientOf(edge, { store: "listed" });
+    await store.put("a", "1");
+    await expect.poll(() => store.count({ prefix: "yearly/later/" }), WAIT).toBe(1);
+    const called = Object.keys((await edge.platform.report()).attempts);
+    expect(called).toEqual(expect.arrayContaining(["~/0 link", "~listed~1/jobs fetch"]));
+    expect(called).not.toContain("~/jobs fetch");
+  });
+
   test("a named store runs its own jobs, and plans its own ticks", async () => {
     const store = clientOf(edge, { store: "acme" });
     await functionsOf<typeof bank>(store).mail({ id: "named" });
