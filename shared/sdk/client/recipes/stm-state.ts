@@ -22,7 +22,7 @@ export type Write = BoundPut<unknown> | BoundRemove<unknown>;
 export class RunState {
   /** The store without a namespace or a codec. */
   readonly #root: BasicStore<Bytes>;
-  readonly #call: CallOptions;
+  readonly call: CallOptions;
   readonly snapshot: Snapshot;
   /** The keys that were read, alone or in a range. */
   readonly read = new Map<string, KeyValue | undefined>();
@@ -39,7 +39,7 @@ export class RunState {
 
   constructor(store: BasicStore<unknown>, call: CallOptions, snapshot?: Snapshot) {
     this.#root = store.withView({ ...store.view, space: new KeySpace(), codec: bytes });
-    this.#call = call;
+    this.call = call;
     this.snapshot = snapshot ?? new Snapshot(this.#root, call);
   }
 
@@ -110,7 +110,7 @@ export class RunState {
       }
     }
     const transaction = { if: conditions, do: [...written.values()], else: snapshot.rereads };
-    const done = await this.#root.txn(transaction, this.#call);
+    const done = await this.#root.txn(transaction, this.call);
     if (done.succeeded) return { revision: done.revision };
     this.reread = snapshot.next(done);
     return undefined;

@@ -71,16 +71,27 @@ export class Collection<Value, Index extends string = string> {
     }
     if (!("state" in Object(where))) refuse("a collection's place", "a Store or a tx", where);
     const run = where as StmRun<unknown>;
-    const { view, scope } = run.store;
+    const { view } = run.store;
     const keys = run.store.withView({ ...view, space: view.space.within(prefix), codec: bytes });
-    // A function's store can't be asked for the time, and has the members' clock anyway.
-    const clock = async (): Promise<number> => clocks.get(scope.client)?.now() ?? Date.now();
+    // A function's store can't be asked for the time, and its host is a server.
+    const canAsk = "status" in keys && run.state.onAccess === undefined;
+    const clock = canAsk ? clockOf(keys as Store<Bytes>, run.state.call) : async () => Date.now();
     return new TxRecords(this.#declared, run.in(keys), clock);
   }
 }
 
-/** The members' clock, for each connection that has written a record with a TTL. */
+/** The members' clock, for each connection that has needed it. */
 const clocks = new WeakMap<Caller, MemberClock>();
+
+function clockOf(store: Store<Bytes>, options: WaitOptions): Clock {
+  return async () => {
+    const { client } = store.scope;
+    const clock = clocks.get(client) ?? new MemberClock(store);
+    clocks.set(client, clock);
+    await clock.ask(options);
+    return clock.now();
+  };
+}
 
 /**
  * A collection in a store. Besides the errors of a `Store`, a write fails with a `ValueError` if the
@@ -165,7 +176,7 @@ export class Records<Value, Index extends string = string> {
    */
   async build(options: ProgressOptions = {}): Promise<BuildResult> {
     return this.#inSteps(options, (how) =>
-      build(this.#declared, this.#keys, this.#clock(how), how),
+      build(this.#declared, this.#keys, clockOf(this.#keys, how), how),
     );
   }
 
@@ -200,17 +211,7 @@ export class Records<Value, Index extends string = string> {
     checkOptions(options, ["ttl", "lease"]);
     const { ttl, lease, ...wait } = options;
     const body = (run: StmRun<Bytes>): Promise<Result> =>
-      write(new TxRecords(this.#declared, run, this.#clock(wait)), { ttl, lease });
+      write(new TxRecords(this.#declared, run, clockOf(this.#keys, wait)), { ttl, lease });
     return (await atomically(this.#keys, body, wait)).result;
-  }
-
-  #clock(options: WaitOptions): Clock {
-    return async () => {
-      const { client } = this.#keys.scope;
-      const clock = clocks.get(client) ?? new MemberClock(this.#keys);
-      clocks.set(client, clock);
-      await clock.ask(options);
-      return clock.now();
-    };
   }
 }

@@ -211,6 +211,21 @@ describe("expiry", () => {
     expect(await leases(own)).toEqual([0n]);
   });
 
+  test.for([5, -5])("atomically keeps the TTL if its clock is %i hours ahead", async (hours) => {
+    const page = cases.connect();
+    const { client } = page.scope;
+    const call = client.call.bind(client);
+    // The members share this process's clock, so the page is told a shifted time instead.
+    vi.spyOn(client, "call").mockImplementation(async (request, options) => {
+      const response = await call(request, options);
+      if (request.method !== "status") return response;
+      return { ...response, timeMilliseconds: Date.now() - hours * 3_600_000 };
+    });
+    await atomically(page, (tx) => tasks.in(tx).put("1", ada(1), { ttl: 600 }));
+    await tasks.in(page).update("1", () => ada(2));
+    expect(Math.abs(Number(await store.secondsLeft("tasks/records/1")) - 600)).toBeLessThan(60);
+  });
+
   test("updates keep a lease, also within one transaction", async () => {
     const lease = await store.lease(60);
     await atomically(store, async (tx) => {
