@@ -284,12 +284,6 @@ export const LIMITS = {
   edgeReadersBytesMax: 32 * MIB,
   edgeReaderBytesMax: 16 * MIB,
   /**
-   * How long a lease hub batches keepalives before it sends them as one message, and how many may
-   * wait.
-   */
-  hubGatherMilliseconds: 75,
-  hubWaitingMax: 20_000,
-  /**
    * How often a hub renews its idle leases, and how soon it retries if the members didn't confirm
    * all of them.
    */

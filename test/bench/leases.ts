@@ -10,12 +10,13 @@
  * leases: the cores run in simulated time, and the members' share is scaled from the measurement.
  */
 import { parseArgs } from "node:util";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { endpointsAt } from "../../shared/sdk/client/endpoints.ts";
 import { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
-import { defaultPlatform } from "../../shared/sdk/client/platform.ts";
+import { defaultPlatform, timer } from "../../shared/sdk/client/platform.ts";
 import { WriteLanes } from "../../shared/sdk/client/write-lanes.ts";
-import { LeaseHubCore } from "../../worker/objects/lease-hub/lease-hub-core.ts";
+import { HUB_LIMITS, RenewalRelay } from "../../worker/objects/lease-hub/renewal-relay.ts";
+import type { HubHost } from "../../worker/objects/lease-hub/renewal-relay.ts";
+import { ManualClock } from "../support/peers/clocks.ts";
 import { usageOfAll } from "./process-usage.ts";
 import { sleep } from "./run.ts";
 import { startSide } from "./sides.ts";
@@ -36,45 +37,29 @@ const seconds = Number(values.seconds);
 const SLOT_MILLISECONDS = 10;
 const RENEW_MILLISECONDS = Math.floor((ttlSeconds * 1000) / 3);
 const SLOTS = Math.ceil(RENEW_MILLISECONDS / SLOT_MILLISECONDS);
-const HUB = {
-  gatherMilliseconds: LIMITS.hubGatherMilliseconds,
-  batchIdsMax: LIMITS.leaseRenewIdsMax,
-  waitingMax: leaseCount,
-};
 
-/** One shard: a hub core and the link that sends its batches. */
+/** One shard: a hub's batching, and what it has counted. */
 class Hub {
-  readonly #core: LeaseHubCore;
-  readonly #send: (ids: readonly bigint[]) => Promise<readonly number[] | undefined>;
+  readonly #relay: RenewalRelay;
   renewals = 0;
   messages = 0;
   failed = 0;
   lost = 0;
 
-  constructor(name: string, send: Hub["send"]) {
-    this.#core = new LeaseHubCore(name, HUB);
-    this.#send = send;
-  }
-
-  get send(): (ids: readonly bigint[]) => Promise<readonly number[] | undefined> {
-    return this.#send;
-  }
-
-  ask(id: bigint, now: number): void {
-    if (this.#core.ask([id], now) === undefined) this.failed += 1;
-  }
-
-  tick(now: number): void {
-    for (const batch of this.#core.close(now)) {
+  constructor(host: HubHost) {
+    const renew: HubHost["renew"] = (ids) => {
       this.messages += 1;
-      void this.#send(batch.ids).then((ttls) => {
-        for (const settlement of this.#core.settle(batch.number, ttls)) {
-          if (settlement.outcome === "failed") this.failed += 1;
-          else if ((settlement.ttlSeconds[0] ?? 0) <= 0) this.lost += 1;
-          else this.renewals += 1;
-        }
-      });
-    }
+      return host.renew(ids);
+    };
+    this.#relay = new RenewalRelay({ ...host, renew }, { ...HUB_LIMITS, waitingUnitsMax: 1e6 });
+  }
+
+  ask(id: bigint): void {
+    void this.#relay.keepAlive([id]).then((response) => {
+      if (!response.ok) this.failed += 1;
+      else if ((response.ttlSeconds[0] ?? 0) <= 0) this.lost += 1;
+      else this.renewals += 1;
+    });
   }
 }
 
@@ -95,14 +80,12 @@ async function measure(): Promise<number> {
     token: "",
     timeoutMilliseconds: 10_000,
   });
-  const send = async (ids: readonly bigint[]): Promise<readonly number[] | undefined> => {
-    try {
-      return (await caller.call({ method: "leaseKeepAlive", ids })).ttlSeconds;
-    } catch {
-      return undefined;
-    }
+  const host: HubHost = {
+    now: () => performance.now(),
+    after: timer,
+    renew: (ids) => caller.call({ method: "leaseKeepAlive", ids }),
   };
-  const hubs = Array.from({ length: shardCount }, (_, shard) => new Hub(`leases:${shard}`, send));
+  const hubs = Array.from({ length: shardCount }, () => new Hub(host));
   const slots: bigint[][] = Array.from({ length: SLOTS }, () => []);
   let slot = 0;
   const ticker = setInterval(() => {
@@ -111,10 +94,9 @@ async function measure(): Promise<number> {
     // After a stall, the missed slots are renewed too.
     for (slot = Math.max(slot, due - SLOTS); slot < due; slot += 1) {
       for (const id of slots[slot % SLOTS] ?? []) {
-        hubs[Number(id % BigInt(shardCount))]?.ask(id, now);
+        hubs[Number(id % BigInt(shardCount))]?.ask(id);
       }
     }
-    for (const hub of hubs) hub.tick(now);
   }, SLOT_MILLISECONDS);
   try {
     console.log(`granting ${leaseCount} leases of ${ttlSeconds} s ...`);
@@ -160,28 +142,21 @@ async function measure(): Promise<number> {
 }
 
 /** Measures the cores in simulated time, and scales the members' cost from the busiest member. */
-function simulate(leases: number, shards: number, peerSecondsPerRenewal: number): void {
-  const hubs = Array.from({ length: shards }, (_, shard) => {
-    const name = `simulated:${shard}`;
-    const core = new LeaseHubCore(name, { ...HUB, waitingMax: leases });
-    return { core, messages: 0, renewals: 0 };
-  });
+async function simulate(leases: number, shards: number, peerSecondsPerRenewal: number) {
+  const clock = new ManualClock();
+  const host: HubHost = {
+    now: () => clock.now(),
+    after: (milliseconds, run) => clock.schedule(milliseconds, run),
+    renew: async (ids) => ({ ttlSeconds: ids.map(() => 10), header: { revision: 1, raftTerm: 1 } }),
+  };
+  const hubs = Array.from({ length: shards }, () => new Hub(host));
   const used = process.cpuUsage();
   const rounds = 2;
   for (let now = 0; now < rounds * RENEW_MILLISECONDS; now += SLOT_MILLISECONDS) {
     const slot = (now / SLOT_MILLISECONDS) % SLOTS;
-    for (let lease = slot; lease < leases; lease += SLOTS) {
-      hubs[lease % shards]?.core.ask([BigInt(lease + 1)], now);
-    }
-    for (const hub of hubs) {
-      for (const batch of hub.core.close(now)) {
-        hub.messages += 1;
-        hub.renewals += hub.core.settle(
-          batch.number,
-          Array<number>(batch.ids.length).fill(10),
-        ).length;
-      }
-    }
+    for (let lease = slot; lease < leases; lease += SLOTS)
+      hubs[lease % shards]?.ask(BigInt(lease + 1));
+    await clock.advance(SLOT_MILLISECONDS);
   }
   const { user, system } = process.cpuUsage(used);
   const simulated = (rounds * RENEW_MILLISECONDS) / 1000;
@@ -197,5 +172,5 @@ function simulate(leases: number, shards: number, peerSecondsPerRenewal: number)
 const perRenewal = await measure();
 console.log(`a renewal takes ${(perRenewal * 1e6).toFixed(1)} us of the busiest member`);
 for (const leases of [10_000, 100_000, 300_000, 1_000_000])
-  simulate(leases, shardCount, perRenewal);
-for (const shards of [1, 16, 64]) simulate(1_000_000, shards, perRenewal);
+  await simulate(leases, shardCount, perRenewal);
+for (const shards of [1, 16, 64]) await simulate(1_000_000, shards, perRenewal);

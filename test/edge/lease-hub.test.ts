@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { createTestHarness } from "wrangler";
 import { rpcError } from "../../shared/api/errors.ts";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { endpointsAt } from "../../shared/sdk/client/endpoints.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
 import { defaultPlatform } from "../../shared/sdk/client/platform.ts";
 import { WriteLanes } from "../../shared/sdk/client/write-lanes.ts";
 import { startEdge } from "../../node-runner/start/edge.ts";
+import { HUB_LIMITS } from "../../worker/objects/lease-hub/renewal-relay.ts";
 import { startStrict } from "./strict-platform.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { freePorts } from "../support/processes/ports.ts";
@@ -61,12 +61,9 @@ describe("the lease hub in workerd", () => {
     services.keepAliveBatches.length = 0;
   });
 
-  /**
-   * On a slow machine fewer renewals arrive within the batching window, which each message waits
-   * for.
-   */
+  /** On a slow machine fewer renewals arrive within the interval between two messages. */
   const gatheringsSince = (began: number): number =>
-    (performance.now() - began) / LIMITS.hubGatherMilliseconds;
+    1 + (performance.now() - began) / HUB_LIMITS.intervalMilliseconds;
 
   test("renewals of many clients reach the members as a few messages", async () => {
     const ids = await Promise.all(Array.from({ length: 100 }, () => cluster.grant()));
@@ -88,8 +85,9 @@ describe("the lease hub in workerd", () => {
     async () => {
       const [lost, alive] = [await cluster.grant(), await cluster.grant()];
       services.expire(BigInt(lost));
-      const answers = await Promise.all([keep(url, lost), keep(url, alive)]);
-      expect(answers.map(({ status }) => status)).toEqual([404, 200]);
+      // The first renewal after a pause leaves alone.
+      const answers = await Promise.all([alive, lost, alive].map((id) => keep(url, id)));
+      expect(answers.map(({ status }) => status)).toEqual([200, 404, 200]);
     },
   );
 

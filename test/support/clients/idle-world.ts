@@ -291,7 +291,6 @@ class Hub {
 /** Creates a hub that batches its clients' renewals. */
 function newHub(renew: (ids: readonly bigint[]) => Promise<readonly number[]>): HubIncarnation {
   return new HubIncarnation({
-    limits: { gatherMilliseconds: 75, batchIdsMax: 5000, waitingMax: 20_000, batchesMax: 3 },
     now: () => Date.now(),
     renew: async (ids) => ({ ttlSeconds: await renew(ids), header: HEADER }),
   });

@@ -14,8 +14,7 @@ import type {
   LinkRequestOf,
 } from "../../../shared/wire/link.ts";
 import type { HubResponse } from "../../../worker/upstream/hub-stub.ts";
-import { LeaseHubDriver } from "../../../worker/objects/lease-hub/lease-hub-driver.ts";
-import type { HubSurroundings } from "../../../worker/objects/lease-hub/lease-hub-driver.ts";
+import { RenewalRelay, type HubHost } from "../../../worker/objects/lease-hub/renewal-relay.ts";
 
 export const HEADER = { revision: 1, raftTerm: 1 };
 
@@ -31,21 +30,18 @@ export interface Drift {
 
 /** One incarnation of a lease hub. When it is evicted, its pending callers get only an error. */
 export class HubIncarnation {
-  readonly #driver: LeaseHubDriver;
+  readonly #relay: RenewalRelay;
   readonly #evicted: Promise<never>;
   evict = (): void => undefined;
 
   /** `late` returns the current delay of its timers in milliseconds. */
-  constructor(
-    surroundings: Pick<HubSurroundings, "limits" | "now" | "renew">,
-    late: () => number = () => 0,
-  ) {
+  constructor(host: Omit<HubHost, "after">, late: () => number = () => 0) {
     this.#evicted = new Promise<never>((_, reject) => {
       this.evict = () => reject(new Error("the object was evicted"));
     });
     this.#evicted.catch(() => undefined);
-    this.#driver = new LeaseHubDriver("incarnation", {
-      ...surroundings,
+    this.#relay = new RenewalRelay({
+      ...host,
       after: (milliseconds, run) => {
         const timer = setTimeout(run, milliseconds + late());
         return () => clearTimeout(timer);
@@ -54,7 +50,7 @@ export class HubIncarnation {
   }
 
   keepAlive(ids: readonly bigint[]): Promise<HubResponse> {
-    return Promise.race([this.#driver.keepAlive(ids), this.#evicted]);
+    return Promise.race([this.#relay.keepAlive(ids), this.#evicted]);
   }
 }
 

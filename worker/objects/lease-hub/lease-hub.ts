@@ -1,36 +1,25 @@
 /**
  * The lease hub as a Durable Object: it batches callers' keepalives into few requests to the
- * members. The logic is in `lease-hub-core.ts` and `lease-hub-driver.ts`. Pending calls fail if the
- * object restarts.
+ * members. The logic is in `renewal-relay.ts`. Pending calls fail if the object restarts.
  *
  * Idle leases use separate objects of this class, because a hub that batches keepalives never
  * hibernates.
  */
 import { DurableObject } from "cloudflare:workers";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { hubConfig } from "../../upstream/store-config.ts";
 import type { HubResponse, LeaseHubStub } from "../../upstream/hub-stub.ts";
 import { IdleSockets } from "./idle-sockets.ts";
-import { LeaseHubDriver } from "./lease-hub-driver.ts";
+import { RenewalRelay } from "./renewal-relay.ts";
 import { ObjectName } from "../object-name.ts";
 import { passedName } from "../../cluster/stubs.ts";
 import { timer } from "../../../shared/sdk/client/platform.ts";
 import { Upstream } from "../../upstream/upstream.ts";
 
-/** A lease hub's messages in flight, past which it waits for a response: half of its connections. */
-const HUB_BATCHES_MAX = 3;
-
 export class LeaseHub extends DurableObject<EdgeEnv> implements LeaseHubStub {
   readonly #name = new ObjectName(this.ctx);
-  readonly #driver = new LeaseHubDriver(crypto.randomUUID(), {
-    limits: {
-      gatherMilliseconds: LIMITS.hubGatherMilliseconds,
-      batchIdsMax: LIMITS.leaseRenewIdsMax,
-      waitingMax: LIMITS.hubWaitingMax,
-      batchesMax: HUB_BATCHES_MAX,
-    },
+  readonly #renewals = new RenewalRelay({
     now: () => Date.now(),
     after: timer,
     renew: (ids) =>
@@ -44,7 +33,7 @@ export class LeaseHub extends DurableObject<EdgeEnv> implements LeaseHubStub {
 
   keepAlive(idTexts: readonly string[], name?: string): Promise<HubResponse> {
     this.#name.learn(name);
-    return this.#driver.keepAlive(idTexts.map(BigInt));
+    return this.#renewals.keepAlive(idTexts.map(BigInt));
   }
 
   override fetch(request: Request): Promise<Response> {

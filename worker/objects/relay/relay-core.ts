@@ -1,6 +1,6 @@
 /**
- * The queue of a relay: it turns many callers' requests into few batches for its parent. It knows nothing
- * of what they mean, and gets its clock and its parent from the host.
+ * The queue of a relay or a lease hub: it turns many callers' requests into few batches for its parent. It
+ * knows nothing of what they mean, and gets its clock and its parent from the host.
  *
  * - A batch leaves at once after a pause, and otherwise at a fixed interval or when it is full.
  * - Equal requests that wait together are sent once. **A request never joins one that has left**, whose
@@ -11,22 +11,37 @@ import { Tally } from "../../../shared/base/fair-share.ts";
 import { GROUP_BYTES_MAX, GROUP_CALLS_MAX } from "../../cluster/call-group.ts";
 import type { After } from "../../cluster/timers.ts";
 
-/** Each level of the tree adds half of this on average. */
-const INTERVAL_MILLISECONDS = 20;
-/** An object has six connections. */
-const IN_FLIGHT_MAX = 4;
-/** The queue's room, in requests plus their KiB. A voter needs about half a second for it. */
-const WAITING_MAX = 4096;
+/** A request weighs one unit for each `unitBytes` that it has begun, and at least one. */
+export interface RelayLimits {
+  /** The least time between two batches that are not full. */
+  readonly intervalMilliseconds: number;
+  readonly inFlightMax: number;
+  readonly unitBytes: number;
+  /** A heavier request travels alone. */
+  readonly batchUnitsMax: number;
+  readonly waitingUnitsMax: number;
+}
+
+const TREE_LIMITS: RelayLimits = {
+  // Each level of the tree adds half of this on average.
+  intervalMilliseconds: 20,
+  // An object has six connections.
+  inFlightMax: 4,
+  unitBytes: GROUP_BYTES_MAX / GROUP_CALLS_MAX,
+  batchUnitsMax: GROUP_CALLS_MAX,
+  // A voter needs about half a second for these.
+  waitingUnitsMax: 4096,
+};
 
 export interface RelayRequest {
-  /** Requests with the same key are equal. */
-  readonly key: string;
+  /** Requests with the same key are equal. One without a key is equal to no other. */
+  readonly key?: string | undefined;
   readonly tenant: number;
   readonly bytes: number;
 }
 
 export interface RelayHost<Request, Result> {
-  /** A monotonic clock in milliseconds. */
+  /** The time in milliseconds. If it jumps, a batch waits for at most one interval. */
   now(): number;
   readonly after: After;
   /**
@@ -41,21 +56,25 @@ export interface RelayHost<Request, Result> {
 
 interface Entry<Request, Result> {
   readonly request: Request;
+  readonly units: number;
   readonly waiters: ((result: Result) => void)[];
 }
 
 export class RelayCore<Request extends RelayRequest, Result> {
   readonly #host: RelayHost<Request, Result>;
-  readonly #waiting = new Map<string, Entry<Request, Result>>();
-  /** The same entries by tenant, oldest first. The tenants are in the order of their turns. */
-  readonly #queues = new Map<number, Set<Entry<Request, Result>>>();
+  readonly #limits: RelayLimits;
+  /** The waiting entries that have a key. */
+  readonly #waiting = new Map<string | undefined, Entry<Request, Result>>();
+  /** All waiting entries by tenant, oldest first. The tenants are in the order of their turns. */
+  readonly #queues = new Map<number, Entry<Request, Result>[]>();
   readonly #held = new Tally<number>();
   #inFlight = 0;
   #sentAt = Number.NEGATIVE_INFINITY;
   #cancelTimer: (() => void) | undefined;
 
-  constructor(host: RelayHost<Request, Result>) {
+  constructor(host: RelayHost<Request, Result>, limits: RelayLimits = TREE_LIMITS) {
     this.#host = host;
+    this.#limits = limits;
   }
 
   get isEmpty(): boolean {
@@ -67,21 +86,25 @@ export class RelayCore<Request extends RelayRequest, Result> {
     const { key, tenant } = request;
     const equal = this.#waiting.get(key);
     if (equal !== undefined) return equal.waiters.push(waiter) > 0;
-    if (!this.#held.hasShare(tenant, WAITING_MAX, weightOf(request))) return false;
-    const entry = { request, waiters: [waiter] };
-    this.#held.add(tenant, weightOf(request));
-    this.#waiting.set(key, entry);
-    this.#queues.set(tenant, (this.#queues.get(tenant) ?? new Set<typeof entry>()).add(entry));
+    const units = Math.max(1, Math.ceil(request.bytes / this.#limits.unitBytes));
+    if (!this.#held.hasShare(tenant, this.#limits.waitingUnitsMax, units)) return false;
+    const [entry, queue] = [{ request, units, waiters: [waiter] }, this.#queues.get(tenant) ?? []];
+    queue.push(entry);
+    this.#queues.set(tenant, queue);
+    this.#held.add(tenant, units);
+    if (key !== undefined) this.#waiting.set(key, entry);
     return true;
   }
 
   /** Sends what may leave now, and the rest in its time. An empty queue holds no timer. */
   flush(): void {
-    while (this.#queues.size > 0 && this.#inFlight < IN_FLIGHT_MAX) {
-      const wait = this.#sentAt + INTERVAL_MILLISECONDS - this.#host.now();
-      if (wait > 0 && this.#held.total < GROUP_CALLS_MAX) {
+    const { intervalMilliseconds, inFlightMax, batchUnitsMax } = this.#limits;
+    while (this.#queues.size > 0 && this.#inFlight < inFlightMax) {
+      const wait = intervalMilliseconds - Math.max(0, this.#host.now() - this.#sentAt);
+      if (wait > 0 && this.#held.total < batchUnitsMax) {
         this.#cancelTimer ??= this.#host.after(wait, () => {
           this.#cancelTimer = undefined;
+          this.#sentAt = Number.NEGATIVE_INFINITY;
           this.flush();
         });
         return;
@@ -108,23 +131,18 @@ export class RelayCore<Request extends RelayRequest, Result> {
 
   #takeBatch(): Entry<Request, Result>[] {
     const batch: Entry<Request, Result>[] = [];
-    let bytes = 0;
+    let units = 0;
     // A tenant that has had its turn moves to the end, where this loop meets it again.
     for (const [tenant, queue] of this.#queues) {
-      const [entry] = queue;
-      if (entry === undefined || batch.length === GROUP_CALLS_MAX) break;
-      bytes += entry.request.bytes;
-      if (batch.length > 0 && bytes > GROUP_BYTES_MAX) break;
+      const entry = queue[0] as Entry<Request, Result>;
+      units += entry.units;
+      if (batch.length > 0 && units > this.#limits.batchUnitsMax) break;
       batch.push(entry);
-      queue.delete(entry);
-      this.#held.add(tenant, -weightOf(entry.request));
+      queue.shift();
+      this.#held.add(tenant, -entry.units);
       this.#queues.delete(tenant);
-      if (queue.size > 0) this.#queues.set(tenant, queue);
+      if (queue.length > 0) this.#queues.set(tenant, queue);
     }
     return batch;
   }
-}
-
-function weightOf({ bytes }: RelayRequest): number {
-  return 1 + Math.floor(bytes / 1024);
 }

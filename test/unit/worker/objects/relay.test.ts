@@ -43,7 +43,7 @@ describe("the tree", () => {
 describe("a relay's queue", () => {
   function start() {
     const clock = new ManualClock();
-    const batches: { keys: string[]; respond: (result: string) => void }[] = [];
+    const batches: { keys: unknown[]; respond: (result: string) => void }[] = [];
     const core = new RelayCore<RelayRequest, string>({
       ...hostOf(clock),
       forward: (requests, settle) =>

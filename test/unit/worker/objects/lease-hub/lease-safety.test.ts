@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { LeaseKeeper } from "../../../../../shared/sdk/client/lease.ts";
 import { defaultPlatform } from "../../../../../shared/sdk/client/platform.ts";
 import { confirmed } from "../../../../../worker/api/leases/hub-renewals.ts";
-import type { Renewed } from "../../../../../worker/objects/lease-hub/lease-hub-driver.ts";
+import type { Renewed } from "../../../../../worker/objects/lease-hub/renewal-relay.ts";
 import { HEADER, HubIncarnation, LeaseWorld } from "../../../../support/clients/lease-world.ts";
 import type { Drift } from "../../../../support/clients/lease-world.ts";
 
@@ -76,10 +76,9 @@ class World extends LeaseWorld {
 
   #incarnation(): HubIncarnation {
     const remembered = new Map<bigint, { confirmedAt: number; deadline: number }>();
-    const limits = { gatherMilliseconds: 75, batchIdsMax: 100, waitingMax: 1000 };
     const now = (): number => this.#hubNow();
     const renew = (ids: readonly bigint[]) => this.#renewWithMistake(ids, remembered);
-    return new HubIncarnation({ limits, now, renew }, () => this.#late);
+    return new HubIncarnation({ now, renew }, () => this.#late);
   }
 
   #hubNow(): number {
