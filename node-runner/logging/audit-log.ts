@@ -17,6 +17,7 @@
  */
 import { describeChange } from "../../shared/auth/describe-change.ts";
 import type { ChangeDescription } from "../../shared/auth/describe-change.ts";
+import { strictText } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { logJson } from "../../shared/base/log-json.ts";
 import type { Auditor } from "../../shared/peer/auditor.ts";
@@ -89,12 +90,8 @@ function opChanges(op: Op, result: OpResult | undefined): readonly Change[] {
   }
 }
 
-const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 function named(name: string, key: Bytes): Change {
-  try {
-    return { [name]: UTF8.decode(key) };
-  } catch {
-    return { [`${name}_base64`]: Buffer.from(key).toString("base64") };
-  }
+  const text = strictText(key);
+  if (text !== undefined) return { [name]: text };
+  return { [`${name}_base64`]: Buffer.from(key).toString("base64") };
 }

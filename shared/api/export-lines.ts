@@ -9,6 +9,7 @@
  * and its `ttl` is the seconds that it has left. `import-formats.ts` reads the format.
  */
 import { encodeBase64 } from "../base/base64.ts";
+import { strictText } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 
 export interface ExportedKey {
@@ -23,14 +24,8 @@ export interface ExportedLease {
   readonly ttlSeconds: bigint;
 }
 
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 function jsonOfBytes(bytes: Bytes): string | { readonly base64: string } {
-  try {
-    return decoder.decode(bytes);
-  } catch {
-    return { base64: encodeBase64(bytes) };
-  }
+  return strictText(bytes) ?? { base64: encodeBase64(bytes) };
 }
 
 /** Formats a lease's id as etcdctl does. */

@@ -3,14 +3,12 @@
  * bounds-checked, and a fault throws `MalformedError`, never an assertion. Byte strings are
  * returned as views of the source, not as copies.
  */
-import { type Bytes, ofHalves } from "./bytes.ts";
+import { type Bytes, ofHalves, strictText } from "./bytes.ts";
 
 /** The input is not a valid encoding. */
 export class MalformedError extends Error {
   override readonly name = "MalformedError";
 }
-
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export class ByteReader {
   readonly #source: Bytes;
@@ -104,12 +102,9 @@ export class ByteReader {
   }
 
   text(): string {
-    const bytes = this.bytes();
-    try {
-      return decoder.decode(bytes);
-    } catch (cause) {
-      throw new MalformedError(`invalid UTF-8 before ${this.#offset}`, { cause });
-    }
+    const text = strictText(this.bytes());
+    if (text === undefined) throw new MalformedError(`invalid UTF-8 before ${this.#offset}`);
+    return text;
   }
 
   #uint32(): number {

@@ -12,6 +12,7 @@ export const EMPTY: Bytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 /** A leading U+FEFF is kept, because dropping it would change a key. */
 const decoder = new TextDecoder("utf-8", { fatal: false, ignoreBOM: true });
+const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Returns -1, 0 or 1 as `a` sorts before, equal to or after `b`. */
 export function compareBytes(a: Bytes, b: Bytes): -1 | 0 | 1 {
@@ -88,6 +89,15 @@ export function utf8(text: string): Bytes {
 /** Decodes UTF-8. Malformed sequences become U+FFFD. */
 export function textOf(bytes: Bytes): string {
   return decoder.decode(bytes);
+}
+
+/** Decodes UTF-8. Returns undefined for invalid bytes. */
+export function strictText(bytes: Bytes): string | undefined {
+  try {
+    return strictDecoder.decode(bytes);
+  } catch {
+    return undefined;
+  }
 }
 
 /**

@@ -7,11 +7,10 @@ import {
   tooManyTxnItems,
   type ItemLimit,
 } from "../../shared/api/request-items.ts";
-import { EMPTY, concatAll } from "../../shared/base/bytes.ts";
+import { EMPTY, concatAll, strictText } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { strictText } from "./encoding.ts";
 import { HttpError } from "./problem.ts";
 
 /**

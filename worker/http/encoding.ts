@@ -4,23 +4,12 @@
  * (`keyBase64`, `valueBase64`), and `encoding=base64` or `hex` encodes all keys and values.
  */
 import { bytesOfBase64, encodeBase64 } from "../../shared/base/base64.ts";
-import { hexOf, utf8 } from "../../shared/base/bytes.ts";
+import { hexOf, strictText, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { HttpError } from "./problem.ts";
 
 export const ENCODINGS = ["utf8", "base64", "hex"] as const;
 export type Encoding = (typeof ENCODINGS)[number];
-
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
-/** Decodes UTF-8. Returns undefined for invalid bytes. */
-export function strictText(bytes: Bytes): string | undefined {
-  try {
-    return strict.decode(bytes);
-  } catch {
-    return undefined;
-  }
-}
 
 /** Decodes percent-encoding to bytes. `name` appears in the error. */
 export function percentDecode(text: string, name: string): Bytes {

@@ -2,10 +2,11 @@
  * Parses and validates query parameters. Every error is a 400 that names the parameter and what it
  * accepts.
  */
+import { strictText } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { RangeSelector } from "../../shared/sdk/client/cursor.ts";
-import { ENCODINGS, decodeText, percentDecode, strictText } from "./encoding.ts";
+import { ENCODINGS, decodeText, percentDecode } from "./encoding.ts";
 import type { Encoding } from "./encoding.ts";
 import { HttpError } from "./problem.ts";
 import { selectorOf } from "./selector.ts";

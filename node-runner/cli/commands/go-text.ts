@@ -2,6 +2,7 @@
  * Formats and parses quoted strings, durations and JSON as Go's standard library does, because
  * scripts compare etcdctl's output. Byte strings need not be UTF-8.
  */
+import { strictText } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 
 const ESCAPES: Readonly<Record<string, number>> = {
@@ -20,7 +21,6 @@ const ESCAPED = new Map(Object.entries(ESCAPES).map(([letter, code]) => [code, l
 ESCAPED.delete(39);
 
 const PRINTABLE = /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u;
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 const hex = (code: number, digits: number): string => code.toString(16).padStart(digits, "0");
 
@@ -57,11 +57,7 @@ function escaped(character: string): string {
 function characterAt(bytes: Buffer, at: number): string | undefined {
   const first = bytes[at] as number;
   const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-  try {
-    return decoder.decode(bytes.subarray(at, at + length));
-  } catch {
-    return undefined;
-  }
+  return strictText(bytes.subarray(at, at + length));
 }
 
 /** Parses a string in double or back quotes at the start of `text`; undefined if there is none. */

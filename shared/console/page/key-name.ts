@@ -4,7 +4,7 @@
  * can index a map. Users read and type another form, with UTF-8 as text and everything else
  * escaped.
  */
-import { fromBinaryString, toBinaryString } from "../../base/bytes.ts";
+import { fromBinaryString, strictText, toBinaryString } from "../../base/bytes.ts";
 import type { Bytes } from "./store.ts";
 
 /** One character for each byte, from \0 to \xff. */
@@ -68,11 +68,7 @@ export function fromAddress(part: string): KeyName {
 
 /** Returns undefined unless the name is UTF-8. */
 export function decoded(part: KeyName): string | undefined {
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytesOf(part));
-  } catch {
-    return undefined;
-  }
+  return strictText(bytesOf(part));
 }
 
 function escaped(character: string): string {

@@ -3,6 +3,7 @@
  * saved value must differ from the stored one only where the user has edited it, so a format is
  * offered only for values that survive the round trip.
  */
+import { strictText } from "../../base/bytes.ts";
 import type { Bytes } from "./store.ts";
 
 export const FORMS = ["text", "json", "hex"] as const;
@@ -48,13 +49,10 @@ export function read(text: string, form: Form, before?: Bytes): Bytes {
 
 /** Returns undefined if a text field would alter the value. */
 function textOf(value: Bytes): string | undefined {
-  try {
-    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value);
-    const isMixed = text.includes("\r\n") && /(?<!\r)\n/.test(text);
-    return isMixed || ALTERED.test(text) ? undefined : text;
-  } catch {
-    return undefined;
-  }
+  const text = strictText(value);
+  if (text === undefined) return undefined;
+  const isMixed = text.includes("\r\n") && /(?<!\r)\n/.test(text);
+  return isMixed || ALTERED.test(text) ? undefined : text;
 }
 
 function isJson(text: string): boolean {

@@ -1,11 +1,10 @@
 /** Proxies POSTs of etcd's JSON gateway (`/v3/...`) to a member and streams the responses back. */
-import { utf8 } from "../../../shared/base/bytes.ts";
+import { strictText, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { forwardedHeaders } from "./forwarded-headers.ts";
 import { configForMember } from "./one-member.ts";
 import { Gate } from "../../auth/gate.ts";
 import { authorizeGateway } from "../../auth/gateway-guard.ts";
-import { strictText } from "../../http/encoding.ts";
 import type { Exchange } from "../exchange.ts";
 import { LIMIT_ADVICE, readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";

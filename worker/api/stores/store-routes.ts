@@ -2,12 +2,12 @@
 import { rpcError } from "../../../shared/api/errors.ts";
 import { STORES_PATH } from "../../../shared/api/stores.ts";
 import { VOTERS_PATH } from "../../../shared/api/voters.ts";
+import { strictText } from "../../../shared/base/bytes.ts";
 import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody } from "../../http/body.ts";
-import { strictText } from "../../http/encoding.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { StoreAccess } from "../../upstream/store-access.ts";
 import { StoreManager } from "./store-manager.ts";
