@@ -5,7 +5,7 @@
  * connection's memory budget.
  */
 import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../shared/api/wire-format.ts";
-import { readUint32 } from "../http2/protocol.ts";
+import { readUint32 } from "../../shared/base/bytes.ts";
 
 export interface MessageSink {
   /**

@@ -4,6 +4,7 @@
  * the connection with the RFC's error code.
  */
 import type { Socket } from "node:net";
+import { readUint32 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { RisingMap } from "../../shared/base/rising-map.ts";
 import { FloodGuard } from "./flood-guard.ts";
@@ -13,7 +14,7 @@ import { prepareHeaders } from "./hpack-encoder.ts";
 import { HeaderDecoder } from "./hpack-decoder.ts";
 import { SocketOutbox } from "./outbox.ts";
 import { ERROR, FLAG, FRAME, INITIAL_WINDOW, SETTING, STREAM_ID_MAX } from "./protocol.ts";
-import { WINDOW_MAX, readUint32 } from "./protocol.ts";
+import { WINDOW_MAX } from "./protocol.ts";
 import { RequestHead } from "./request-head.ts";
 import { Sender } from "./sender.ts";
 import { readSettings } from "./settings.ts";

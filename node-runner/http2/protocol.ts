@@ -1,4 +1,5 @@
 /** The constants of RFC 9113: frame types, flags, settings, error codes and the connection preface. */
+import { writeUint32 } from "../../shared/base/bytes.ts";
 
 export const FRAME = {
   data: 0,
@@ -69,22 +70,4 @@ export function writeFrameHeader(
   target[offset + 3] = frame.type;
   target[offset + 4] = frame.flags;
   writeUint32(target, offset + 5, id);
-}
-
-export function writeUint32(target: Uint8Array, offset: number, value: number): void {
-  target[offset] = value >>> 24;
-  target[offset + 1] = value >>> 16;
-  target[offset + 2] = value >>> 8;
-  target[offset + 3] = value;
-}
-
-/** Reads 32 bits, unsigned; `offset + 4` must lie within `source`. */
-export function readUint32(source: Uint8Array, offset: number): number {
-  return (
-    (((source[offset] as number) << 24) |
-      ((source[offset + 1] as number) << 16) |
-      ((source[offset + 2] as number) << 8) |
-      (source[offset + 3] as number)) >>>
-    0
-  );
 }

@@ -5,11 +5,12 @@
  * short messages of a stream share a frame.
  */
 import { assert } from "../../shared/base/assert.ts";
+import { writeUint32 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { HeaderEncoder, type PreparedHeaders } from "./hpack-encoder.ts";
 import type { SocketOutbox } from "./outbox.ts";
-import { FLAG, FRAME, FRAME_HEADER_BYTES, INITIAL_WINDOW, writeUint32 } from "./protocol.ts";
+import { FLAG, FRAME, FRAME_HEADER_BYTES, INITIAL_WINDOW } from "./protocol.ts";
 
 /** What the sender knows of a stream. */
 export interface SendingStream {

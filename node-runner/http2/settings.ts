@@ -2,7 +2,8 @@
  * Reads a SETTINGS frame (RFC 9113 section 6.5). Settings that don't concern a server's sending
  * are only checked.
  */
-import { ERROR, SETTING, WINDOW_MAX, readUint32 } from "./protocol.ts";
+import { readUint32 } from "../../shared/base/bytes.ts";
+import { ERROR, SETTING, WINDOW_MAX } from "./protocol.ts";
 
 export interface ClientSettings {
   /** `ERROR.none`, or the connection error. */

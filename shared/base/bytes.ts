@@ -150,17 +150,30 @@ export function prefixEnd(prefix: Bytes): Bytes | undefined {
   return undefined;
 }
 
+/** Writes the low 32 bits of a number, big-endian. */
+export function writeUint32(target: Bytes, offset: number, value: number): void {
+  target[offset] = value >>> 24;
+  target[offset + 1] = value >>> 16;
+  target[offset + 2] = value >>> 8;
+  target[offset + 3] = value;
+}
+
+/** Reads 32 bits, unsigned; `offset + 4` must lie within `source`. */
+export function readUint32(source: Bytes, offset: number): number {
+  return (
+    (((source[offset] as number) << 24) |
+      ((source[offset + 1] as number) << 16) |
+      ((source[offset + 2] as number) << 8) |
+      (source[offset + 3] as number)) >>>
+    0
+  );
+}
+
 /** Writes a safe integer >= 0 as 8 big-endian bytes, so that byte order is numeric order. */
 export function writeUint64(target: Bytes, offset: number, value: number): void {
   assert(Number.isSafeInteger(value) && value >= 0, "not a safe integer: {}", value);
-  let high = Math.floor(value / 0x1_0000_0000);
-  let low = value >>> 0;
-  for (let position = 3; position >= 0; position -= 1) {
-    target[offset + position] = high & 0xff;
-    target[offset + 4 + position] = low & 0xff;
-    high >>>= 8;
-    low >>>= 8;
-  }
+  writeUint32(target, offset, Math.floor(value / 0x1_0000_0000));
+  writeUint32(target, offset + 4, value >>> 0);
 }
 
 /** Returns a new array with each value written as by `writeUint64`. */
@@ -184,13 +197,7 @@ export function ofHalves(high: number, low: number): number {
 /** Reads what `writeUint64` wrote; asserts that the number is safe. */
 export function readUint64(source: Bytes, offset: number): number {
   assert(offset + 8 <= source.length, "8 bytes needed at {} of {}", offset, source.length);
-  let high = 0;
-  let low = 0;
-  for (let position = 0; position < 4; position += 1) {
-    high = high * 256 + (source[offset + position] as number);
-    low = low * 256 + (source[offset + 4 + position] as number);
-  }
-  const value = ofHalves(high, low);
+  const value = ofHalves(readUint32(source, offset), readUint32(source, offset + 4));
   assert(Number.isSafeInteger(value), "not a safe integer at {}", offset);
   return value;
 }

@@ -20,8 +20,8 @@ import {
   SETTING,
   WINDOW_MAX,
   writeFrameHeader,
-  writeUint32,
 } from "../../node-runner/http2/protocol.ts";
+import { writeUint32 } from "../../shared/base/bytes.ts";
 
 const OUT_BYTES = 64 * 1024;
 /** HTTP/2's default maximum frame size. */

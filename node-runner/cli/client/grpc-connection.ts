@@ -3,6 +3,7 @@
  * codec of the project's own server. Loading `node:http2` would take longer than a whole call.
  */
 import type { Socket } from "node:net";
+import { readUint32, writeUint32 } from "../../../shared/base/bytes.ts";
 import { deferred } from "../../../shared/base/deferred.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { NotProcessedError } from "./connection.ts";
@@ -24,9 +25,7 @@ import {
   PREFACE,
   SETTING,
   WINDOW_MAX,
-  readUint32,
   writeFrameHeader,
-  writeUint32,
 } from "../../http2/protocol.ts";
 
 const FRAME_BYTES_MAX = 16 * 1024;

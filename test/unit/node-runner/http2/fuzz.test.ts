@@ -5,7 +5,8 @@
  */
 import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { FLAG, FRAME, readUint32 } from "../../../../node-runner/http2/protocol.ts";
+import { FLAG, FRAME } from "../../../../node-runner/http2/protocol.ts";
+import { readUint32 } from "../../../../shared/base/bytes.ts";
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import { CALL, GET, RawClient, block, call, frame, grpcMessage, settings } from "./raw-client.ts";
 

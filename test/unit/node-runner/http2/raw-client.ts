@@ -10,10 +10,9 @@ import {
   FLAG,
   FRAME,
   PREFACE,
-  readUint32,
   writeFrameHeader,
-  writeUint32,
 } from "../../../../node-runner/http2/protocol.ts";
+import { readUint32, writeUint32 } from "../../../../shared/base/bytes.ts";
 
 export interface Frame {
   type: number;
