@@ -11,6 +11,7 @@ import { errorText, RpcError } from "../../../shared/api/errors.ts";
 import type { ErrorCode } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { isOutage } from "../../../shared/sdk/client/recipes/signals.ts";
 import type { ClusterClient, Link, Transport } from "./cluster-client.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { NotProcessedError, NoEndpointError } from "./connection.ts";
@@ -312,11 +313,6 @@ export class MemberClient implements ClusterClient {
       await pause(RETRY_MILLISECONDS);
     }
   }
-}
-
-/** Whether the same request may succeed later, or at another member. */
-export function isOutage(error: unknown): boolean {
-  return error instanceof RpcError && ["unavailable", "deadlineExceeded"].includes(error.status);
 }
 
 /** A watch's cancel reason has a prefix before etcd's text. */

@@ -4,9 +4,9 @@
  * continue, 2 wrong usage.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
+import { isOutage } from "../../../shared/sdk/client/recipes/signals.ts";
 import { noUrlProblem } from "../../net/url.ts";
 import type { Dial } from "../client/dial.ts";
-import { isOutage } from "../client/member-client.ts";
 import { CommandFailure, EXIT } from "./command.ts";
 import type { Action, ParsedArgs } from "./command.ts";
 import { Mirror } from "./mirror.ts";
