@@ -148,15 +148,7 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
       return startRole(this.#partsFor(name));
     } catch (error) {
       const fault = messageOf(error);
-      if (fault !== NAMELESS) {
-        console.error(
-          logJson({
-            level: "error",
-            peer: name && readableNames(name),
-            message: `can't start: ${fault}`,
-          }),
-        );
-      }
+      if (fault !== NAMELESS) console.error(logLine(name, "error", `can't start: ${fault}`));
       const failed = new FailedRole(fault, this.#sleep);
       setTimeout(() => {
         if (this.#role === failed) this.ctx.abort(`starts again: ${fault}`);
@@ -176,11 +168,10 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
       sleep: this.#sleep,
       app: (this.constructor as typeof PeerObject).app,
       report: (level, message, fields) => {
-        if (level !== "debug")
-          console.log(logJson({ level, peer: readableNames(name), message, ...fields }));
+        if (level !== "debug") console.log(logLine(name, level, message, fields));
       },
       onFatal: ({ message }) => {
-        console.error(logJson({ level: "error", peer: readableNames(name), message }));
+        console.error(logLine(name, "error", message));
         if (isOutOfRows(message)) outOfRows.add(name);
         this.ctx.abort(message);
       },
@@ -219,4 +210,8 @@ class FailedRole extends Role {
   override alarm(): void {
     this.#sleep.fired();
   }
+}
+
+function logLine(name: string | undefined, level: string, message: string, fields = {}): string {
+  return logJson({ level, peer: name && readableNames(name), message, ...fields });
 }
