@@ -20,6 +20,9 @@ import { Sender } from "./sender.ts";
 import { readSettings } from "./settings.ts";
 import { Http2Stream, type StreamListener, type StreamOwner } from "./stream.ts";
 
+/** Request bytes held for unfinished messages on all connections; past it a request is refused. */
+export const SERVER_HELD_BYTES_MAX = 512 * 1024 * 1024;
+
 /** Header lists of all open streams of one connection together; past it streams are refused. */
 export const HTTP2_OPEN_HEADER_BYTES_MAX = 8 * 1024 * 1024;
 /** Time in which a failed connection's peer may read the GOAWAY before the socket is destroyed. */
@@ -411,8 +414,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
     this.#heldBytes += bytes;
     held.bytes += bytes;
     return (
-      this.#heldBytes <= LIMITS.http2ConnectionHeldBytesMax &&
-      held.bytes <= LIMITS.http2ServerHeldBytesMax
+      this.#heldBytes <= LIMITS.http2ConnectionHeldBytesMax && held.bytes <= SERVER_HELD_BYTES_MAX
     );
   }
 

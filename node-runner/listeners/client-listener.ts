@@ -40,6 +40,12 @@ import { createHealthMetrics } from "../http/health-metrics.ts";
 import { allListeners, openPort, type Listener } from "./port.ts";
 import type { TlsIdentity } from "../tls/tls-identity.ts";
 
+/**
+ * Listening sockets for clients, across all ports; they count towards `LIMITS.ownFilesMax`. The last
+ * of 500 simultaneous clients waits as long as with etcd; with 16 sockets, twice as long.
+ */
+const LISTENING_SOCKETS = 64;
+
 export interface ClientListenerOptions {
   readonly config: Config;
   readonly logger: Logger;
@@ -86,7 +92,7 @@ export function openClientListeners(given: ClientListenerOptions): Promise<reado
     ...listenersAt(config.listenClientHttpUrls, { grpc: undefined, http, link: true }),
     ...listenersAt(config.listenMetricsUrls, { grpc: undefined, http: metricsOnly, link: false }),
   ];
-  const acceptors = Math.max(1, Math.floor(LIMITS.listeningSockets / wanted.length));
+  const acceptors = Math.max(1, Math.floor(LISTENING_SOCKETS / wanted.length));
   return allListeners(wanted.map((listener) => openListener(options, listener, acceptors)));
 }
 

@@ -23,6 +23,11 @@ import type { Environment } from "./environment.ts";
 import { fullDisk } from "./full-disk.ts";
 import { layersHaveLonger } from "./layers.ts";
 
+/**
+ * The rows per step of a batch that is too large for one transaction. Each step costs two flushes.
+ */
+const STEP_ROWS = 4000;
+
 export interface BatchOwner {
   /** Returns false once a snapshot has replaced the environment, which then takes no more commits. */
   isWanted(): boolean;
@@ -68,7 +73,7 @@ export class Batch {
         throw fullDisk(cause, directory) ?? cause;
       });
     }
-    const rowsMax = isCut ? LIMITS.backendStepRows : count;
+    const rowsMax = isCut ? STEP_ROWS : count;
     const hasLonger = layersHaveLonger([overlay], environment);
     do {
       const began = performance.now();

@@ -40,6 +40,9 @@ import { Overlay } from "../../shared/backend/overlay.ts";
 import { LmdbPin } from "./pin.ts";
 import { LmdbShadow } from "./shadow.ts";
 
+/** A batch that is not full starts after this time (etcd: 100 ms). */
+const BATCH_MILLISECONDS = 1000;
+
 export interface LmdbBackendOptions {
   readonly files: Files;
   readonly directory: string;
@@ -295,7 +298,7 @@ export class LmdbBackend implements Backend {
     this.#batchTimer ??= setTimeout(() => {
       this.#batchTimer = undefined;
       if (this.#frozen === undefined && this.#fault === undefined) this.#startBatch();
-    }, LIMITS.backendBatchMilliseconds).unref();
+    }, BATCH_MILLISECONDS).unref();
   }
 
   /** Freezes the active overlay, and commits it once the log allows. */

@@ -69,14 +69,12 @@ export const LIMITS = {
   applyGapMax: 5000,
 
   /**
-   * The entries and bytes of one apply (one backend batch), such batches per turn, and Raft's
-   * batches per turn. The bytes bound the work where the clock doesn't advance within a turn, as on
-   * Workers: 1000 transactions of 128 puts each take a second, and have 5 MB.
+   * The entries and bytes of one apply (one backend batch). The bytes bound the work where the
+   * clock doesn't advance within a turn, as on Workers: 1000 transactions of 128 puts each take a
+   * second, and have 5 MB.
    */
   applyEntriesMax: 1000,
   applyBytesMax: 128 * KIB,
-  applyBatchesPerTurnMax: 4,
-  readiesPerTurnMax: 32,
 
   /** Applied entries that stay in the log for slow followers (etcd: --snapshot-catchup-entries). */
   catchUpEntries: 5000,
@@ -99,21 +97,18 @@ export const LIMITS = {
   walSegmentBytes: 16 * MIB,
 
   /**
-   * An LMDB batch starts after this time, or this many rows or bytes (etcd: 100 ms and 10 000).
+   * An LMDB batch starts at the latest with this many rows or bytes (etcd: 10 000 rows).
    * Keys that are spread over the tree dirty a page each, so a larger batch writes fewer pages per
    * row, unless the tree is far larger than a batch. The log makes a write durable; a larger batch
    * only means that a restart replays more of it.
    */
-  backendBatchMilliseconds: 1000,
   backendBatchRowsMax: 96_000,
   backendBatchBytesMax: 24 * MIB,
   /**
-   * The largest batch that LMDB gets in one transaction, and the rows per step of a larger one.
-   * Queuing a row takes the main thread a microsecond, and LMDB up to a page of memory. Each step
-   * costs two flushes.
+   * The largest batch that LMDB gets in one transaction. Queuing a row takes the main thread a
+   * microsecond, and LMDB up to a page of memory.
    */
   backendUncutRowsMax: 8000,
-  backendStepRows: 4000,
   /**
    * Rows and bytes waiting for LMDB, past which the backend applies backpressure. Half as many new
    * ones may always wait beside the batch in progress. If LMDB can't keep up, its batches grow to
@@ -169,24 +164,10 @@ export const LIMITS = {
   /** Lease bounds (etcd: lease.MaxLeaseTTL; minLeaseTTL follows the election timeout). */
   leaseTtlSecondsMax: 9_000_000_000,
   /**
-   * Lease ids in one revoke entry. Together they have at most `stepRowsMax` keys, unless
-   * one alone has more.
-   */
-  leaseRevokesPerEntryMax: 500,
-  /**
-   * Keys with a TTL share leases. A lease accepts new keys for half a second, so that each key
-   * expires at most a second late. From a TTL of 12 hours on it accepts them for longer, so that a
-   * constant stream of writes with one TTL needs at most this many leases per member (about 15 MB).
-   */
-  sharedLeaseMilliseconds: 500,
-  sharedLeasesPerTtl: 86_400,
-  /**
-   * Keys per shared lease, which expire at one revision, and such leases that expire per tick. 1000
-   * keys take about 10 ms, and 10 000 expire per second. One transaction's keys share a lease even if
-   * they are more.
+   * Keys per shared lease, which expire at one revision. One transaction's keys share a lease even
+   * if they are more.
    */
   sharedLeaseKeysMax: 100,
-  sharedLeasesPerTickMax: 10,
 
   /**
    * Keys per counted block: fewer shorten the scans at a count's two ends, but cost more memory.
@@ -211,13 +192,7 @@ export const LIMITS = {
   streamedBytesMax: 4 * MIB - 1 * KIB,
   /** Bytes of events that a watch stream batches before sending them. They fill an HTTP/2 frame. */
   watchGatheredBytes: 16 * KIB,
-  /** Streams that may batch at once. Together they stay far below `http2ConnectionQueueBytesMax`. */
-  watchStreamsGatheringMax: 1000,
 
-  /** Calls in flight on one link connection. */
-  linkCallsMax: 4096,
-  /** A link's batch is sent before the turn ends once its frames have this many bytes. */
-  linkBatchBytes: 1 * MIB,
   /**
    * The largest response on a link. With its batch it stays below workerd's limit for a WebSocket
    * message (32 MiB).
@@ -230,10 +205,6 @@ export const LIMITS = {
   linkUnsentBytesSlow: 4 * MIB,
   linkUnsentBytesMax: 64 * MIB,
 
-  /** Keys of the first chunk of a RangeStream (etcd: 10); later ones approach `requestBytesMax`. */
-  rangeStreamFirstKeys: 10,
-  /** Keys of a chunk: it is read, encoded and sent in one step. */
-  rangeStreamKeysMax: 500,
   ...LINK_LIMITS,
 
   /** The longest deadline for a response that a caller of the edge may ask for. */
@@ -257,13 +228,9 @@ export const LIMITS = {
   hedgeLearnEvery: 16,
   /** Consecutive hedges that a member may lose before other members are asked first. */
   hedgeLossesMax: 3,
-  /**
-   * The size of a bearer token, the prefixes that it may name per permission, and the tolerated
-   * clock skew.
-   */
+  /** The size of a bearer token, and the prefixes that it may name per permission. */
   jwtBytesMax: 8 * KIB,
   jwtPrefixesMax: 64,
-  jwtLeewayMilliseconds: 30_000,
   /** How long a provider's keys, and a verified token's grant, are used before they are checked again. */
   jwtRecheckMilliseconds: 300_000,
   /** A JSON body at the edge: the largest request as base64, with room for its names. */
@@ -275,9 +242,8 @@ export const LIMITS = {
    * message.
    */
   durableFrameBytesMax: 32 * MIB,
-  /** Keys in one JSON listing of the edge: by default, and at most. */
+  /** Keys in one JSON listing of the edge, by default. */
   edgePageKeys: 1000,
-  edgePageKeysMax: 10_000,
   /** Undelivered bytes of one reader's watch at the edge: thousands of slow ones fit an isolate. */
   edgeWatchBytesMax: 64 * KIB,
   /** Bytes that an isolate (128 MB) buffers for slow readers: in total, and per reader. */
@@ -379,12 +345,8 @@ export const LIMITS = {
    * are refused.
    */
   http2ConnectionQueueBytesMax: 64 * MIB,
-  /**
-   * Request bytes held for messages that have not ended yet, on one connection and on all; past it
-   * a request is refused.
-   */
+  /** Request bytes held for unfinished messages on one connection; past it a request is refused. */
   http2ConnectionHeldBytesMax: 128 * MIB,
-  http2ServerHeldBytesMax: 512 * MIB,
   /** Time for the first bytes, the preface with its SETTINGS, and for the rest of a header block. */
   http2HandshakeSeconds: 10,
   /**
@@ -398,12 +360,6 @@ export const LIMITS = {
    * failing the others, and for closing member connections and storage.
    */
   stopResponseShare: 0.8,
-  /**
-   * Listening sockets for clients, across all ports (`listeners.ts`); they count towards
-   * `ownFilesMax`. The last of 500 simultaneous clients waits as long as with etcd; with 16
-   * sockets, twice as long.
-   */
-  listeningSockets: 64,
   /** Files, and connections to members, that a process may open besides those to clients (etcd: 150). */
   ownFilesMax: 150,
 } as const;

@@ -16,10 +16,10 @@ import { WebSocket } from "ws";
 import { connect as connectOnNode } from "../../node-runner/client.ts";
 import { serveProxy } from "../../node-runner/proxy/index.ts";
 import { bundle } from "../../node-runner/start/edge.ts";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { CompactedError, connect, put } from "../../shared/sdk/client/index.ts";
 import type { WatchEvent } from "../../shared/sdk/client/index.ts";
 import { replicate } from "../../shared/sdk/replica/index.ts";
+import { JWT_LEEWAY_MILLISECONDS } from "../../worker/auth/jwt.ts";
 import { createProxy } from "../../worker/proxy/index.ts";
 import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
 import type { TokenKey } from "../support/clients/tokens.ts";
@@ -186,7 +186,7 @@ describe("a route handler without WebSockets, below a path", () => {
       issued += 1;
       return key.sign({
         sub: "a",
-        exp: secondsFromNow(3 - LIMITS.jwtLeewayMilliseconds / 1000),
+        exp: secondsFromNow(3 - JWT_LEEWAY_MILLISECONDS / 1000),
         quorate: { read: ["app/"] },
       });
     };

@@ -3,12 +3,12 @@
  * secret. The callers present their own tokens, which never reach the members.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import type { Store } from "../../shared/sdk/client/index.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
 import { LINK_VERSION } from "../../shared/wire/link.ts";
 import type { LinkReplyFrame } from "../../shared/wire/link.ts";
+import { JWT_LEEWAY_MILLISECONDS } from "../../worker/auth/jwt.ts";
 import { startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
 import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
@@ -282,7 +282,7 @@ export function tokenSuite(start: StartEdge): void {
 
   test("an idle link closes when its token expires", async () => {
     if (edge.url === undefined) return;
-    const exp = secondsFromNow(5 - LIMITS.jwtLeewayMilliseconds / 1000);
+    const exp = secondsFromNow(5 - JWT_LEEWAY_MILLISECONDS / 1000);
     const shown = await token("mine", { read: ["mine/"] }, { exp });
     const { heard, code } = await linkThatOnlyGreets(edge.url, shown);
     expect(heard.at(-1)).toMatchObject(bye(/expired/));
@@ -325,7 +325,7 @@ export function tokenSuite(start: StartEdge): void {
     open: (shown: string) => Promise<Response>,
     seconds = 2,
   ): Promise<Response> => {
-    const exp = secondsFromNow(seconds - LIMITS.jwtLeewayMilliseconds / 1000);
+    const exp = secondsFromNow(seconds - JWT_LEEWAY_MILLISECONDS / 1000);
     const answer = await open(await token("mine", { read: ["mine/"] }, { exp }));
     return answer.status === 401 && seconds < 30 ? openedBriefly(open, 2 * seconds) : answer;
   };

@@ -11,6 +11,7 @@ import type { Command, CommandFlag } from "../../node-runner/cli/commands/comman
 import { FLAGS, MEMBER_VARIABLES } from "../../node-runner/config/flags.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { KEY_TYPES } from "../../worker/auth/jwt-keys.ts";
+import { JWT_LEEWAY_MILLISECONDS } from "../../worker/auth/jwt.ts";
 import { PERMISSIONS } from "../../worker/auth/permissions.ts";
 import type { Permission } from "../../worker/auth/permissions.ts";
 import { COMMON_PARAMETERS, PARAMETERS } from "../../worker/http/params.ts";
@@ -47,7 +48,7 @@ test("tokens.md lists the permissions, the types of key and the limits", async (
   const only = { token: "tokens only: ", props: "bindings only: ", both: "" };
   await expectPage("tokens.md", {
     limits:
-      `The edge allows ${LIMITS.jwtLeewayMilliseconds / 1000} seconds of clock skew for \`exp\` and \`nbf\`. ` +
+      `The edge allows ${JWT_LEEWAY_MILLISECONDS / 1000} seconds of clock skew for \`exp\` and \`nbf\`. ` +
       `A token is at most ${LIMITS.jwtBytesMax} bytes.`,
     permissions: table(
       ["Member", "Type", "Default", "Meaning"],

@@ -38,6 +38,8 @@ import { PERMISSIONS } from "./permissions.ts";
 import type { PermissionsHook, RawPermissions, TokenPermissions } from "./permissions.ts";
 import { readerOf, tenantOf } from "./tenant.ts";
 
+/** The tolerated skew between the clocks of the edge and of a token's issuer. */
+export const JWT_LEEWAY_MILLISECONDS = 30_000;
 /** Verified tokens that are cached. At the maximum size they take 16 MiB of an isolate's 128. */
 export const JWT_KNOWN_MAX = 1000;
 
@@ -116,7 +118,7 @@ export class JwtVerifier {
     const { alg = "", kid } = parseHeader(token);
     const options: JWTVerifyOptions = {
       currentDate: new Date(nowMilliseconds),
-      clockTolerance: LIMITS.jwtLeewayMilliseconds / 1000,
+      clockTolerance: JWT_LEEWAY_MILLISECONDS / 1000,
       requiredClaims: ["exp"],
       ...(issuer === undefined ? {} : { issuer }),
       ...(audience === undefined ? {} : { audience }),
@@ -229,7 +231,7 @@ function grantOf({ exp = 0, sub, quorate }: JWTPayload): Grant {
     subject: sub,
     functions: parseFunctions((permissions as RawPermissions).functions),
     stores: stores === undefined ? undefined : parseStores(stores),
-    expiresAt: exp * 1000 + LIMITS.jwtLeewayMilliseconds,
+    expiresAt: exp * 1000 + JWT_LEEWAY_MILLISECONDS,
   };
 }
 

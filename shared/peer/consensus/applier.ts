@@ -17,6 +17,8 @@ import type { ReadIndexRounds } from "./read-index.ts";
 import { raftChangeOf, type MemberChanges } from "./member-changes.ts";
 import type { Proposals } from "./proposals.ts";
 
+/** Backend batches that one turn applies, before it yields to the event loop. */
+const APPLY_BATCHES_PER_TURN_MAX = 4;
 /**
  * An event-loop iteration that has applied entries for this long leaves the rest to the next one.
  * It stops between entries: a hundred deletes of 1000 keys each take a second.
@@ -125,7 +127,7 @@ export class Applier {
   /** Applies as much as this event-loop iteration allows. */
   run(): void {
     this.#skipInstalled();
-    for (let batches = 0; batches < LIMITS.applyBatchesPerTurnMax && this.canRun; batches += 1) {
+    for (let batches = 0; batches < APPLY_BATCHES_PER_TURN_MAX && this.canRun; batches += 1) {
       if (this.#isLate()) return;
       if (this.#turnEnd === undefined) {
         this.#turnEnd = this.#parts.now() + APPLY_MILLISECONDS;

@@ -34,6 +34,8 @@ import { PostponedReads } from "./postponed-reads.ts";
 import { Proposals } from "./proposals.ts";
 import type { ProposalOwner } from "./proposals.ts";
 
+/** Raft's batches that one turn handles, before it yields to the event loop. */
+const READIES_PER_TURN_MAX = 32;
 /**
  * How long a leader delays sending a new commit index to members whose clients are idle. The next
  * append usually carries it: with one writer, that saves a sixth of the members' CPU time.
@@ -552,7 +554,7 @@ export class Consensus {
       if (this.#changes.hasWaiting) this.#changes.flush(this.#raft, this.#host.now());
       this.#confirmations.flush(this.#readIndex, this.#host.now());
       let batches = 0;
-      while (this.#raft.hasReady() && batches < LIMITS.readiesPerTurnMax) {
+      while (this.#raft.hasReady() && batches < READIES_PER_TURN_MAX) {
         batches += 1;
         this.#process(this.#raft.ready());
         this.#takeDurable();

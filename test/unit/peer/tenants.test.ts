@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY, concatBytes, prefixEnd, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { REVOKES_PER_ENTRY_MAX } from "../../../shared/peer/service/lease/lease-clock.ts";
 import { READ_LEASES_MAX } from "../../../shared/peer/state/read-leases.ts";
 import { Prng } from "../../../shared/base/prng.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
@@ -381,7 +382,7 @@ describe("a backlog of expiries", () => {
       }
       return promise;
     };
-    const writes = Array.from({ length: LIMITS.leaseRevokesPerEntryMax + 20 }, (_, place) =>
+    const writes = Array.from({ length: REVOKES_PER_ENTRY_MAX + 20 }, (_, place) =>
       put(member, `a/${place}`, "", { ttlSeconds: 1000 + place }),
     );
     await slowly(Promise.all(writes));

@@ -14,6 +14,9 @@ import type { Params } from "../../http/params.ts";
 import { HttpError, problemOf } from "../../http/problem.ts";
 import type { ReadLevel } from "../../http/read-level.ts";
 
+/** The most keys that a caller may ask for in one JSON listing. */
+const PAGE_KEYS_MAX = 10_000;
+
 export const NDJSON = "application/x-ndjson";
 
 export interface ReadRequest {
@@ -120,7 +123,7 @@ export async function listKeys(
   read: ReadRequest,
 ): Promise<Response> {
   // As in etcd, a limit of 0 means that the caller sets none.
-  const limit = read.params.count("limit", LIMITS.edgePageKeysMax) || LIMITS.edgePageKeys;
+  const limit = read.params.count("limit", PAGE_KEYS_MAX) || LIMITS.edgePageKeys;
   const limitBytes = LIMITS.appPageBytes;
   const asked = parsePageRequest(range, read.params);
   const { page, storeRevision } = await readPage(store, asked, { ...read, limit, limitBytes });

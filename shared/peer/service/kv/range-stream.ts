@@ -19,6 +19,11 @@ import type { ServiceContext } from "../context.ts";
 import { RangeCaller, readRange } from "./range-reader.ts";
 import { keyValueBytes } from "./request-size.ts";
 
+/** Keys of a chunk: it is read, encoded and sent in one step. */
+export const CHUNK_KEYS_MAX = 500;
+/** Keys of the first chunk (etcd: 10); later chunks approach the size of the largest request. */
+const FIRST_CHUNK_KEYS = 10;
+
 export interface RangeChunk {
   readonly kvs: readonly KeyValue[];
   readonly last: RangeResponse | undefined;
@@ -34,7 +39,7 @@ export async function* streamRange(
   const { turns, state } = context;
   const { store } = state;
   const caller = new RangeCaller(call);
-  let chunkKeys: number = LIMITS.rangeStreamFirstKeys;
+  let chunkKeys: number = FIRST_CHUNK_KEYS;
   let sent = 0;
   let start: Bytes = query.key;
   let count: number | undefined;
@@ -103,6 +108,6 @@ function sortedChunk(kvs: readonly KeyValue[], query: RangeQuery): readonly KeyV
 function nextChunkKeys(keys: number, kvs: readonly KeyValue[], bytesMax: number): number {
   let bytes = 0;
   for (const kv of kvs) bytes += kv.key.length + kv.value.length;
-  if (bytes * 2 <= bytesMax) return Math.min(keys * 2, LIMITS.rangeStreamKeysMax);
+  if (bytes * 2 <= bytesMax) return Math.min(keys * 2, CHUNK_KEYS_MAX);
   return bytes > bytesMax ? Math.max(1, Math.floor(keys / 2)) : keys;
 }

@@ -28,6 +28,13 @@ import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
 import { PacedExpiry } from "./paced-expiry.ts";
 
+/** Full shared leases that expire per tick. Their 1000 keys take about 10 ms. */
+const SHARED_LEASES_PER_TICK_MAX = 10;
+/**
+ * Lease ids in one revoke entry. Together they have at most `LIMITS.stepRowsMax` keys, unless one
+ * alone has more.
+ */
+export const REVOKES_PER_ENTRY_MAX = 500;
 /** How often expired leases are looked for (etcd: 500 ms). */
 const SCAN_MILLISECONDS = 500;
 /** The entries of a scan's 500 leases, and of a tick's 1000 keys with a TTL. Each takes 1 or 2 ms. */
@@ -59,7 +66,7 @@ type Quantity = Pick<ExpiredOptions, "countMax" | "keysMax" | "keysEnough">;
 
 /** What one entry may revoke, if it has that share of a round of `keysMax` keys. */
 function quantityOf(share: number, keysMax: number): Quantity {
-  const countMax = Math.round(LIMITS.leaseRevokesPerEntryMax * share);
+  const countMax = Math.round(REVOKES_PER_ENTRY_MAX * share);
   return { countMax, keysMax, keysEnough: Math.round(keysMax * share) };
 }
 
@@ -275,7 +282,7 @@ export class LeaseClock implements Duty {
     const { state } = this.#context;
     const ids = state.lessor.expiredShared({
       now,
-      ...quantityOf(share, LIMITS.sharedLeasesPerTickMax * LIMITS.sharedLeaseKeysMax),
+      ...quantityOf(share, SHARED_LEASES_PER_TICK_MAX * LIMITS.sharedLeaseKeysMax),
       retryMilliseconds: SHARED_RETRY_MILLISECONDS,
     });
     return this.#proposeExpiry({ ids, revision: state.store.revision });

@@ -14,6 +14,13 @@ import { SHARED_RANDOM_BITS } from "../../../lease/expiry-queue.ts";
 import type { Lessor } from "../../../lease/lessor.ts";
 import type { Op, PutOp, TxnOp } from "../../../wire/command.ts";
 
+/**
+ * From a TTL of 12 hours on a lease accepts keys for longer, so that a constant stream of writes with
+ * one TTL needs at most this many leases per member (about 15 MB).
+ */
+export const SHARED_LEASES_PER_TTL = 86_400;
+/** A lease accepts new keys this long, so that each key expires at most a second late. */
+export const SHARED_LEASE_MILLISECONDS = 500;
 /** Distinct TTLs for which a member has a shared lease open. */
 const SHARED_LEASES_OPEN_MAX = 10_000;
 
@@ -107,8 +114,8 @@ export class SharedLeases {
 
 /** How long a lease accepts keys, in milliseconds. */
 function windowOf(ttlSeconds: number): number {
-  const share = (ttlSeconds * 1000) / LIMITS.sharedLeasesPerTtl;
-  return Math.ceil(Math.max(LIMITS.sharedLeaseMilliseconds, share));
+  const share = (ttlSeconds * 1000) / SHARED_LEASES_PER_TTL;
+  return Math.ceil(Math.max(SHARED_LEASE_MILLISECONDS, share));
 }
 
 /**

@@ -4,7 +4,6 @@
  */
 import { rpcError } from "../../../api/errors.ts";
 import type { RpcError } from "../../../api/errors.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import { Prng } from "../../../base/prng.ts";
 import type { Duty } from "../../duty.ts";
 import type {
@@ -21,6 +20,8 @@ import type { WatchContext } from "./watch-context.ts";
 import { PeerWatchStream } from "./watch-stream.ts";
 import type { StreamOwner } from "./watch-stream.ts";
 
+/** Streams that may batch at once. Together they stay far below what a connection may queue. */
+const STREAMS_GATHERING_MAX = 1000;
 /**
  * The interval between passes while lagging watchers can't advance, as under backpressure (etcd:
  * 100 ms).
@@ -96,7 +97,7 @@ export class WatchStreams implements WatchService, StreamOwner, Duty {
   }
 
   gathers(stream: PeerWatchStream): void {
-    if (this.#gathering.length >= LIMITS.watchStreamsGatheringMax) this.#flush();
+    if (this.#gathering.length >= STREAMS_GATHERING_MAX) this.#flush();
     this.#gathering.push(stream);
   }
 

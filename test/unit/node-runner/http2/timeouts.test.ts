@@ -2,7 +2,11 @@
 import { Socket } from "node:net";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { GrpcServer } from "../../../../node-runner/grpc/server.ts";
-import { HTTP2_LINGER_SECONDS, Http2Connection } from "../../../../node-runner/http2/connection.ts";
+import {
+  HTTP2_LINGER_SECONDS,
+  Http2Connection,
+  SERVER_HELD_BYTES_MAX,
+} from "../../../../node-runner/http2/connection.ts";
 import { ERROR, FLAG, FRAME, PREFACE } from "../../../../node-runner/http2/protocol.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { PINGS_BURST, PINGS_PER_SECOND } from "../../../../node-runner/http2/flood-guard.ts";
@@ -137,7 +141,7 @@ test("unfinished messages are bounded for all connections together", () => {
     });
   });
   const share = LIMITS.http2ConnectionHeldBytesMax - 1;
-  const fitting = Math.floor(LIMITS.http2ServerHeldBytesMax / share);
+  const fitting = Math.floor(SERVER_HELD_BYTES_MAX / share);
   const answers = connections.map((connection) => connection.hold(share));
   expect(answers).toEqual(connections.map((_, place) => place < fitting));
   expect(fitting).toBeLessThan(6);
@@ -175,8 +179,8 @@ test("a whole message counts, too, until the client has ended its request", () =
   connection.receive(data(1, "", FLAG.endStream));
   expect(held.bytes).toBe(1000);
   // Others hold more than there is: that is no reason to refuse one who has ended.
-  held.bytes += LIMITS.http2ServerHeldBytesMax;
+  held.bytes += SERVER_HELD_BYTES_MAX;
   connection.receive(data(3, "", FLAG.endStream));
-  expect([served, held.bytes]).toEqual([2, LIMITS.http2ServerHeldBytesMax]);
+  expect([served, held.bytes]).toEqual([2, SERVER_HELD_BYTES_MAX]);
   connection.destroy();
 });

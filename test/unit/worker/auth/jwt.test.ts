@@ -6,7 +6,11 @@ import { beforeAll, describe, expect, test, vi } from "vitest";
 import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { JwtSettingsError } from "../../../../worker/auth/jwt-keys.ts";
-import { JWT_KNOWN_MAX, JwtVerifier } from "../../../../worker/auth/jwt.ts";
+import {
+  JWT_KNOWN_MAX,
+  JWT_LEEWAY_MILLISECONDS,
+  JwtVerifier,
+} from "../../../../worker/auth/jwt.ts";
 import { HttpError } from "../../../../worker/http/problem.ts";
 import { makeKey } from "../../../support/clients/tokens.ts";
 import type { TokenAlgorithm, TokenKey } from "../../../support/clients/tokens.ts";
@@ -47,7 +51,7 @@ describe("signatures", () => {
     expect(grant.read.map(textOf)).toEqual(["a/"]);
     expect(grant.write.map(textOf)).toEqual(["a/b/"]);
     expect([grant.admin, grant.tenant?.name]).toEqual([false, "app"]);
-    expect(grant.expiresAt).toBe((NOW + 60) * 1000 + LIMITS.jwtLeewayMilliseconds);
+    expect(grant.expiresAt).toBe((NOW + 60) * 1000 + JWT_LEEWAY_MILLISECONDS);
   });
 
   test.each(["HS256", "RS256", "ES256", "EdDSA"] as const)(
@@ -167,7 +171,7 @@ test("a signature is checked once, and the cached token still expires", async ()
   const grant = await verify(token);
   expect(await verify(token, NOW + 59)).toEqual(grant);
   expect(checked).toHaveBeenCalledTimes(1);
-  expect(await refusal(verify(token, NOW + 60 + LIMITS.jwtLeewayMilliseconds / 1000))).toBe(
+  expect(await refusal(verify(token, NOW + 60 + JWT_LEEWAY_MILLISECONDS / 1000))).toBe(
     "the token has expired",
   );
   // A rejected token is verified again each time, and so is every token under other settings.

@@ -5,7 +5,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../../shared/base/limits.ts";
+import { LINK_BATCH_BYTES } from "../../../../shared/peer/link/link-service.ts";
 import {
   decodeReplyBatch,
   encodeCallFrame,
@@ -74,7 +74,7 @@ test.each([
   socket.receive(OPENING.slice().buffer);
   await expect.poll(() => socket.sent, PATIENT).toBeGreaterThan(0);
   // An event of this size leaves in the very call that delivers it.
-  const value = new Uint8Array(LIMITS.linkBatchBytes);
+  const value = new Uint8Array(LINK_BATCH_BYTES);
   const put = (key: string): Promise<unknown> => {
     const op = { kind: "put", key: utf8(key), value, lease: 0n } as const;
     const rest = { previousKv: false, ignoreValue: false, ignoreLease: false };
@@ -135,7 +135,7 @@ describe("many links of one object that watch large values", () => {
     return { links, put, heldBytesMax: () => heldBytesMax };
   }
 
-  const ROOM = DURABLE_LINKS_BYTES_MAX + 2 * LIMITS.linkBatchBytes;
+  const ROOM = DURABLE_LINKS_BYTES_MAX + 2 * LINK_BATCH_BYTES;
 
   test("hold a bounded number of bytes together, and each hears of everything once and in order", async () => {
     const { links, put, heldBytesMax } = await open();

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { wholeRange } from "../../../../../shared/mvcc/types.ts";
+import { CHUNK_KEYS_MAX } from "../../../../../shared/peer/service/kv/range-stream.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { put, putOp, startDriven, txnOp } from "../../driven-cluster.ts";
 
@@ -56,7 +57,7 @@ test("chunks of small keys grow up to what one step may send", async () => {
   };
   await settled(pull());
   expect(chunks.flat()).toEqual(all);
-  expect(Math.max(...chunks.map(({ length }) => length))).toBe(LIMITS.rangeStreamKeysMax);
+  expect(Math.max(...chunks.map(({ length }) => length))).toBe(CHUNK_KEYS_MAX);
 });
 
 test("sorts a stream's chunks by a target without an order, and each key comes once", async () => {

@@ -1,7 +1,11 @@
 /** Which keys share a lease when they are put with a TTL. */
 import { expect, test } from "vitest";
 import { LIMITS } from "../../../../../shared/base/limits.ts";
-import { SharedLeases } from "../../../../../shared/peer/service/lease/shared-leases.ts";
+import {
+  SHARED_LEASE_MILLISECONDS,
+  SHARED_LEASES_PER_TTL,
+  SharedLeases,
+} from "../../../../../shared/peer/service/lease/shared-leases.ts";
 import { putOp, txnOp } from "../../driven-cluster.ts";
 
 class Fixture {
@@ -25,7 +29,7 @@ class Fixture {
 test("keys of one TTL share one for half a second", () => {
   const member = new Fixture();
   expect([member.put(60), member.put(60), member.put(30)]).toEqual([1n, 1n, 2n]);
-  member.now += LIMITS.sharedLeaseMilliseconds - 1;
+  member.now += SHARED_LEASE_MILLISECONDS - 1;
   expect(member.put(60)).toBe(1n);
   member.now += 1;
   expect(member.put(60)).toBe(3n);
@@ -41,7 +45,7 @@ test("a lease has a bounded number of keys, and a steady stream of writes a boun
     member.now += 10_000;
     member.put(days);
   }
-  expect(Number(member.opened)).toBeLessThanOrEqual(LIMITS.sharedLeasesPerTtl);
+  expect(Number(member.opened)).toBeLessThanOrEqual(SHARED_LEASES_PER_TTL);
 });
 
 test("all puts of a transaction get theirs, at any depth", () => {
