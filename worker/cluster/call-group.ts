@@ -1,17 +1,19 @@
 /**
  * A group of link calls that share one call of a Durable Object: its format, and how its caller reads
- * the response. Each call keeps its own hello, and gets what it would get alone.
+ * the response. Each call keeps its own hello, and gets what it would get alone. A group may also carry
+ * calls of the JSON gateway (`http-call.ts`).
  *
  * The response comes in parts, so that a slow call doesn't hold up the others. Usually the first part has
  * all outcomes. If not, it has a function that fetches the next, which the platform runs within the same
  * RPC session. Calls and outcomes are packed as CBOR, because one buffer crosses a stub much faster than many:
  *
- *   calls     [[batch, tenant]...]
+ *   calls     [[batch, tenant, http or null]...]
  *   outcomes  [[position, replies or null or [at, message, isOverloaded]]...]
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
+import type { HttpKind } from "./http-call.ts";
 
 /** The limits of a group. Its calls take a voter a few tens of milliseconds. */
 export const GROUP_CALLS_MAX = 512;
@@ -20,10 +22,12 @@ export const GROUP_BYTES_MAX = 512 * 1024;
 export const GROUPED_CALL_BYTES_MAX = 16 * 1024;
 
 export interface GroupedCall {
-  /** A hello and its calls, in which every write has an idempotency key. */
+  /** A hello and its calls, in which every write has an idempotency key, or else an HTTP request. */
   readonly batch: Bytes;
   /** The tag of the tenant whose share it uses, or 0. */
   readonly tenant: number;
+  /** Set if it is an HTTP request. A client chooses the bytes of a batch, so they must not decide that. */
+  readonly http?: HttpKind | undefined;
 }
 
 export interface CallGroup {
@@ -67,11 +71,12 @@ export interface GroupPart extends VoterNews {
 }
 
 export function packCalls(calls: readonly GroupedCall[]): Bytes {
-  return encodeCbor(calls.map(({ batch, tenant }) => [batch, tenant]));
+  return encodeCbor(calls.map(({ batch, tenant, http }) => [batch, tenant, http ?? null]));
 }
 
 export function unpackCalls(packed: Bytes): GroupedCall[] {
-  return (decodeCbor(packed) as [Bytes, number][]).map(([batch, tenant]) => ({ batch, tenant }));
+  const items = decodeCbor(packed) as [Bytes, number, HttpKind | null][];
+  return items.map(([batch, tenant, http]) => ({ batch, tenant, http: http ?? undefined }));
 }
 
 export function packOutcomes(outcomes: readonly PlacedOutcome[]): Bytes {

@@ -1,7 +1,7 @@
 /**
  * The JSON gateway's request and response over a Durable Object's `fetch`. A response that is written
  * in one piece becomes a plain body, any other a stream with backpressure. Every write passes the
- * fence, so that a superseded object sends nothing.
+ * given fence, so that a superseded object sends nothing.
  *
  * The runtime notices a disconnected client only when something is written to it. An abandoned watch
  * would keep the object awake for ever, and an abandoned waiter would get its lock. So a quiet response
@@ -98,7 +98,10 @@ export class GatewayResponse implements PushedResponse {
   end(body: Bytes | string = ""): void {
     if (!this.#passFence()) return;
     if (this.#stream === undefined && typeof body === "string") {
-      this.#resolve(new Response(body, this.#head));
+      const bytes = utf8(body);
+      const response = new Response(bytes as Uint8Array<ArrayBuffer>, this.#head);
+      response.headers.set("content-length", `${bytes.length}`);
+      this.#resolve(response);
     } else {
       if (body.length > 0) this.write(body);
       this.#stream?.close();

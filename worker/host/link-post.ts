@@ -16,13 +16,14 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { messageOf } from "../../shared/base/message-of.ts";
 import { linkFailure } from "../../shared/peer/link/link-calls.ts";
 import { exchangeLink } from "../../shared/peer/link/link-exchange.ts";
 import type { Connection } from "../../shared/peer/services.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinBatches, joinFrames } from "../../shared/wire/link-codec.ts";
 import { unpackCalls } from "../cluster/call-group.ts";
-import type { CallGroup, GroupPart, VoterNews } from "../cluster/call-group.ts";
+import type { CallGroup, GroupPart, Outcome, VoterNews } from "../cluster/call-group.ts";
 import { readBody } from "../http/body.ts";
 import { HttpError } from "../http/problem.ts";
 import { GroupResponse } from "./group-response.ts";
@@ -64,12 +65,16 @@ export async function serveCall(
   }
 }
 
-/** Starts all calls of a group, so that they share a commit or a round of reads. Returns the first part. */
+/**
+ * Starts all calls of a group, so that they share a commit or a round of reads. Returns the first part.
+ * Without `serveHttp`, it declines HTTP calls.
+ */
 export function serveGroup(
   node: PostNode,
   group: CallGroup,
   timers: Pick<ObjectTimers, "after">,
   news: () => VoterNews,
+  serveHttp = async (_call: Bytes): Promise<Bytes | undefined> => undefined,
 ): Promise<GroupPart> {
   const calls = unpackCalls(group.calls);
   const response = new GroupResponse(calls.length, {
@@ -79,16 +84,22 @@ export function serveGroup(
   });
   // A tenant's large reads wait for its earlier results to leave, as on a socket of its own.
   const connections = new Map<number, Connection>();
-  for (const [position, { batch, tenant }] of calls.entries()) {
+  for (const [position, { batch, tenant, http }] of calls.entries()) {
+    const settle = (outcome: Outcome): void => response.settle(position, outcome);
+    if (http !== undefined) {
+      serveHttp(batch).then(settle, (error: unknown) =>
+        settle({ at: "voter", message: messageOf(error), isOverloaded: false }),
+      );
+      continue;
+    }
     const connection = connections.get(tenant) ?? {
       get unsentBytes() {
         return response.unsentBytes;
       },
     };
     connections.set(tenant, connection);
-    serveCall(node, batch, connection).then(
-      (replies) => response.settle(position, replies),
-      (error: unknown) => response.settle(position, failureBatch(error)),
+    serveCall(node, batch, connection).then(settle, (error: unknown) =>
+      settle(failureBatch(error)),
     );
   }
   return response.first(group.withinMilliseconds);

@@ -11,6 +11,7 @@ import { SocketExchange } from "../../shared/peer/gateway/socket-exchange.ts";
 import { plainPath } from "../../shared/peer/proto/gateway-paths.ts";
 import { protoServices } from "../../shared/peer/proto/methods.ts";
 import type { ProtoServices } from "../../shared/peer/proto/methods.ts";
+import { httpKindOf } from "../cluster/http-call.ts";
 import { openSocket, upgradedBy, wantsSocket } from "../http/upgrade.ts";
 import { GatewayResponse, pushedRequestOf } from "./gateway-response.ts";
 import { ObjectGatewaySocket } from "./gateway-socket.ts";
@@ -22,6 +23,9 @@ const REQUEST_BYTES_MAX = LIMITS.edgeRequestBytesMax;
 
 /** Calls that may be quiet for any length of time. */
 const WAITING_CALLS = /\/(watch|lock\/lock|election\/(campaign|observe))$/;
+
+/** A short unary call needs no fence row, for the same reason as a POST of the link (`link-post.ts`). */
+const NO_FENCE = { pass: (): void => undefined };
 
 export class ObjectGateway {
   readonly #node: ServedPeer;
@@ -43,7 +47,8 @@ export class ObjectGateway {
   async fetch(request: Request, target: string): Promise<Response> {
     if (wantsSocket(request)) return this.#upgrade(request, target);
     const body = new Uint8Array(await request.arrayBuffer());
-    const response = new GatewayResponse(this.#node.fence, this.#room);
+    const fence = httpKindOf(target) === undefined ? this.#node.fence : NO_FENCE;
+    const response = new GatewayResponse(fence, this.#room);
     const { signal } = request;
     signal.addEventListener("abort", () => response.abort(signal.reason));
     this.#serve(pushedRequestOf(request, target, body), response);

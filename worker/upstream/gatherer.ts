@@ -33,11 +33,11 @@ export class Gatherer {
     this.#send = send;
   }
 
-  add({ batch, tenant }: GroupedCall): Promise<Bytes | undefined> {
+  add(call: GroupedCall): Promise<Bytes | undefined> {
     const { promise, resolve, reject } = deferred<Bytes | undefined>();
-    const group = this.#groupFor(batch.length);
-    group.calls.push({ batch, tenant, resolve, reject });
-    group.bytes += batch.length;
+    const group = this.#groupFor(call.batch.length);
+    group.calls.push({ ...call, resolve, reject });
+    group.bytes += call.batch.length;
     if (group.calls.length === 1) void this.#sendWhenQuiet(group);
     return promise;
   }

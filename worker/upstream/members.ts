@@ -20,7 +20,12 @@ export interface Member extends Endpoint {
   /** Only the voters of a serverless store have it. */
   readonly rpc?: LinkRpc | undefined;
   /** Sends an HTTP request. `path` includes the query. */
-  fetch(path: string, init: RequestInit): Promise<Response>;
+  fetch(path: string, init: MemberInit): Promise<Response>;
+}
+
+export interface MemberInit extends RequestInit {
+  /** The tag of the caller's share at a voter's relays. */
+  readonly tenant?: number;
 }
 
 export type Members = Ring<Member>;
@@ -60,7 +65,7 @@ export function membersAs(tenant: number, members: Members): Members {
   const at = (offset: number): Member => {
     const member = members.at(offset);
     const { name, rpc } = member;
-    const fetch: Member["fetch"] = (path, init) => member.fetch(path, init);
+    const fetch: Member["fetch"] = (path, init) => member.fetch(path, { ...init, tenant });
     return rpc === undefined ? member : memberOver(name, fetch, (batch) => rpc(batch, tenant));
   };
   return {

@@ -158,7 +158,7 @@ export class VoterRing implements Members {
     let number = this.#numbers.includes(asked) ? asked : this.#numbers[this.#position];
     const refusals = new Map<number, string>();
     while (number !== undefined) {
-      const response = await this.objects.member(number).fetch(path, init);
+      const response = await this.#routeTo(number).fetch(path, init);
       // The response to an upgrade may have no headers.
       const listed = response.status === 101 ? null : response.headers.get(VOTERS_HEADER);
       if (listed !== null) this.#heard([listed, response.headers.get(REGIONS_HEADER) ?? ""]);

@@ -1,5 +1,5 @@
 /**
- * An isolate's route for link calls to one voter. The calls that a request makes together share one RPC.
+ * An isolate's route for calls to one voter. The calls that a request makes together share one RPC.
  * It goes to the voter, or to a leaf of its relays if the voter has lately asked for that.
  */
 import { rpcError } from "../../shared/api/errors.ts";
@@ -9,15 +9,19 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import type { CallFailure, GroupedCall, Outcome } from "../cluster/call-group.ts";
 import type { VoterList, VoterNews } from "../cluster/call-group.ts";
+import { httpKindOf, packRequest, unpackResponse, WIDTH_HEADER } from "../cluster/http-call.ts";
 import { realTimer } from "../../shared/sdk/client/real-time.ts";
 import { Gatherer, type WaitingCall } from "./gatherer.ts";
 import { GroupSender, isMethodMissing } from "./group-sender.ts";
+import type { Member, MemberInit } from "./members.ts";
 import type { StoreObjects } from "./store-objects.ts";
 
 /** How long an isolate follows the width that it has heard last. */
 const WIDTH_MILLISECONDS = 60_000;
 /** A leaf responds within this time, if only to say that it lives. */
 const RESPONSE_MILLISECONDS = 1000;
+/** The attempts of an HTTP call, whose client may not retry. The third avoids a relay that keeps failing. */
+const HTTP_ATTEMPTS_MAX = 3;
 
 /** A call was lost at a relay. That says nothing about the voter. */
 class RelayError extends Error {
@@ -62,6 +66,40 @@ export class VoterRoute {
     return isLarge ? this.#sendAlone(call.batch) : this.#gatherer.add(call);
   }
 
+  /** Sends an HTTP request: through the relays if there are any, and if `http-call.ts` allows it. */
+  async fetch(path: string, init: MemberInit): Promise<Response> {
+    const voter = this.objects.member(this.#number);
+    const relayed = this.width > 0 ? await this.#relay(path, init) : undefined;
+    if (relayed instanceof Response) return relayed;
+    if (relayed !== undefined && relayed !== path) return heldResponse(voter, relayed, init);
+    const response = await voter.fetch(path, init);
+    const width = response.status === 101 ? null : response.headers.get(WIDTH_HEADER);
+    if (width !== null) this.#learn({ width: Number(width) });
+    return response;
+  }
+
+  /** Returns the response or its path, or undefined if the request has had no effect. */
+  async #relay(path: string, init: MemberInit): Promise<Response | string | undefined> {
+    const { signal, tenant = 0 } = init;
+    const http = new Headers(init.headers).has("upgrade") ? undefined : httpKindOf(path);
+    if (http === undefined) return undefined;
+    const call = { batch: packRequest(path, init), tenant, http };
+    if (call.batch.length > GROUPED_CALL_BYTES_MAX) return undefined;
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        const packed = await new Promise<Bytes | undefined>((resolve, reject) => {
+          signal?.addEventListener("abort", () => reject(signal.reason));
+          this.#gatherer.add(call).then(resolve, reject);
+        });
+        return packed && unpackResponse(packed);
+      } catch (error) {
+        // A relay of an earlier release has passed nothing on.
+        const isRepeatable = isRelayFailure(error) && (http === "read" || isMethodMissing(error));
+        if (!isRepeatable || attempt === HTTP_ATTEMPTS_MAX) throw error;
+      }
+    }
+  }
+
   async #sendAlone(batch: Bytes): Promise<Bytes | undefined> {
     try {
       const voter = this.objects.stub(this.objects.voter(this.#number));
@@ -78,7 +116,7 @@ export class VoterRoute {
     const { width } = this;
     const to = this.#sender.entry(width, Math.random);
     const [first] = calls;
-    if (to === undefined && first !== undefined && calls.length === 1) {
+    if (to === undefined && calls.length === 1 && first !== undefined && first.http === undefined) {
       return first.resolve(await this.#sendAlone(first.batch));
     }
     const settle = (position: number, outcome: Outcome): void => {
@@ -95,6 +133,18 @@ export class VoterRoute {
     if (listed !== undefined) this.#onListed(listed);
     if (width !== undefined) this.#heard = { width, at: Date.now() };
   }
+}
+
+/** The write has run, so no refusal or overload may pass for its outcome. */
+async function heldResponse(
+  voter: Member,
+  path: string,
+  { signal = null }: RequestInit,
+): Promise<Response> {
+  const response = await voter.fetch(path, { signal }).catch(() => undefined);
+  if (response?.ok === true) return response;
+  await response?.body?.cancel();
+  throw new Error("the voter's response was lost");
 }
 
 function errorFrom({ at, message, isOverloaded: overloaded }: CallFailure): Error {

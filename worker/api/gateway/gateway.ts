@@ -61,7 +61,10 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
   const config = await configForMember(exchange);
   const isWaiting = WAITING_CALLS.test(pathname) && config.voters !== undefined;
   const isLong = isWaiting || LONG_CALLS.test(pathname);
-  const response = await sendToPeer(config, {
+  // Unless the request names a member, it uses its tenant's share of the relays.
+  const { members } = config === exchange.config ? exchange.upstream : config;
+  const route = { members, settings: config.settings };
+  const response = await sendToPeer(route, {
     path: pathname,
     headers,
     body,

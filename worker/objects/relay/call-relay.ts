@@ -1,13 +1,12 @@
 /**
- * A relay for link calls: it takes groups from its children, and sends its parent larger ones. It stores
+ * A relay for calls: it takes groups from its children, and sends its parent larger ones. It stores
  * nothing, and doesn't decode the calls.
  *
  * Each call still runs at a voter, in an event that began after the call was sent, so the argument of
- * `host/link-post.ts` holds. Equal writes have the same idempotency key, and so are one write. A relay
- * repeats nothing: a call that is lost fails, and its client retries. So any tree is correct, and so are
- * two instances of one relay.
+ * `host/link-post.ts` holds. Equal writes of the link have the same idempotency key, and so are one write.
+ * Those of the JSON gateway have none, and are never merged. A relay repeats nothing: a call that is lost
+ * fails. So any tree is correct, and so are two instances of one relay.
  */
-import type { Bytes } from "../../../shared/base/bytes.ts";
 import { unpackCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
@@ -52,8 +51,8 @@ export class CallRelay {
     });
     this.#load.origins += group.origins;
     this.#load.width = Math.max(this.#load.width, group.width);
-    for (const [position, { batch, tenant }] of calls.entries()) {
-      const request = { batch, tenant, key: keyOf(batch), bytes: batch.length };
+    for (const [position, call] of calls.entries()) {
+      const request = { ...call, key: keyOf(call), bytes: call.batch.length };
       const settle = (outcome: Outcome): void => response.settle(position, outcome);
       if (!this.#core.add(request, settle)) settle(BUSY);
     }
@@ -73,6 +72,7 @@ export class CallRelay {
 }
 
 /** A batch is small enough for one call, where `toBinaryString` would append byte by byte. */
-function keyOf(batch: Bytes): string {
-  return String.fromCharCode.apply(undefined, batch as unknown as number[]);
+function keyOf({ batch, http }: GroupedCall): string | undefined {
+  if (http === "write") return undefined;
+  return (http ?? "link") + String.fromCharCode.apply(undefined, batch as unknown as number[]);
 }

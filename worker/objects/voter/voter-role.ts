@@ -8,6 +8,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { packCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupPart, VoterNews } from "../../cluster/call-group.ts";
+import { httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { routeOf } from "../../cluster/object-url.ts";
 import { levelsOf, type RelayPlace } from "../../cluster/relay-tree.ts";
 import { addressOf, type VoterAddress } from "../../cluster/roster.ts";
@@ -15,6 +16,7 @@ import { withDeadline } from "../../cluster/timers.ts";
 import type { ControlCall, LinkResult } from "../../cluster/voter-control.ts";
 import { CallDepth } from "../../host/call-depth.ts";
 import { serveDurableLink } from "../../host/durable-link.ts";
+import { GroupedRoutes } from "../../host/grouped-routes.ts";
 import { serveCall, serveGroup } from "../../host/link-post.ts";
 import { memberLimits } from "../../host/member-limits.ts";
 import { serveObjectRoute } from "../../host/object-routes.ts";
@@ -37,6 +39,7 @@ export class VoterRole extends Role {
   readonly #depth: CallDepth;
   readonly #restore: ObjectRestore;
   readonly #tree: TreeSizer;
+  readonly #routes: GroupedRoutes;
   /** Undefined if the object started with a restore in doubt. */
   readonly #voter: Voter | undefined;
   /** The app's code, once the member has started. */
@@ -56,6 +59,7 @@ export class VoterRole extends Role {
       isAlone: () => this.#voter?.listed === undefined,
       place: (relay) => placeRelay(parts, relay),
     });
+    this.#routes = new GroupedRoutes(parts.room);
     const options = {
       sql: context.storage.sql,
       timers: parts.room.timers,
@@ -106,7 +110,8 @@ export class VoterRole extends Role {
     const node = this.#nodeForCall();
     if (node !== undefined) this.#tree.count(group.origins, group.width);
     const news = (): VoterNews => ({ listed: this.#voter?.listed, width: this.#tree.width });
-    return node && serveGroup(node, group, this.#parts.room.timers, news);
+    const { timers } = this.#parts.room;
+    return node && serveGroup(node, group, timers, news, (call) => this.#routes.serve(node, call));
   }
 
   override get receiver(): PeerStub {
@@ -144,8 +149,19 @@ export class VoterRole extends Role {
   #serve(node: PeerNode, request: Request): Promise<Response> | Response {
     const { links, room } = this.#parts;
     const route = routeOf(request);
-    if (route !== undefined) return serveObjectRoute(node, request, route, room);
+    if (route !== undefined)
+      return this.#routes.take(route) ?? this.#serveRoute(node, request, route);
     return wantsSocket(request) ? links.accept(node) : serveDurableLink(node, request, room);
+  }
+
+  /** A call that could travel through relays counts toward their tree, and learns its width. */
+  async #serveRoute(node: PeerNode, request: Request, route: string): Promise<Response> {
+    const isCounted = httpKindOf(route) !== undefined && !wantsSocket(request);
+    if (isCounted) this.#tree.count(1, 0);
+    const response = await serveObjectRoute(node, request, route, this.#parts.room);
+    const { width } = this.#tree;
+    if (isCounted && width !== undefined) response.headers.set(WIDTH_HEADER, `${width}`);
+    return response;
   }
 
   /** Throws 503 while a restore has stopped the member: its backend may hold uncommitted rows. */
