@@ -29,7 +29,7 @@ export interface MemoryBackendOptions {
 }
 
 /** All tables of one state. */
-class Tables implements BackendReader {
+export class Tables implements BackendReader {
   readonly maps: Record<Table, OrderedMap<Bytes>>;
   /** Bytes of all keys and values. */
   bytes: number;

@@ -459,4 +459,6 @@ export interface Services {
   readonly auth: AuthService;
   /** Absent unless the app's functions run beside this member. */
   readonly functions?: FunctionService | undefined;
+  /** Serves all calls of a link in place of the services above. Only a relay has it. */
+  readonly relay?: (request: LinkRequest, call: CallContext) => Promise<LinkResponse>;
 }

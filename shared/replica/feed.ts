@@ -1,30 +1,51 @@
 /**
- * A replica's connection to the cluster: an initial copy of its range, then one watch from the next
- * revision. A connection that breaks, stalls or reaches another cluster is dropped, and after a
- * backoff the next one resumes at the watermark. If the state can't be continued (compacted at the
- * source, a gap in the events, another cluster), the range is copied again, while the old state
- * keeps serving the revisions that it has.
+ * A follower's connection to the cluster: it loads a state, and keeps it current with one watch. A
+ * connection that breaks, stalls or reaches another cluster is dropped, and after a backoff the next
+ * one resumes at the watermark. If the state can't be continued (compacted at the source, a gap in
+ * the events, another cluster), it is loaded again, while the old one keeps serving the revisions
+ * that it has.
  */
 import type { RpcError } from "../api/errors.ts";
-import type { Backend, BatchWriter } from "../backend/backend.ts";
-import { type Bytes, EMPTY, utf8 } from "../base/bytes.ts";
+import { type Bytes, EMPTY } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
 import type { Caller, WatchHandle } from "../sdk/client/caller.ts";
 import { backoff } from "../sdk/client/attempts.ts";
-import type { ReplicaStore } from "../mvcc/replica-store.ts";
 import { wholeRange } from "../mvcc/types.ts";
-import type {
-  LinkRequestOf,
-  LinkResponseOf,
-  LinkWatchResponse,
-  LinkWelcome,
-} from "../wire/link.ts";
-import { copyRange } from "./copy.ts";
-import { Intake } from "./intake.ts";
+import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../wire/link.ts";
+import type { LinkWelcome, WatchCreate } from "../wire/link.ts";
 import type { ReplicaHost, ReplicaTiming } from "./replica-host.ts";
 
-/** The row with the ID of the cluster that the range was copied from, in 8 bytes. */
-const CLUSTER_ROW: Bytes = utf8("replica/cluster");
+/** What a feed keeps current: a replica's copy (`intake.ts`) or a relay's window (`event-window.ts`). */
+export interface FedState {
+  /** The watermark: all events up to it have arrived. */
+  readonly revision: number;
+  /** The ID of the source cluster; undefined until the state is loaded. */
+  readonly clusterId: bigint | undefined;
+  /** Replaces the state by one from which a watch can continue. */
+  load(source: Caller, loading: Loading): Promise<void>;
+  /** Returns where a new watch starts, and how it wants its events. */
+  begin(now: number): Pick<WatchCreate, "startRevision"> & Partial<WatchCreate>;
+  /** Applies a response of that watch. It throws if the state has failed for good. */
+  take(response: LinkWatchResponse, now: number): Taken;
+}
+
+export interface Loading {
+  readonly reason: string;
+  /** Returns the ID of the cluster that has responded. */
+  clusterId(): bigint;
+  /** Throws if the connection has ended. */
+  check(): void;
+  /** Must be called synchronously when readers start to see the new state. */
+  switched(): void;
+}
+
+export type Taken =
+  /** The response was applied. With `toHistory`, watchers must read it from history. */
+  | { readonly kind: "taken"; readonly toHistory: boolean }
+  /** The watch has ended; another one can start at the watermark. */
+  | { readonly kind: "ended"; readonly reason: string }
+  /** The state can't be continued. `compacted` means that the source has compacted what follows. */
+  | { readonly kind: "lost"; readonly reason: string; readonly compacted: boolean };
 
 /**
  * Makes one read without the feed's connection. A serverless voter writes a fence row for a response on a
@@ -41,8 +62,7 @@ export type ReadApart = (
 export interface FeedOptions {
   readonly key: Bytes;
   readonly rangeEnd: Bytes;
-  readonly backend: Backend;
-  readonly store: ReplicaStore;
+  readonly fed: FedState;
   readonly host: ReplicaHost;
   readonly timing: ReplicaTiming;
   /**
@@ -51,10 +71,6 @@ export interface FeedOptions {
    */
   openSource(welcomed: (welcome: Pick<LinkWelcome, "clusterId">) => void): Caller;
   readonly readApart?: ReadApart | undefined;
-  /** Throws if another incarnation has taken over the storage. */
-  guard(): void;
-  /** Writes the extra rows that a new copy's store must contain. */
-  also(writer: BatchWriter): void;
 }
 
 export interface FeedListener {
@@ -65,6 +81,8 @@ export interface FeedListener {
   advanced(toHistory: boolean): void;
   /** The watch is established, so confirmations and progress can be requested. */
   following(): void;
+  /** A connection has ended, or could not be established. */
+  ended(): void;
   /** The connection has been idle for a while; a read round would show whether it is alive. */
   silent(): void;
   /**
@@ -81,7 +99,6 @@ type State = "stopped" | "connecting" | "copying" | "following";
 export class ReplicaFeed {
   readonly #options: FeedOptions;
   readonly #listener: FeedListener;
-  readonly #intake: Intake;
   #state: State = "stopped";
   #session: FeedConnection | undefined;
   /** Why the next connection must start with a copy; undefined if it need not. */
@@ -91,7 +108,6 @@ export class ReplicaFeed {
   #confirmed = 0;
   #lags = false;
   #isLooping = false;
-  #isCompacting = false;
   #copies = 0;
   /** Ends the backoff between two connections. */
   #hurry: (() => void) | undefined;
@@ -99,8 +115,6 @@ export class ReplicaFeed {
   constructor(options: FeedOptions, listener: FeedListener) {
     this.#options = options;
     this.#listener = listener;
-    const { backend, store, timing } = options;
-    this.#intake = new Intake(backend, store, timing.noteMilliseconds);
   }
 
   get state(): State {
@@ -115,12 +129,6 @@ export class ReplicaFeed {
   /** The number of copies that were installed since the start. */
   get copies(): number {
     return this.#copies;
-  }
-
-  /** The ID of the source cluster; undefined before the first copy. */
-  get clusterId(): bigint | undefined {
-    const row = this.#options.backend.get("meta", CLUSTER_ROW);
-    return row === undefined ? undefined : new DataView(row.buffer, row.byteOffset).getBigUint64(0);
   }
 
   start(): void {
@@ -144,7 +152,7 @@ export class ReplicaFeed {
   confirm(): Promise<number> | undefined {
     const session = this.#followed;
     if (session?.source === undefined) return undefined;
-    const { key, host, store } = this.#options;
+    const { key, host, fed } = this.#options;
     const op = { kind: "range", ...wholeRange(key, EMPTY), countOnly: true } as const;
     const request = { method: "range", op, serializable: false } as const;
     const how = { timeoutMilliseconds: CONFIRM_MILLISECONDS };
@@ -157,7 +165,7 @@ export class ReplicaFeed {
       session.check();
       if (readApart === undefined) session.heardAt = host.now();
       // On the link, a progress notification hides whether the watermark would have lagged.
-      this.#lags = revision > (readApart === undefined ? this.#confirmed : store.revision);
+      this.#lags = revision > (readApart === undefined ? this.#confirmed : fed.revision);
       this.#confirmed = revision;
       this.#raftTerm = raftTerm;
       return revision;
@@ -220,6 +228,7 @@ export class ReplicaFeed {
       const { message: reason } = error;
       const again = this.#isRunning;
       this.#options.host.report("info", "the replica's link ended", { reason, again });
+      this.#listener.ended();
     } finally {
       session.close();
       // An aborted copy must clean up before the next one starts.
@@ -235,11 +244,11 @@ export class ReplicaFeed {
 
   /** Runs one connection. It always rejects, with `LinkLost` or with a local failure. */
   async #follow(session: FeedConnection): Promise<never> {
-    const { store, host, timing } = this.#options;
+    const { fed, host, timing } = this.#options;
     const source = this.#options.openSource((welcome) => this.#welcomed(session, welcome));
     session.source = source;
-    if (!store.isCopied || this.#lost !== undefined) {
-      session.copying = this.#copy(session);
+    if (fed.clusterId === undefined || this.#lost !== undefined) {
+      session.copying = this.#load(session);
       await session.during(session.copying);
     }
     session.heardAt = host.now();
@@ -247,13 +256,13 @@ export class ReplicaFeed {
     const create = {
       key,
       rangeEnd,
-      ...this.#intake.begin(host.now()),
       progressNotify: true,
       noPut: false,
       noDelete: false,
       previousKv: false,
       watchId: 0n,
-      fragment: true,
+      fragment: false,
+      ...fed.begin(host.now()),
     };
     const listener = {
       response: (response: LinkWatchResponse) => this.#heard(session, response),
@@ -266,38 +275,23 @@ export class ReplicaFeed {
     return session.ended;
   }
 
-  async #copy(session: FeedConnection): Promise<void> {
-    const { key, rangeEnd, backend, store, host } = this.#options;
+  async #load(session: FeedConnection): Promise<void> {
+    const { fed } = this.#options;
     this.#state = "copying";
-    const reason = this.#lost?.reason ?? "nothing was copied yet";
-    const former = { clusterId: this.clusterId, revision: store.revision };
-    host.report("info", "the replica copies its range", { reason });
-    const revision = await copyRange(session.source as Caller, {
-      key,
-      rangeEnd,
-      backend,
-      check: () => {
-        session.check();
-        this.#options.guard();
-      },
-      also: (writer) => {
-        this.#options.also(writer);
-        const row = new DataView(new ArrayBuffer(8));
-        row.setBigUint64(0, session.clusterId ?? 0n);
-        writer.put("meta", CLUSTER_ROW, new Uint8Array(row.buffer));
-      },
+    const former = { clusterId: fed.clusterId, revision: fed.revision };
+    await fed.load(session.source as Caller, {
+      reason: this.#lost?.reason ?? "nothing was copied yet",
+      clusterId: () => session.clusterId ?? 0n,
+      check: () => session.check(),
       switched: () => {
         const compacted = this.#lost?.compacted ?? false;
         this.#lost = undefined;
         this.#copies += 1;
-        this.#intake.reset();
-        store.reload();
         // The source may now be another cluster, or an older state of the same one.
-        const goesOn = this.clusterId === former.clusterId && store.revision >= former.revision;
+        const goesOn = fed.clusterId === former.clusterId && fed.revision >= former.revision;
         this.#listener.replaced(compacted && goesOn);
       },
     });
-    host.report("info", "the replica's range is copied", { revision });
   }
 
   #welcomed(session: FeedConnection, { clusterId }: Pick<LinkWelcome, "clusterId">): void {
@@ -306,20 +300,19 @@ export class ReplicaFeed {
       return;
     }
     session.clusterId = clusterId;
-    const own = this.clusterId;
+    const own = this.#options.fed.clusterId;
     if (own === undefined || own === clusterId || this.#lost !== undefined) return;
     this.lose(`the members belong to cluster ${clusterId.toString(16)} now`);
   }
 
   #heard(session: FeedConnection, response: LinkWatchResponse): void {
     if (this.#session !== session || session.isOver) return;
-    const { host, store } = this.#options;
+    const { host, fed } = this.#options;
     session.heardAt = host.now();
     this.#raftTerm = response.header.raftTerm;
     try {
-      this.#options.guard();
-      const before = store.revision;
-      const taken = this.#intake.take(response, host.now());
+      const before = fed.revision;
+      const taken = fed.take(response, host.now());
       if (taken.kind === "lost") return this.lose(taken.reason, taken.compacted);
       if (taken.kind === "ended") return session.fail(taken.reason);
       if (response.created) {
@@ -327,26 +320,10 @@ export class ReplicaFeed {
         this.#state = "following";
         this.#listener.following();
       }
-      if (store.revision > before) this.#listener.advanced(taken.toHistory);
-      this.#compactSoon();
+      if (fed.revision > before) this.#listener.advanced(taken.toHistory);
     } catch (error) {
       this.#broken(error);
     }
-  }
-
-  #compactSoon(): void {
-    const { host, store } = this.#options;
-    if (this.#isCompacting || !store.owesCompaction) return;
-    this.#isCompacting = true;
-    host.defer(() => {
-      this.#isCompacting = false;
-      try {
-        this.#options.guard();
-        if (this.#intake.compact()) this.#compactSoon();
-      } catch (error) {
-        this.#broken(error);
-      }
-    });
   }
 
   /** Probes an idle connection, and drops it if it stays unresponsive. */

@@ -1,58 +1,104 @@
 /**
- * Applies the upstream watch's responses to the store. Each response is one backend batch, so
+ * A replica's copy as its feed maintains it. Each response of the watch is one backend batch, so
  * events and watermark become durable together. A fragmented revision stays invisible until its
  * last fragment.
  *
  * The order of events is not trusted. Duplicates are skipped. An event that doesn't continue its
  * key's state means that something was lost, and the range must be copied again.
  */
-import type { Bytes } from "../base/bytes.ts";
+import { type Bytes, utf8 } from "../base/bytes.ts";
+import type { KeyRange } from "../base/key-value.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { ReplicaStore } from "../mvcc/replica-store.ts";
 import type { Event, RevisionEvents } from "../mvcc/types.ts";
-import type { LinkWatchResponse, WatchCreate, WatchedEvent } from "../wire/link.ts";
+import type { Caller } from "../sdk/client/caller.ts";
+import type { LinkWatchResponse, WatchedEvent } from "../wire/link.ts";
+import { copyRange } from "./copy.ts";
+import type { FedState, Loading, Taken } from "./feed.ts";
+import type { Incarnation } from "./incarnation.ts";
+import type { ReplicaHost } from "./replica-host.ts";
 
-export type Taken =
-  /** The response was applied. With `toHistory`, watchers must read it from history. */
-  | { readonly kind: "taken"; readonly toHistory: boolean }
-  /** The watch has ended; another one can start at the watermark. */
-  | { readonly kind: "ended"; readonly reason: string }
-  /** The state can't be continued. `compacted` means that the source has compacted what follows. */
-  | { readonly kind: "lost"; readonly reason: string; readonly compacted: boolean };
+/** The row with the ID of the cluster that the range was copied from, in 8 bytes. */
+const CLUSTER_ROW: Bytes = utf8("replica/cluster");
 
-const TAKEN: Taken = { kind: "taken", toHistory: false };
+export const TAKEN: Taken = { kind: "taken", toHistory: false };
 
-export class Intake {
+export interface IntakeOptions extends KeyRange {
+  readonly backend: Backend;
+  readonly store: ReplicaStore;
+  readonly host: ReplicaHost;
+  readonly incarnation: Incarnation;
+  readonly noteMilliseconds: number;
+  /** A step of compaction has failed. */
+  broken(error: unknown): void;
+}
+
+export class Intake implements FedState {
+  readonly #options: IntakeOptions;
   readonly #backend: Backend;
   readonly #store: ReplicaStore;
-  readonly #noteMilliseconds: number;
   #notedAt = 0;
+  #isCompacting = false;
   /** The last event of the fragments that were added, while their revision is not complete. */
   #partial: { readonly revision: number; readonly key: Bytes } | undefined;
 
-  constructor(backend: Backend, store: ReplicaStore, noteMilliseconds: number) {
-    this.#backend = backend;
-    this.#store = store;
-    this.#noteMilliseconds = noteMilliseconds;
+  constructor(options: IntakeOptions) {
+    this.#options = options;
+    this.#backend = options.backend;
+    this.#store = options.store;
   }
 
-  /**
-   * Returns where a new watch starts. It continues within a large revision, because a connection
-   * may never last for all of it.
-   */
-  begin(now: number): Pick<WatchCreate, "startRevision" | "afterKey"> {
+  get revision(): number {
+    return this.#store.revision;
+  }
+
+  get clusterId(): bigint | undefined {
+    const row = this.#backend.get("meta", CLUSTER_ROW);
+    return row === undefined ? undefined : new DataView(row.buffer, row.byteOffset).getBigUint64(0);
+  }
+
+  async load(source: Caller, loading: Loading): Promise<void> {
+    const { key, rangeEnd, backend, host, incarnation } = this.#options;
+    host.report("info", "the replica copies its range", { reason: loading.reason });
+    const revision = await copyRange(source, {
+      key,
+      rangeEnd,
+      backend,
+      check: () => {
+        loading.check();
+        incarnation.check();
+      },
+      also: (writer) => {
+        incarnation.write(writer);
+        const row = new DataView(new ArrayBuffer(8));
+        row.setBigUint64(0, loading.clusterId());
+        writer.put("meta", CLUSTER_ROW, new Uint8Array(row.buffer));
+      },
+      switched: () => {
+        this.#partial = undefined;
+        this.#store.reload();
+        loading.switched();
+      },
+    });
+    host.report("info", "the replica's range is copied", { revision });
+  }
+
+  /** A new watch continues within a large revision, because a connection may never last for all of it. */
+  begin(now: number): ReturnType<FedState["begin"]> {
     this.#notedAt = now;
-    if (this.#partial === undefined) return { startRevision: this.#store.revision + 1 };
-    return { startRevision: this.#partial.revision, afterKey: this.#partial.key };
-  }
-
-  /** Forgets the fragments so far, because the store is replaced. */
-  reset(): void {
-    this.#partial = undefined;
+    const { revision = this.#store.revision + 1, key } = this.#partial ?? {};
+    return { startRevision: revision, afterKey: key, fragment: true };
   }
 
   take(response: LinkWatchResponse, now: number): Taken {
+    this.#options.incarnation.check();
+    const taken = this.#apply(response, now);
+    this.#compactSoon();
+    return taken;
+  }
+
+  #apply(response: LinkWatchResponse, now: number): Taken {
     if (response.canceled) return endOf(response);
     if (response.created) {
       // Without `fragment`, the source sends the start revision from its first event.
@@ -65,13 +111,22 @@ export class Intake {
     return TAKEN;
   }
 
-  /** Runs one step of pending compaction. Returns whether more is pending. */
-  compact(): boolean {
-    const store = this.#store;
-    if (!store.owesCompaction) return false;
-    const budget = { rows: LIMITS.compactionRowsPerStep, bytes: LIMITS.stepBytesMax };
-    this.#backend.apply(this.#backend.visibleIndex, (writer) => store.compactStep(writer, budget));
-    return store.owesCompaction;
+  /** Runs a pending compaction, one step in each event-loop iteration. */
+  #compactSoon(): void {
+    const { host, store, backend, incarnation } = this.#options;
+    if (this.#isCompacting || !store.owesCompaction) return;
+    this.#isCompacting = true;
+    host.defer(() => {
+      this.#isCompacting = false;
+      try {
+        incarnation.check();
+        const budget = { rows: LIMITS.compactionRowsPerStep, bytes: LIMITS.stepBytesMax };
+        backend.apply(backend.visibleIndex, (writer) => store.compactStep(writer, budget));
+        this.#compactSoon();
+      } catch (error) {
+        this.#options.broken(error);
+      }
+    });
   }
 
   #takeEvents({ events, fragment }: LinkWatchResponse, now: number): Taken {
@@ -115,7 +170,7 @@ export class Intake {
   #advance(revision: number, now: number): void {
     const store = this.#store;
     store.advance(revision);
-    if (now >= this.#notedAt && now - this.#notedAt < this.#noteMilliseconds) return;
+    if (now >= this.#notedAt && now - this.#notedAt < this.#options.noteMilliseconds) return;
     this.#notedAt = now;
     if (store.unnoted === 0) return;
     const index = Math.max(this.#backend.visibleIndex, store.revision);
@@ -123,7 +178,7 @@ export class Intake {
   }
 }
 
-function endOf({ compactRevision, cancelReason }: LinkWatchResponse): Taken {
+export function endOf({ compactRevision, cancelReason }: LinkWatchResponse): Taken {
   if (compactRevision > 0) {
     const reason = `the source has compacted up to revision ${compactRevision}`;
     return { kind: "lost", reason, compacted: true };
@@ -131,7 +186,7 @@ function endOf({ compactRevision, cancelReason }: LinkWatchResponse): Taken {
   return { kind: "ended", reason: cancelReason === "" ? "the watch was cancelled" : cancelReason };
 }
 
-function byRevision(events: readonly Event[]): RevisionEvents[] {
+export function byRevision(events: readonly Event[]): RevisionEvents[] {
   const revisions: { revision: number; events: Event[] }[] = [];
   for (const event of events) {
     const { modRevision } = event.kv;

@@ -9,7 +9,7 @@ function refuseAtReplica(): never {
 
 export function readOnlyServices(
   served: {
-    readonly range: KvService["range"];
+    readonly range?: KvService["range"];
     readonly txn?: KvService["txn"];
     readonly openWatch: WatchService["open"];
     readonly streams: StreamService;
@@ -22,7 +22,7 @@ export function readOnlyServices(
     kv: {
       // Only members know when a lease expires.
       range: (query, ...rest) =>
-        query.withExpiries === true ? refuse() : served.range(query, ...rest),
+        query.withExpiries === true ? refuse() : (served.range ?? refuse)(query, ...rest),
       rangeStream: refuse,
       put: refuse,
       deleteRange: refuse,

@@ -18,6 +18,7 @@ export function performLinkCall(
   request: LinkRequest,
   call: CallContext,
 ): Promise<LinkResponse> {
+  if (services.relay !== undefined) return services.relay(request, call);
   const { kv, cluster, maintenance } = services;
   const takesAnyState = request.method === "range" && request.serializable;
   const refusal = learnerRefusal(services, takesAnyState || request.method === "status");

@@ -1,0 +1,243 @@
+/**
+ * The watch registry of a window. A watcher that needs a revision below the window's floor gets it from a
+ * watch at the source, and returns to the window as soon as that has its next revision. Its client notices
+ * nothing, and only the source can tell it that a revision was compacted.
+ *
+ * Watchers of the same events that wait together share one such watch, from the earliest of their
+ * revisions. So a crowd that resumes after an outage is a few watches at the source.
+ */
+import { type Bytes, toBinaryString } from "../base/bytes.ts";
+import type { Event, KeyValue, RevisionEvents } from "../mvcc/types.ts";
+import type { WatchBatch, Watcher, WatcherOptions } from "../mvcc/watch-registry.ts";
+import type { WatcherSink, WatchRegistry } from "../mvcc/watch-registry.ts";
+import type { Caller, WatchHandle } from "../sdk/client/caller.ts";
+import type { LinkWatchResponse } from "../wire/link.ts";
+import type { EventWindow } from "./event-window.ts";
+
+/** The watches at the source at a time. Further watchers wait. */
+const CATCH_UPS_MAX = 64;
+
+/** A place in a watcher's events: before the one with this number within its revision. */
+interface Place {
+  readonly revision: number;
+  readonly number: number;
+}
+
+/** One watch at the source. */
+interface CatchUp {
+  readonly watchers: Set<WindowWatcher>;
+  handle: WatchHandle | undefined;
+  next: Place;
+}
+
+class WindowWatcher implements Watcher {
+  readonly options: WatcherOptions;
+  readonly cancel: () => void;
+  /** The next event to deliver. In the window it is kept only within a revision. */
+  next: Place;
+  /** Its registration at the window, unless it is behind the floor. */
+  inWindow: Watcher | undefined;
+  catchUp: CatchUp | undefined;
+
+  constructor(options: WatcherOptions, revision: number, cancel: () => void) {
+    this.options = options;
+    this.next = { revision, number: 0 };
+    this.cancel = cancel;
+  }
+
+  get synced(): boolean {
+    return this.inWindow?.synced === true;
+  }
+
+  get nextRevision(): number {
+    return this.inWindow?.nextRevision ?? this.next.revision;
+  }
+
+  deliver(batch: WatchBatch): boolean {
+    if (!this.options.sink.deliver(this, batch)) return false;
+    this.next = placeAfter(this.next, batch);
+    return true;
+  }
+}
+
+export class CatchUps implements WatchRegistry {
+  readonly #window: EventWindow;
+  readonly #source: () => Pick<Caller, "watch"> | undefined;
+  /** The watchers behind the floor, longest waiting first. */
+  readonly #behind = new Set<WindowWatcher>();
+  readonly #running = new Set<CatchUp>();
+
+  /** `source` returns undefined while there is no connection. */
+  constructor(window: EventWindow, source: () => Pick<Caller, "watch"> | undefined) {
+    this.#window = window;
+    this.#source = source;
+  }
+
+  get isCatchUpDue(): boolean {
+    return this.#window.watches.isCatchUpDue;
+  }
+
+  get watcherCount(): number {
+    return this.#window.watches.watcherCount + this.#behind.size;
+  }
+
+  get laggingCount(): number {
+    return this.#window.watches.laggingCount + this.#behind.size;
+  }
+
+  watch(options: WatcherOptions): Watcher {
+    const revision = options.startRevision || this.#window.revision + 1;
+    const watcher: WindowWatcher = new WindowWatcher(options, revision, () => this.#leave(watcher));
+    this.#enterWindow(watcher);
+    return watcher;
+  }
+
+  notify(revisions: readonly RevisionEvents[]): void {
+    this.#window.watches.notify(revisions);
+  }
+
+  /** The source reports progress only for a watch that has caught up, so each pass asks again. */
+  catchUp(): boolean {
+    const hasMore = this.#window.watches.catchUp();
+    if (hasMore) return true;
+    for (const { handle } of this.#running) handle?.progress?.();
+    this.#startWaiting();
+    return false;
+  }
+
+  previous(key: Bytes, revision: number): KeyValue | undefined {
+    return this.#window.watches.previous(key, revision);
+  }
+
+  /** A position would mean nothing at the source, so a client that resumes gets its revision whole. */
+  subAfter(): undefined {
+    return undefined;
+  }
+
+  #enterWindow(watcher: WindowWatcher): void {
+    const sink: WatcherSink = {
+      deliver: (_, batch) => watcher.deliver(batch),
+      isFull: () => watcher.options.sink.isFull?.() === true,
+      compacted: ({ nextRevision: revision }) => {
+        if (revision !== watcher.next.revision) watcher.next = { revision, number: 0 };
+        watcher.inWindow = undefined;
+        this.#behind.add(watcher);
+      },
+    };
+    const startRevision = watcher.next.revision;
+    watcher.inWindow = this.#window.watches.watch({ ...watcher.options, startRevision, sink });
+  }
+
+  #leave(watcher: WindowWatcher): void {
+    watcher.inWindow?.cancel();
+    this.#behind.delete(watcher);
+    this.#detach(watcher);
+  }
+
+  /** Takes a watcher off its watch at the source. Unless it leaves, a later pass starts another. */
+  #detach(watcher: WindowWatcher): void {
+    const { catchUp } = watcher;
+    watcher.catchUp = undefined;
+    if (catchUp?.watchers.delete(watcher) !== true || catchUp.watchers.size > 0) return;
+    this.#running.delete(catchUp);
+    catchUp.handle?.close();
+  }
+
+  #startWaiting(): void {
+    const source = this.#source();
+    if (source === undefined) return;
+    const groups = new Map<string, Set<WindowWatcher>>();
+    for (const watcher of this.#behind) {
+      if (watcher.catchUp !== undefined || watcher.options.sink.isFull?.() === true) continue;
+      const name = nameOfEvents(watcher.options);
+      if (!groups.has(name) && groups.size + this.#running.size >= CATCH_UPS_MAX) continue;
+      groups.set(name, (groups.get(name) ?? new Set<WindowWatcher>()).add(watcher));
+    }
+    for (const watchers of groups.values()) void this.#run(source, watchers);
+  }
+
+  async #run(source: Pick<Caller, "watch">, watchers: Set<WindowWatcher>): Promise<void> {
+    const { options, next } = [...watchers].reduce((one, other) =>
+      other.next.revision < one.next.revision ? other : one,
+    );
+    const { key, rangeEnd, filters, previousKv = false } = options;
+    const catchUp: CatchUp = { watchers, handle: undefined, next: { ...next, number: 0 } };
+    for (const watcher of watchers) watcher.catchUp = catchUp;
+    this.#running.add(catchUp);
+    const end = (): void => watchers.forEach((watcher) => this.#detach(watcher));
+    const { noPut, noDelete } = filters;
+    const create = { key, rangeEnd, noPut, noDelete, previousKv, startRevision: next.revision };
+    try {
+      catchUp.handle = await source.watch(
+        { ...create, progressNotify: false, watchId: 0n, fragment: false, resumable: true },
+        { response: (response) => this.#take(catchUp, response), end },
+      );
+      if (watchers.size === 0) catchUp.handle.close();
+    } catch {
+      // The feed meets the same failure, and reports it.
+      end();
+    }
+  }
+
+  #take(catchUp: CatchUp, response: LinkWatchResponse): void {
+    const { created, canceled, compactRevision, events, fragment, header } = response;
+    if (canceled) {
+      for (const watcher of catchUp.watchers) this.#canceled(watcher, compactRevision);
+      return;
+    }
+    // Progress says nothing while a revision is incomplete.
+    if (created || (events.length === 0 && catchUp.next.number > 0)) return;
+    const batch: WatchBatch = {
+      events,
+      isPartial: fragment,
+      headerRevision: header.revision,
+      lastRevision: events.at(-1)?.kv.modRevision ?? header.revision,
+      encoded: new Map(),
+    };
+    const from = catchUp.next;
+    catchUp.next = placeAfter(from, batch);
+    for (const watcher of catchUp.watchers) this.#serve(watcher, batch, from);
+  }
+
+  #serve(watcher: WindowWatcher, batch: WatchBatch, from: Place): void {
+    const events = eventsFrom(watcher.next, batch.events, from);
+    if (events.length > 0) {
+      const own = events === batch.events ? batch : { ...batch, events, encoded: new Map() };
+      if (!watcher.deliver(own)) return this.#detach(watcher);
+    } else if (batch.isPartial !== true && batch.lastRevision >= watcher.next.revision) {
+      watcher.next = placeAfter(from, batch);
+    }
+    const { revision, number } = watcher.next;
+    // The sink may have cancelled the watcher.
+    if (number > 0 || revision < this.#window.watchFloor || !this.#behind.has(watcher)) return;
+    this.#leave(watcher);
+    this.#enterWindow(watcher);
+  }
+
+  #canceled(watcher: WindowWatcher, compactRevision: number): void {
+    if (watcher.next.revision >= compactRevision) return this.#detach(watcher);
+    this.#leave(watcher);
+    watcher.options.sink.compacted(watcher, compactRevision);
+  }
+}
+
+function nameOfEvents({ key, rangeEnd, filters, previousKv }: WatcherOptions): string {
+  const flags = [filters.noPut, filters.noDelete, previousKv === true].join();
+  return `${flags} ${key.length} ${toBinaryString(key)}${toBinaryString(rangeEnd)}`;
+}
+
+/** Returns the place after a batch that began at `from`. A partial batch is within one revision. */
+function placeAfter(from: Place, { events, isPartial, lastRevision }: WatchBatch): Place {
+  if (isPartial !== true) return { revision: lastRevision + 1, number: 0 };
+  const earlier = from.revision === lastRevision ? from.number : 0;
+  return { revision: lastRevision, number: earlier + events.length };
+}
+
+/** Returns those events from `wanted` on. They begin at `from`. */
+function eventsFrom(wanted: Place, events: readonly Event[], from: Place): readonly Event[] {
+  const first = events.findIndex(({ kv }) => kv.modRevision >= wanted.revision);
+  if (first < 0) return [];
+  const delivered = wanted.number - (from.revision === wanted.revision ? from.number : 0);
+  const skipped = first + Math.max(0, delivered);
+  return skipped === 0 ? events : events.slice(skipped);
+}

@@ -1,0 +1,201 @@
+/**
+ * The core of a regional relay: a replica without a copy. It follows all keys into a window of recent
+ * events, and serves links as a member does: watches from that window, gets that may be stale from a cache,
+ * and all other calls by forwarding them. It stores nothing, and lasts for one history of one cluster.
+ *
+ * Guarantees, beside those of the link:
+ *
+ * - A watch gets each revision once and in order, or is told that the cluster has compacted it, or ends.
+ * - A watch "from now" and a progress request wait until the window has every write from before they
+ *   arrived. Later writes of the same link wait for them, so the watch sees those.
+ * - Session and bounded reads are as fresh as requested.
+ */
+import { RpcError } from "../api/errors.ts";
+import { deferred, type Deferred } from "../base/deferred.ts";
+import { FIRST_KEY, OPEN_END } from "../mvcc/types.ts";
+import type { WatchContext } from "../peer/service/watch/watch-context.ts";
+import type { CallContext, Services, WatchSink, WatchStream } from "../peer/services.ts";
+import { isLinkWrite } from "../wire/link.ts";
+import type { LinkRequest, LinkRequestOf, LinkResponse, LinkResponseOf } from "../wire/link.ts";
+import { readsUsage } from "../wire/quota-keys.ts";
+import { CatchUps } from "./catch-ups.ts";
+import { EventWindow, WINDOW_LIMITS, type WindowLimits } from "./event-window.ts";
+import { Follower, type FollowerOptions } from "./follower.ts";
+import { HotKeys } from "./hot-keys.ts";
+import { readOnlyServices } from "./read-only-services.ts";
+
+/** A client resumes after its last notification, which should still be in the next relay's window. */
+const PROGRESS_MILLISECONDS = 30_000;
+/** A relay whose feed is down for this long ends, and its clients find out why at the members. */
+const OUTAGE_MILLISECONDS = 10_000;
+/** The requests of a watch stream that may wait for a round. */
+const WAITING_MAX = 1000;
+
+export interface WindowReplicaOptions extends Omit<FollowerOptions, "key" | "rangeEnd"> {
+  /** Makes one attempt of a client's call at the members. */
+  forward(request: LinkRequest, call: CallContext): Promise<LinkResponse>;
+  /** Returns an applied index that a member has reported lately. */
+  appliedIndex(): number;
+  /** Tests use a smaller window. */
+  readonly limits?: WindowLimits;
+}
+
+type Get = LinkRequestOf<"range">;
+
+/** `fatal` is called when it has ended. Its links must then be closed. */
+export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
+  readonly services: Services;
+  readonly #options: WindowReplicaOptions;
+  readonly #window: EventWindow;
+  readonly #hotKeys: HotKeys;
+  /** For each link, the watch requests that wait for a round. */
+  readonly #waiting = new WeakMap<object, Promise<unknown>>();
+  /** Settles with the feed's next change. */
+  #change: Deferred<boolean> = deferred();
+  #cancelOutage: (() => void) | undefined;
+
+  constructor(options: WindowReplicaOptions) {
+    const window = new EventWindow(options.limits ?? WINDOW_LIMITS);
+    const store = {
+      get revision(): number {
+        return window.revision;
+      },
+      // Only the members know what is compacted.
+      compactRevision: 0,
+      watches: new CatchUps(window, () => this.feed.source),
+    };
+    const followed = { store, fed: window, progressMilliseconds: PROGRESS_MILLISECONDS };
+    super({ ...options, key: FIRST_KEY, rangeEnd: OPEN_END }, followed);
+    this.#options = options;
+    this.#window = window;
+    this.#hotKeys = new HotKeys(window);
+    this.services = {
+      ...readOnlyServices({
+        openWatch: (sink, call) => this.#openWatch(sink, call),
+        streams: this.openStreams,
+      }),
+      get appliedIndex(): number {
+        return options.appliedIndex();
+      },
+      relay: (request, call) => this.#call(request, call),
+    };
+  }
+
+  get isFollowing(): boolean {
+    return this.feed.state === "following";
+  }
+
+  /** Resolves with true once it follows, or with false if the feed's next attempt fails. */
+  async whenFollowing(): Promise<boolean> {
+    return this.isFollowing || this.#change.promise;
+  }
+
+  override start(): void {
+    if (this.feed.state === "stopped") this.#endAfterOutage();
+    super.start();
+  }
+
+  override stop(): void {
+    super.stop();
+    this.#cancelOutage?.();
+    this.#change.resolve(false);
+  }
+
+  protected override feedChanged(isFollowing: boolean): void {
+    super.feedChanged(isFollowing);
+    this.#change.resolve(isFollowing);
+    if (this.feed.state === "stopped") return;
+    this.#change = deferred();
+    if (!isFollowing) return this.#endAfterOutage();
+    this.#cancelOutage?.();
+    this.#cancelOutage = undefined;
+    // The window may have skipped ahead.
+    this.streams.catchUpSoon();
+  }
+
+  protected override replaced(): void {
+    if (this.feed.copies > 1) this.broken(new Error("the store's history was replaced"));
+  }
+
+  #endAfterOutage(): void {
+    this.#cancelOutage ??= this.host.schedule(OUTAGE_MILLISECONDS, () =>
+      this.broken(new Error("the store can't be reached")),
+    );
+  }
+
+  async #call(request: LinkRequest, call: CallContext): Promise<LinkResponse> {
+    if (isCacheable(request)) return this.#get(request, call);
+    if (isLinkWrite(request)) await this.#waiting.get(call.connection ?? call);
+    return this.#options.forward(request, call);
+  }
+
+  async #get(request: Get, call: CallContext): Promise<LinkResponse> {
+    const { op, fresh = {} } = request;
+    const isServing = this.isFollowing && this.#window.isCurrent;
+    let [cached, ageMilliseconds] = [isServing && this.#hotKeys.get(op.key), this.ageMilliseconds];
+    if (cached && !this.isFresh(fresh)) {
+      // A round is never slower than the read itself, and refreshes the age for all keys.
+      await this.#confirmed(call);
+      [cached, ageMilliseconds] = [this.#hotKeys.get(op.key), 0];
+    }
+    if (cached && cached.revision >= (fresh.atLeastRevision ?? 0)) {
+      const [header, kvs] = [this.header(cached.revision), cached.kv ? [cached.kv] : []];
+      return { method: "range", header, kvs, count: kvs.length, more: false, ageMilliseconds };
+    }
+    const response = (await this.#options.forward(request, call)) as LinkResponseOf<"range">;
+    this.#hotKeys.set(op.key, { kv: response.kvs[0], revision: response.header.revision });
+    return response;
+  }
+
+  #confirmed(call: CallContext): Promise<void> {
+    return new Promise((confirmed, failed) => this.confirm({ confirmed, failed }, call));
+  }
+
+  /** Returns a stream whose requests keep their order while one waits for a round. */
+  #openWatch(sink: WatchSink, call: CallContext): WatchStream {
+    const stream = this.openStream(sink, call);
+    const link = call.connection ?? call;
+    let [waiting, isOpen] = [0, true];
+    const close = (): void => {
+      isOpen = false;
+      stream.close();
+    };
+    const fail = (error: unknown): void => {
+      if (isOpen) sink.end(error as RpcError);
+      close();
+    };
+    const inTurn = (request: () => void, needsRound = false): void => {
+      if (!isOpen) return;
+      if (waiting === 0 && !needsRound) return request();
+      if ((waiting += 1) > WAITING_MAX) return fail(TOO_MANY);
+      const round = needsRound ? this.#confirmed(call) : undefined;
+      const turn = Promise.all([this.#waiting.get(link), round]).then(() => {
+        waiting -= 1;
+        request();
+      }, fail);
+      this.#waiting.set(link, turn);
+    };
+    return {
+      create: (request) => inTurn(() => stream.create(request), request.startRevision === 0),
+      cancel: (id) => inTurn(() => stream.cancel(id)),
+      progress: () => inTurn(() => stream.progress(), true),
+      resume: () => stream.resume(),
+      close,
+    };
+  }
+}
+
+const TOO_MANY = new RpcError(
+  "resourceExhausted",
+  `over ${WAITING_MAX} requests of this watch stream are in flight: wait for their responses`,
+);
+
+/** Whether this is a plain get that may be stale. */
+export function isCacheable(request: LinkRequest): request is Get {
+  if (request.method !== "range" || !request.serializable) return false;
+  const { op } = request;
+  const bounds = [op.minModRevision, op.maxModRevision, op.minCreateRevision, op.maxCreateRevision];
+  const isPlain = !op.keysOnly && !op.countOnly && op.withExpiries !== true;
+  const isNewest = op.revision === 0 && bounds.every((bound) => bound === 0);
+  return op.key.length > 0 && op.rangeEnd.length === 0 && isPlain && isNewest && !readsUsage(op);
+}
