@@ -67,7 +67,7 @@ function serve(
     const grant = context.get("grant");
     const request = context.req.raw;
     const env = await locateStore(request, config, context.env);
-    const region = config.followed === undefined ? undefined : regionOf(request, config);
+    const region = regionOf(request, config);
     if (region !== undefined) ownRegion(jurisdictionOf(config)).saw(region);
     const upstream = new Upstream(config, grant, {
       region,

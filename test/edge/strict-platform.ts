@@ -30,6 +30,11 @@ export interface Platform {
   clear(): Promise<Report>;
 }
 
+/** Returns edits of one file for `without`, such as lower limits. */
+export function edits(file: string, replaced: Readonly<Record<string, string>>): Edit[] {
+  return Object.entries(replaced).map(([find, replace]) => ({ file, find, replace }));
+}
+
 /** Like `startEdge`, on the strict platform. */
 export async function startStrict(
   options: EdgeOptions & StrictOptions,

@@ -14,6 +14,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
 import type { HttpKind } from "./http-call.ts";
+import type { RegionalLoad } from "./regional-tiers.ts";
 
 /** The limits of a group. Its calls take a voter a few tens of milliseconds. */
 export const GROUP_CALLS_MAX = 512;
@@ -62,6 +63,8 @@ export interface VoterNews {
   readonly listed?: VoterList | undefined;
   /** The width of its tree of relays. Undefined if callers should keep the one that they know. */
   readonly width?: number | undefined;
+  /** The load of a regional relay. A voter doesn't report one. */
+  readonly load?: RegionalLoad | undefined;
 }
 
 export interface GroupPart extends VoterNews {

@@ -9,14 +9,13 @@
 import type { SavedLink } from "../../shared/peer/link/link-service.ts";
 import { LINK_PING, LINK_PONG } from "../../shared/wire/link.ts";
 import type { LinkRoom } from "./link-room.ts";
-import { type LinkNode, SocketLink } from "./socket-link.ts";
+import { Occupancy, VOTER_SOCKETS_MAX } from "./occupancy.ts";
+import { CLOSE_RESTART, type LinkNode, SocketLink } from "./socket-link.ts";
 
 /** How soon after its last message a link is saved. Until then a timer prevents hibernation. */
 const SAVE_MILLISECONDS = 250;
 /** Grows when `SavedLink` changes, because a socket may outlive a deployment. */
 const ATTACHMENT_VERSION = 1;
-/** WebSocket's close code for "service restart". */
-const CLOSE_RESTART = 1012;
 
 interface Attachment {
   readonly version: number;
@@ -29,6 +28,7 @@ type SocketState = Pick<
 >;
 
 export class HibernatingLinks {
+  readonly occupancy: Occupancy;
   readonly #state: SocketState;
   readonly #room: LinkRoom;
   readonly #links = new Map<WebSocket, SocketLink>();
@@ -39,6 +39,7 @@ export class HibernatingLinks {
   constructor(state: SocketState, room: LinkRoom) {
     this.#state = state;
     this.#room = room;
+    this.occupancy = new Occupancy(room, VOTER_SOCKETS_MAX);
   }
 
   /** Continues the links that were open before this start. Without a node it closes them. */
@@ -87,7 +88,7 @@ export class HibernatingLinks {
       get bufferedAmount(): number {
         return (socket as { bufferedAmount?: number }).bufferedAmount ?? 0;
       },
-      send: (batch: Uint8Array): void => {
+      send: (batch: Uint8Array | string): void => {
         // The close event of a hibernatable socket may come after the socket has closed.
         if (socket.readyState !== WebSocket.OPEN) return;
         this.#touch(socket);
@@ -95,7 +96,8 @@ export class HibernatingLinks {
       },
       close: (code: number, reason: string): void => this.#close(socket, code, reason),
     };
-    const link = new SocketLink(node, port, this.#room, { respondsToPings: true });
+    const { occupancy } = this;
+    const link = new SocketLink(node, port, this.#room, { respondsToPings: true, occupancy });
     this.#links.set(socket, link);
     return link;
   }

@@ -18,8 +18,8 @@ export interface RoomLink {
   unsentBytes(): number;
   /** Called when backpressure ends. */
   drained(): void;
-  /** Closes a link that doesn't read, and holds memory that others need. */
-  end(): void;
+  /** Closes the link. Without a reason, it doesn't read and holds memory that others need. */
+  end(reason?: string): void;
 }
 
 /** The polling interval while the budget is exhausted. */
@@ -50,6 +50,10 @@ export class LinkRoom {
     this.#looksMax = looksMax;
   }
 
+  get size(): number {
+    return this.#links.size;
+  }
+
   enter(link: RoomLink): void {
     this.#links.add(link);
   }
@@ -57,6 +61,11 @@ export class LinkRoom {
   leave(link: RoomLink): void {
     this.#links.delete(link);
     this.#waiting.delete(link);
+  }
+
+  /** Closes all links, whose clients then connect again. */
+  endAll(reason: string): void {
+    for (const link of this.#links) link.end(reason);
   }
 
   add(bytes: number): void {

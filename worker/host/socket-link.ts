@@ -4,8 +4,10 @@ import { serveLink } from "../../shared/peer/link/link-service.ts";
 import type { LinkSession } from "../../shared/peer/link/link-service.ts";
 import type { Services } from "../../shared/peer/services.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { LINK_PING, LINK_PONG } from "../../shared/wire/link.ts";
 import type { Fence } from "../sql/fence.ts";
 import type { LinkRoom, RoomLink } from "./link-room.ts";
+import type { Occupancy } from "./occupancy.ts";
 
 /** The member or replica that a link talks to. */
 export interface LinkNode {
@@ -18,10 +20,19 @@ export interface LinkNode {
 /** The sending side of an accepted socket. */
 export interface LinkSocket {
   readonly bufferedAmount?: number;
-  send(data: Bytes): void;
+  send(data: Bytes | string): void;
   close(code: number, reason: string): void;
 }
 
+export interface LinkSocketOptions {
+  /** The welcome offers pings, which cost less than a call. */
+  readonly respondsToPings?: boolean;
+  /** Absent if the link's client can't be sent to a regional relay. */
+  readonly occupancy?: Occupancy | undefined;
+}
+
+/** WebSocket's close code for "service restart". */
+export const CLOSE_RESTART = 1012;
 /** How often a slow reader's socket is checked. */
 const SLOW_POLL_MILLISECONDS = 50;
 
@@ -30,6 +41,7 @@ export class SocketLink implements RoomLink {
   readonly #node: LinkNode;
   readonly #socket: LinkSocket;
   readonly #room: LinkRoom;
+  readonly #occupancy: Occupancy | undefined;
   #queuedBytes = 0;
   /** The fence's count of writes when the last message arrived. */
   #writes: number | undefined;
@@ -37,12 +49,9 @@ export class SocketLink implements RoomLink {
   #isOpen = true;
 
   /** The owner passes the socket's events to `receive` and `closed`. */
-  constructor(
-    node: LinkNode,
-    socket: LinkSocket,
-    room: LinkRoom,
-    { respondsToPings = false } = {},
-  ) {
+  constructor(node: LinkNode, socket: LinkSocket, room: LinkRoom, options: LinkSocketOptions = {}) {
+    const { respondsToPings, occupancy } = options;
+    this.#occupancy = occupancy;
     this.#node = node;
     this.#socket = socket;
     this.#room = room;
@@ -70,7 +79,10 @@ export class SocketLink implements RoomLink {
     this.#room.timers.inputArrived();
     this.#writes = this.#node.fence.writes;
     if (data instanceof ArrayBuffer) this.session.receive(new Uint8Array(data));
+    else if (data === LINK_PING && this.#isOpen) this.#socket.send(LINK_PONG);
     else this.close(1003, "frames are binary");
+    if (this.session.callsInFlight === 0 || this.#occupancy?.countCall() !== "shed") return;
+    this.close(CLOSE_RESTART, "the store is busy: connect again");
   }
 
   close(code: number, reason: string): void {
@@ -98,8 +110,8 @@ export class SocketLink implements RoomLink {
     if (!this.#isFull) this.session.drained();
   }
 
-  end(): void {
-    this.close(1013, "reads too slowly");
+  end(reason = "reads too slowly"): void {
+    this.close(1013, reason);
   }
 
   get #buffered(): number {

@@ -14,6 +14,7 @@ import { logJson } from "../../shared/base/log-json.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { OWN_CALL } from "../../shared/peer/services.ts";
 import type { CallGroup, GroupPart } from "../cluster/call-group.ts";
+import { parseRegionalName } from "../cluster/regional-tiers.ts";
 import { parseRelayName } from "../cluster/relay-tree.ts";
 import { addressOf } from "../cluster/roster.ts";
 import { controlledStore } from "../cluster/store-entry.ts";
@@ -29,9 +30,11 @@ import { problemResponse } from "../http/problem.ts";
 import { memberOfObject } from "../settings/hosted-members.ts";
 import { settingsOf } from "../settings/settings.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
+import { isBeacon } from "../upstream/own-region.ts";
 import { ControllerRole } from "./controller/controller-role.ts";
 import { MemberRole } from "./member-role.ts";
 import { NAMELESS, ObjectName } from "./object-name.ts";
+import { RegionalRole } from "./relay/regional-role.ts";
 import { RelayRole } from "./relay/relay-role.ts";
 import { Role, type ObjectApp, type RoleParts } from "./role.ts";
 import { isOutOfRows, ReadOnlyRole } from "./voter/read-only-role.ts";
@@ -182,6 +185,9 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
 function startRole(parts: RoleParts): Role {
   const relay = parseRelayName(parts.name.value);
   if (relay !== undefined) return new RelayRole(parts, relay.voter, relay.place);
+  const regional = parseRegionalName(parts.name.value);
+  if (regional !== undefined) return new RegionalRole(parts, regional.cluster, regional.place);
+  if (isBeacon(parts.name.value)) return new BeaconRole();
   const ofApp = parts.app?.roleOf(parts);
   if (ofApp !== undefined) return ofApp;
   const store = controlledStore(parts.name.value);
@@ -194,6 +200,15 @@ function startRole(parts: RoleParts): Role {
     if (!isOutOfRows(error)) throw error;
   }
   return new ReadOnlyRole(parts);
+}
+
+/** The role of a beacon (`upstream/own-region.ts`), which only responds. */
+class BeaconRole extends Role {
+  protected readonly refusal = "the object is a beacon";
+
+  override fetch(): Response {
+    return new Response(null, { status: 204 });
+  }
 }
 
 /** The role of an object that could not start. It refuses every call, and keeps its alarm. */

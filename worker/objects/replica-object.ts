@@ -11,27 +11,24 @@ import { readableNames } from "../../shared/api/stores.ts";
 import { DurableObject } from "cloudflare:workers";
 import { logJson } from "../../shared/base/log-json.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { Aborter } from "../../shared/sdk/client/aborter.ts";
-import { Endpoints, FixedRing } from "../../shared/sdk/client/endpoints.ts";
-import { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
-import { postCall } from "../../shared/sdk/client/link-post.ts";
 import { OBJECT_BUDGETS } from "../../shared/peer/budgets.ts";
-import type { ReadApart } from "../../shared/replica/feed.ts";
+import type { Host } from "../../shared/peer/host.ts";
 import { ReplicaCore } from "../../shared/replica/replica.ts";
 import type { ReplicaStatus } from "../../shared/replica/replica.ts";
 import { REPLICA_TIMING } from "../../shared/replica/replica-host.ts";
-import type { EdgeConfig } from "../upstream/edge-config.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
 import { serveDurableLink } from "../host/durable-link.ts";
 import { LinkRoom } from "../host/link-room.ts";
 import { ObjectTimers } from "../host/object-timers.ts";
+import { NO_FENCE } from "../sql/fence.ts";
 import { SqlBackend } from "../sql/sql-backend.ts";
 import { StoreObjects } from "../upstream/store-objects.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
-import { replicaConfig } from "../upstream/store-config.ts";
+import { followerConfig } from "../upstream/store-config.ts";
 import { partsOfName, rangeOf, replicaCluster } from "../upstream/followed.ts";
 import { isBeacon } from "../upstream/own-region.ts";
 import { passedName } from "../cluster/stubs.ts";
+import { FollowerUpstream } from "./follower-upstream.ts";
 import { ObjectName } from "./object-name.ts";
 
 /** How long a replica without readers keeps following, and how often that is checked. */
@@ -73,30 +70,20 @@ export class Replica extends DurableObject<EdgeEnv> {
 
   #start(name: string): void {
     const context = this.ctx;
-    const config = replicaConfig(this.env, replicaCluster(name));
+    const config = followerConfig(this.env, replicaCluster(name));
     const parts = partsOfName(name);
     if (parts === undefined) throw new TypeError(`${JSON.stringify(name)} is not a replica's name`);
     this.#name.store();
-    const [incarnation = 0n] = crypto.getRandomValues(new BigUint64Array(1));
+    const report: Host["report"] = (level, message, fields) => {
+      console.log(logJson({ level, replica: readableNames(name), message, ...fields }));
+    };
     this.#core = new ReplicaCore({
       ...rangeOf(parts.range),
+      ...new FollowerUpstream(config, this.#room.timers).followerOptions(report),
       backend: new SqlBackend(context.storage.sql),
       budgets: OBJECT_BUDGETS,
-      host: {
-        now: this.#room.timers.wallClock,
-        isClockLate: () => this.#room.timers.isLate,
-        random: () => Math.random(),
-        schedule: (milliseconds, callback) => this.#room.timers.after(milliseconds, callback),
-        defer: (callback) => this.#room.timers.defer(callback),
-        report: (level, message, fields) => {
-          console.log(logJson({ level, replica: readableNames(name), message, ...fields }));
-        },
-      },
       timing: REPLICA_TIMING,
-      incarnation,
       readLeases: config.settings.readLeases.includes(parts.range),
-      openSource: sourceOf(config, this.#room.timers),
-      readApart: config.voters && readerOf(config, this.#room.timers),
       fatal: (error) => {
         const text = messageOf(error);
         console.error(logJson({ level: "error", replica: readableNames(name), message: text }));
@@ -118,6 +105,7 @@ export class Replica extends DurableObject<EdgeEnv> {
     if (clusterId === undefined) {
       return problemResponse(new HttpError(503, "the replica is still copying its range"));
     }
+    // A replica reads its storage in the turn in which it responds.
     const node = { clusterId, memberId: incarnation, peer: { services }, fence: NO_FENCE };
     return serveDurableLink(node, request, this.#room);
   }
@@ -160,58 +148,4 @@ export class Replica extends DurableObject<EdgeEnv> {
     this.#hasAlarm = true;
     void this.ctx.storage.setAlarm(Date.now() + REPLICA_WATCHDOG_MILLISECONDS);
   }
-}
-
-/** A replica reads its storage in the turn in which it responds, so it needs no fencing write. */
-const NO_FENCE = { pass: (): void => undefined };
-
-/** Reads by a call of the current voter. The replica repeats a round that fails. */
-function readerOf({ members, settings }: EdgeConfig, timers: ObjectTimers): ReadApart {
-  const greeting = { role: "edge", token: settings.credentials } as const;
-  return async (request, { timeoutMilliseconds, welcomed: heard }) => {
-    const [member, aborter] = [members.current, new Aborter()];
-    const cancel = timers.after(timeoutMilliseconds, () => aborter.abort());
-    const how = {
-      greeting,
-      timeoutMilliseconds,
-      aborter,
-      heard,
-      requireLeader: true,
-      write: false,
-    };
-    try {
-      return await postCall(member, { request }, how);
-    } catch (error) {
-      members.leave(member, error);
-      throw error;
-    } finally {
-      cancel();
-      timers.inputArrived();
-    }
-  };
-}
-
-/** Opens links to the members, starting with a random one to spread the replicas' load. */
-function sourceOf(
-  config: EdgeConfig,
-  timers: ObjectTimers,
-): ConstructorParameters<typeof ReplicaCore>[0]["openSource"] {
-  const { members, voters, platform, lanes } = config;
-  const { credentials, timeoutMilliseconds } = config.settings;
-  const first = Math.floor(Math.random() * members.count);
-  const turned = Array.from({ length: members.count }, (_, offset) => members.at(first + offset));
-  // A serverless store's voters can change, and only the shared ring tracks that.
-  const endpoints = new Endpoints(voters ?? new FixedRing(turned));
-  return (welcomed) =>
-    new LinkCaller({
-      endpoints,
-      lanes,
-      platform,
-      role: "edge",
-      token: credentials,
-      timeoutMilliseconds,
-      // A timer that `timers` doesn't know of could hold the clock back unnoticed.
-      schedule: (milliseconds, run) => timers.after(milliseconds, run),
-      onWelcome: welcomed,
-    });
 }

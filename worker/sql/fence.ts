@@ -58,3 +58,6 @@ export class Fence {
     });
   }
 }
+
+/** The fence of an object whose responses are correct even after it was superseded. */
+export const NO_FENCE: Pick<Fence, "pass"> = { pass: () => undefined };

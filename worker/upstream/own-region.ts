@@ -3,11 +3,11 @@
  * of service bindings. It is the region of the isolate's last HTTP request. Without one, a probe calls
  * an empty object in each region, its beacon, and the first to respond twice is the nearest.
  *
- * The result chooses a replica, so a wrong one costs latency and never correctness.
+ * The result chooses a replica or a regional relay, so a wrong one costs latency and never correctness.
  */
 import { locatedRegions } from "../settings/location.ts";
 import { objectUrl } from "../cluster/object-url.ts";
-import { stubNamed } from "../cluster/stubs.ts";
+import { stubNamed, type ObjectNamespace } from "../cluster/stubs.ts";
 import { withDeadline } from "../cluster/timers.ts";
 import type { EdgeEnv } from "./bindings.ts";
 
@@ -19,9 +19,9 @@ const WAIT_MILLISECONDS = 500;
 /** A probe that has failed, or has ended with its request, is repeated after this time. */
 const RETRY_MILLISECONDS = 10_000;
 
-type Beacons = Pick<EdgeEnv, "REPLICA">;
+type Beacons = Pick<EdgeEnv, "PEER" | "REPLICA">;
 
-/** Whether this is the name of a beacon, which shares the class of replicas. */
+/** Whether this is the name of a beacon, which shares the class of replicas, or else that of voters. */
 export function isBeacon(name: string): boolean {
   return name.startsWith(BEACON_PREFIX);
 }
@@ -56,11 +56,12 @@ export class OwnRegion {
     return this.#region;
   }
 
-  async #probe({ REPLICA }: Beacons, region: string): Promise<void> {
-    if (REPLICA === undefined) throw new TypeError("the binding REPLICA is missing");
+  async #probe({ PEER, REPLICA }: Beacons, region: string): Promise<void> {
+    const objects: ObjectNamespace<{ fetch: typeof fetch }> | undefined = REPLICA ?? PEER;
+    if (objects === undefined) throw new TypeError("the bindings PEER and REPLICA are missing");
     const placement = { region, jurisdiction: this.#jurisdiction };
     for (let trip = 0; trip < ROUND_TRIPS && this.#region === undefined; trip += 1) {
-      const beacon = stubNamed(REPLICA, BEACON_PREFIX + region, placement);
+      const beacon = stubNamed(objects, BEACON_PREFIX + region, placement);
       const { ok } = await beacon.fetch(objectUrl("/"));
       if (!ok) throw new Error(`the beacon of ${region} has failed`);
     }

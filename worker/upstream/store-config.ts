@@ -145,11 +145,11 @@ export function hubConfig(env: EdgeEnv, objectName = ""): EdgeConfig {
   return storeConfig(env, /~([\w.-]+)/.exec(objectName)?.[1]);
 }
 
-/** The configuration of a replica, which follows one generation for good. */
-export function replicaConfig(env: EdgeEnv, cluster: string): EdgeConfig {
+/** The configuration of a replica, a regional relay or a job runner, which calls one generation's voters for good. */
+export function followerConfig(env: EdgeEnv, cluster: string): EdgeConfig {
   const base = configOf(env);
-  if (parseStoreCluster(cluster) === undefined) return base;
-  const voters = new VoterRing(new StoreObjects(env, cluster));
+  if (base.voters === undefined) return base;
+  const voters = new VoterRing(new StoreObjects(env, cluster), { isDirect: true });
   return { ...base, members: voters, voters, lanes: new ServerlessLanes() };
 }
 

@@ -2,6 +2,7 @@
 import { parseStoreCluster, type StoreGeneration, readableNames } from "../../shared/api/stores.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { callController, type ControllerCalls, type StoreEntry } from "../cluster/store-entry.ts";
+import { regionalName, type RegionalPlace } from "../cluster/regional-tiers.ts";
 import { relayName, type RelayPlace } from "../cluster/relay-tree.ts";
 import { stubNamed } from "../cluster/stubs.ts";
 import { withDeadline } from "../cluster/timers.ts";
@@ -11,6 +12,7 @@ import type { ControlCall, ControlCalls, ControlKind } from "../cluster/voter-co
 import { settingsOf, type Settings } from "../settings/settings.ts";
 import type { EdgeEnv, VoterStub } from "./bindings.ts";
 import { objectMember, type Member } from "./members.ts";
+import { ownRegion } from "./own-region.ts";
 
 /** The deadline of a control call: enough for a cold start on another continent. */
 export const CONTROL_MILLISECONDS = 3000;
@@ -67,6 +69,20 @@ export class StoreObjects {
     if (place === undefined) return this.stub(voter);
     const name = relayName({ ...voter, cluster: this.cluster }, place);
     return stubNamed(this.#namespace, name, { jurisdiction: voter.jurisdiction });
+  }
+
+  /** Returns the stub of one of the store's regional relays. */
+  stubInRegion(place: RegionalPlace): VoterStub {
+    const placement = {
+      region: place.region || undefined,
+      jurisdiction: this.settings.jurisdiction,
+    };
+    return stubNamed(this.#namespace, regionalName(this.cluster, place), placement);
+  }
+
+  /** Returns this isolate's region, or an empty string while that is unknown. */
+  async ownRegion(): Promise<string> {
+    return (await ownRegion(this.settings.jurisdiction).find(this.#env)) ?? "";
   }
 
   get #namespace(): NonNullable<EdgeEnv["PEER"]> {

@@ -19,6 +19,7 @@ import { HttpError, problemResponse } from "../http/problem.ts";
 import { withDeadline } from "../cluster/timers.ts";
 import { distance } from "../settings/location.ts";
 import { memberOver, type Member, type Members } from "./members.ts";
+import { RegionalRoute } from "./regional-route.ts";
 import { isRelayFailure, VoterRoute } from "./voter-route.ts";
 
 /** How long after a failure an isolate returns to its nearest voter. */
@@ -39,6 +40,7 @@ export class VoterRing implements Members {
   #numbers: readonly number[] = [];
   #members: readonly Member[] = [];
   readonly #routes = new Map<number, VoterRoute>();
+  readonly #regional: RegionalRoute | undefined;
   /** The numbers as the header has them. */
   #listed = "";
   /** The voters' regions, as the header has them. */
@@ -54,8 +56,10 @@ export class VoterRing implements Members {
   #failures = 0;
   #lookedUpAt = Number.NEGATIVE_INFINITY;
 
-  constructor(objects: StoreObjects) {
+  /** With `isDirect` it uses no regional relay. */
+  constructor(objects: StoreObjects, { isDirect = false } = {}) {
     this.objects = objects;
+    this.#regional = isDirect ? undefined : new RegionalRoute(() => this.objects);
     this.#use(Array.from({ length: objects.settings.voters }, (_, number) => number));
   }
 
@@ -141,7 +145,8 @@ export class VoterRing implements Members {
     const route = this.#routeTo(number);
     // A busy voter that has restarted couldn't bear a lookup and a POST from every isolate.
     if (this.#failures >= this.count && route.width === 0) return undefined;
-    return route.send({ batch, tenant });
+    const near = this.#regional?.read({ batch, tenant }, { isBusy: route.width > 0 });
+    return (near && (await near)) ?? route.send({ batch, tenant });
   }
 
   #routeTo(number: number): VoterRoute {
@@ -152,8 +157,14 @@ export class VoterRing implements Members {
     return route;
   }
 
-  /** Sends a request to a voter, or to a current voter if that object is none. */
-  async fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
+  /** Sends a request to a voter, or to a current voter if that object is none. A link's socket may end at a relay. */
+  fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
+    const toVoter = (sent: RequestInit): Promise<Response> => this.#fetch(asked, path, sent);
+    const isSocket = path === "/link" && init.body === undefined;
+    return isSocket && this.#regional ? this.#regional.dial(init, toVoter) : toVoter(init);
+  }
+
+  async #fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
     if (this.#failures >= this.count) await this.#lookUp();
     let number = this.#numbers.includes(asked) ? asked : this.#numbers[this.#position];
     const refusals = new Map<number, string>();

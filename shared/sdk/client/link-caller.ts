@@ -159,7 +159,10 @@ export class LinkCaller implements Caller {
     if (this.#open !== connection) return;
     this.#open = undefined;
     this.#connection = undefined;
-    this.#options.endpoints.leave(connection.endpoint);
+    const { endpoints } = this.#options;
+    // A relay has no member ID. Its end says nothing about the endpoint.
+    if (connection.welcome?.memberId === 0n) endpoints.become("disconnected");
+    else endpoints.leave(connection.endpoint);
     connection.retire();
     this.#draining.add(connection);
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);

@@ -21,7 +21,7 @@ import { JobError } from "../../../shared/sdk/client/recipes/job.ts";
 import { formatTime, parseJobName } from "../../../shared/sdk/client/recipes/job-layout.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
-import { replicaConfig } from "../../upstream/store-config.ts";
+import { followerConfig } from "../../upstream/store-config.ts";
 import { Role, type RoleParts } from "../role.ts";
 import type { CheckRequest, QueueState } from "./job-checks.ts";
 
@@ -44,7 +44,7 @@ export class JobRunnerRole extends Role {
     super();
     this.#parts = parts;
     this.#functions = functions;
-    this.#config = replicaConfig(parts.env, cluster);
+    this.#config = followerConfig(parts.env, cluster);
     this.#storeName = parseStoreCluster(cluster)?.name;
   }
 

@@ -10,6 +10,7 @@ import { packCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupPart, VoterNews } from "../../cluster/call-group.ts";
 import { httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { routeOf } from "../../cluster/object-url.ts";
+import { fullResponse, TIERS_HEADER } from "../../cluster/regional-tiers.ts";
 import { levelsOf, type RelayPlace } from "../../cluster/relay-tree.ts";
 import { addressOf, type VoterAddress } from "../../cluster/roster.ts";
 import { withDeadline } from "../../cluster/timers.ts";
@@ -151,7 +152,9 @@ export class VoterRole extends Role {
     const route = routeOf(request);
     if (route !== undefined)
       return this.#routes.take(route) ?? this.#serveRoute(node, request, route);
-    return wantsSocket(request) ? links.accept(node) : serveDurableLink(node, request, room);
+    if (!wantsSocket(request)) return serveDurableLink(node, request, room);
+    const isFull = links.occupancy.isFull || (this.#tree.width ?? 0) > 0;
+    return isFull && request.headers.has(TIERS_HEADER) ? fullResponse() : links.accept(node);
   }
 
   /** A call that could travel through relays counts toward their tree, and learns its width. */

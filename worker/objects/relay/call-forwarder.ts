@@ -1,0 +1,88 @@
+/**
+ * Forwards the calls of a regional relay's clients toward a voter. Calls of all its sockets leave together,
+ * as from a relay of the voter's tree, which they enter like any request of the edge. It repeats nothing:
+ * a call's client retries.
+ */
+import { rpcError } from "../../../shared/api/errors.ts";
+import { type Bytes, toBinaryString } from "../../../shared/base/bytes.ts";
+import type { CallContext } from "../../../shared/peer/services.ts";
+import type { Endpoint } from "../../../shared/sdk/client/platform.ts";
+import { isLinkWrite } from "../../../shared/wire/link.ts";
+import type { LinkRequest, LinkResponse, LinkWelcome } from "../../../shared/wire/link.ts";
+import { GROUPED_CALL_BYTES_MAX } from "../../cluster/call-group.ts";
+import { withDeadline, type After } from "../../cluster/timers.ts";
+import type { ObjectTimers } from "../../host/object-timers.ts";
+import { memberOver, type Member } from "../../upstream/members.ts";
+import type { FollowerUpstream } from "../follower-upstream.ts";
+import { RelayCore, type RelayRequest } from "./relay-core.ts";
+
+/** After this time a batch counts as sent, so that a slow call doesn't hold up later ones. */
+const BATCH_MILLISECONDS = 250;
+
+interface Queued extends RelayRequest {
+  send(): Promise<Bytes | undefined>;
+}
+
+export interface ForwarderOptions {
+  readonly upstream: FollowerUpstream;
+  readonly timers: ObjectTimers;
+  /** The timeout of a call that has none. */
+  readonly timeoutMilliseconds: number;
+  /** Gets each response's handshake. If it throws, the call fails. */
+  readonly heard: (welcome: LinkWelcome) => void;
+}
+
+export class CallForwarder {
+  readonly #options: ForwarderOptions;
+  readonly #queue: RelayCore<Queued, Promise<Bytes | undefined>>;
+  /** Each link has a share of its own, as at a voter. */
+  readonly #shares = new WeakMap<object, number>();
+
+  constructor(options: ForwarderOptions) {
+    this.#options = options;
+    const after: After = (milliseconds, run) => options.timers.after(milliseconds, run);
+    this.#queue = new RelayCore({
+      now: options.timers.now,
+      after,
+      forward: async (calls, settle) => {
+        const replies = calls.map((call) => call.send());
+        replies.forEach((reply, position) => settle(position, reply));
+        await Promise.allSettled([
+          withDeadline(Promise.allSettled(replies), BATCH_MILLISECONDS, after),
+        ]);
+      },
+    });
+  }
+
+  forward(request: LinkRequest, call: CallContext): Promise<LinkResponse> {
+    const { upstream, heard } = this.#options;
+    const { timeoutMilliseconds = this.#options.timeoutMilliseconds, identity } = call;
+    const { requireLeader, traceparent, connection = call } = call;
+    // Equal writes without an idempotency key must not be merged.
+    const mayMerge = identity !== undefined || !isLinkWrite(request);
+    const via = (member: Member): Endpoint =>
+      memberOver(
+        member.name,
+        (path, init) => member.fetch(path, init),
+        mayMerge ? (batch) => this.#enqueue(member, batch, this.#shareOf(connection)) : undefined,
+      );
+    const attempt = { timeoutMilliseconds, requireLeader, traceparent, identity, heard, via };
+    return upstream.attempt(request, attempt) as Promise<LinkResponse>;
+  }
+
+  #enqueue(member: Member, batch: Bytes, tenant: number): Promise<Bytes | undefined> {
+    const send = async (): Promise<Bytes | undefined> => member.rpc?.(batch, tenant);
+    if (batch.length > GROUPED_CALL_BYTES_MAX) return send();
+    return new Promise((resolve, reject) => {
+      const call = { key: toBinaryString(batch), tenant, bytes: batch.length, send };
+      if (!this.#queue.add(call, resolve)) reject(rpcError("requestTooManyRequests"));
+      this.#queue.flush();
+    });
+  }
+
+  #shareOf(connection: object): number {
+    const share = this.#shares.get(connection) ?? 1 + Math.floor(Math.random() * 2 ** 30);
+    this.#shares.set(connection, share);
+    return share;
+  }
+}

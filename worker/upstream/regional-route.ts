@@ -1,0 +1,127 @@
+/**
+ * An isolate's route to the regional relays of one store (`cluster/regional-tiers.ts`). A socket goes to
+ * the lowest tier that has room. Gets that may be stale go to a relay while the voter is busy, and for as
+ * long as they keep that relay busy.
+ */
+import type { Bytes } from "../../shared/base/bytes.ts";
+import { isCacheable } from "../../shared/replica/window-replica.ts";
+import { decodeCallBatch } from "../../shared/wire/link-codec.ts";
+import { GROUPED_CALL_BYTES_MAX, packCalls, readParts } from "../cluster/call-group.ts";
+import type { GroupedCall } from "../cluster/call-group.ts";
+import { objectUrl } from "../cluster/object-url.ts";
+import {
+  FULL,
+  relayInTier,
+  relaysInTier,
+  TIER_MAX,
+  TIERS_HEADER,
+} from "../cluster/regional-tiers.ts";
+import { withDeadline } from "../cluster/timers.ts";
+import { HttpError, problemResponse } from "../http/problem.ts";
+import type { VoterStub } from "./bindings.ts";
+import { Gatherer, type WaitingCall } from "./gatherer.ts";
+import type { StoreObjects } from "./store-objects.ts";
+
+/** After this time an isolate starts at the voters again, and so the upper tiers drain. */
+const TIER_MILLISECONDS = 60_000;
+/** The relays that one dial tries before it gives up on them. */
+const FAILURES_MAX = 3;
+/** A dial that has failed goes on in at least this tier, which has several relays. */
+const SPARE_TIER = 3;
+/** A relay responds to reads within this time, if only to say that it lives. */
+const RESPONSE_MILLISECONDS = 1000;
+/** After a relay has failed, reads take the voter's tree for this long. */
+const REST_MILLISECONDS = 1000;
+
+/** The tier that an isolate uses. */
+class Tier {
+  #heard = { tier: 0, at: 0 };
+
+  get current(): number {
+    return Date.now() - this.#heard.at < TIER_MILLISECONDS ? this.#heard.tier : 0;
+  }
+
+  /** Uses this tier from now on, unless another request has found a higher one. */
+  use(tier: number): void {
+    if (tier >= this.current) this.#heard = { tier: Math.min(tier, TIER_MAX), at: Date.now() };
+  }
+}
+
+export class RegionalRoute {
+  readonly #objects: () => StoreObjects;
+  readonly #sockets = new Tier();
+  readonly #reads = new Tier();
+  readonly #gatherer = new Gatherer((calls) => this.#sendReads(calls));
+  #failedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(objects: () => StoreObjects) {
+    this.#objects = objects;
+  }
+
+  /** Returns the response to a link's upgrade, from a voter or a relay. */
+  async dial(
+    init: RequestInit,
+    toVoter: (init: RequestInit) => Promise<Response>,
+  ): Promise<Response> {
+    let tier = this.#sockets.current;
+    if (tier === 0) {
+      const headers = new Headers(init.headers);
+      headers.set(TIERS_HEADER, "1");
+      const response = await toVoter({ ...init, headers });
+      if (response.status !== FULL) return response;
+      this.#sockets.use((tier = 1));
+    }
+    for (let failures = 0; failures < FAILURES_MAX && tier <= TIER_MAX;) {
+      const relay = await this.#relayIn(tier);
+      const response = await relay.fetch(objectUrl("/link"), init).catch(() => undefined);
+      if (response?.status === 101) return response;
+      init.signal?.throwIfAborted();
+      await response?.body?.cancel();
+      if (response?.status === FULL) this.#sockets.use((tier += 1));
+      else [failures, tier] = [failures + 1, Math.max(tier, SPARE_TIER)];
+    }
+    // However many relays have failed, the voter gets only a few relays' callers.
+    const { current } = this.#sockets;
+    this.#sockets.use(current);
+    if (Math.random() * relaysInTier(current) < relaysInTier(SPARE_TIER)) return toVoter(init);
+    return problemResponse(new HttpError(503, "no relay of this region can be reached: try again"));
+  }
+
+  /** Returns undefined, at once or later, if the call must go toward the voter. It never rejects. */
+  read(
+    call: GroupedCall,
+    voter: { readonly isBusy: boolean },
+  ): Promise<Bytes | undefined> | undefined {
+    if (!voter.isBusy && this.#reads.current === 0) return undefined;
+    if (Date.now() - this.#failedAt < REST_MILLISECONDS || !isStaleGet(call.batch))
+      return undefined;
+    return this.#gatherer.add(call).catch(() => void (this.#failedAt = Date.now()));
+  }
+
+  async #sendReads(calls: readonly WaitingCall[]): Promise<void> {
+    const tier = Math.max(1, this.#reads.current);
+    const relay = await this.#relayIn(tier);
+    const head = { origins: 1, width: 0, withinMilliseconds: RESPONSE_MILLISECONDS };
+    const response = relay.linkGroup({ ...head, calls: packCalls(calls) });
+    const first = await withDeadline(response, 2 * RESPONSE_MILLISECONDS);
+    if (first === undefined) return calls.forEach((call) => call.resolve(undefined));
+    if (first.load !== "quiet") this.#reads.use(first.load === "full" ? tier + 1 : tier);
+    await readParts(first, (outcomes) => {
+      for (const [position, outcome] of outcomes) {
+        calls[position]?.resolve(outcome instanceof Uint8Array ? outcome : undefined);
+      }
+    });
+  }
+
+  async #relayIn(tier: number): Promise<VoterStub> {
+    const objects = this.#objects();
+    return objects.stubInRegion(relayInTier(await objects.ownRegion(), tier, Math.random()));
+  }
+}
+
+/** The edge has encoded or checked the batch, so it is well-formed. */
+function isStaleGet(batch: Bytes): boolean {
+  if (batch.length > GROUPED_CALL_BYTES_MAX) return false;
+  const [, call, another] = decodeCallBatch(batch);
+  return call?.kind === "call" && another === undefined && isCacheable(call.request);
+}
