@@ -3,14 +3,21 @@
  * has one thread, so it counts the voter's events and measures CPU time. The rates come from a queueing
  * model with those costs (`test/sim/relay-model.ts`).
  */
+import { connect } from "../../shared/sdk/client/index.ts";
+import { RELAY_SOCKETS_MAX } from "../../worker/host/occupancy.ts";
 import { platformAt } from "../edge/strict-platform.ts";
 import { modelRelays, type Costs, type Load } from "../sim/relay-model.ts";
+import { modelWatchers, type Crowd } from "../sim/watcher-model.ts";
 import { PRICES } from "./metered-store.ts";
 import { machineLine } from "./report.ts";
 import { BenchWorker } from "./serverless-worker.ts";
+import { PREFIX, Watchers } from "./watcher-clients.ts";
 
 const GROUP = 100;
 const CALLERS = 200;
+const CROWD = 4000;
+const DELIVERED_PUTS = 10;
+const MONTH_MILLISECONDS = 30 * 86_400_000;
 
 /** The groups of one turn: each kind takes a few tenths of a second, since the kernel's CPU clock is coarse. */
 const KINDS = {
@@ -64,6 +71,40 @@ async function countEvents(): Promise<number[]> {
   return events;
 }
 
+/** Opens links that watch, and returns the microseconds of CPU that a put takes for each. */
+async function deliver(worker: BenchWorker, path: string, sockets: number): Promise<number> {
+  const watchers = await Watchers.open(worker.url + path, "links", sockets);
+  const store = connect({ edge: worker.url, transport: "post" });
+  let before = 0;
+  // The first puts warm up.
+  for (let count = -2; count < DELIVERED_PUTS; count += 1) {
+    if (count === 0) before = worker.cpuSeconds;
+    await watchers.hear((await store.put(`${PREFIX}key`, `${count}`.padEnd(100))).revision);
+  }
+  const microseconds = (1e6 * (worker.cpuSeconds - before)) / (DELIVERED_PUTS * sockets);
+  watchers.close();
+  return microseconds;
+}
+
+/** Returns the CPU of one delivery at a full relay, and the sockets that the voter gets of a crowd. */
+async function measureWatchers(): Promise<{ delivery: number; atVoter: number }> {
+  console.log("  watchers");
+  const entry = "test/worker/group-costs.ts";
+  await using worker = await BenchWorker.start({ voters: 1, metered: false, entry });
+  const watchers = await Watchers.open(`${worker.url}/link`, "links", CROWD);
+  const metrics = await (await fetch(`${worker.url}/metrics`)).text();
+  watchers.close();
+  await worker.restart();
+  const atVoter = Number(/^etcd_debugging_mvcc_watcher_total (\d+)$/m.exec(metrics)?.[1]);
+  return { delivery: await deliver(worker, "/regional", RELAY_SOCKETS_MAX), atVoter };
+}
+
+function watchersRow(name: string, delivery: number, crowd: Crowd): string {
+  const { relays, feeds, milliseconds } = modelWatchers(delivery, crowd);
+  const dollars = (relays * MONTH_MILLISECONDS * PRICES.awakeMilliseconds) / 1e6;
+  return `| ${name} | ${relays} | ${feeds} | ${milliseconds.toFixed(0)} ms | $${dollars.toFixed(0)} |`;
+}
+
 /** Splits the CPU of a lone call and of one in a group into that of an event and that of a call. */
 function costsOf(alone: number, grouped: number, relayCall: number): Costs {
   const voterCall = (GROUP * grouped - alone) / (GROUP - 1);
@@ -85,6 +126,7 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
   const turns = quick ? 1 : 3;
   const [cold, grown] = await countEvents();
   const cpu = await measureCpu(turns);
+  const { delivery, atVoter } = await measureWatchers();
   const relayCall = Math.max(1, cpu.relayedGets - cpu.gets);
   const [puts, gets] = [
     costsOf(cpu.put, cpu.puts, relayCall),
@@ -114,9 +156,18 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
     `| measured: CPU of a put alone, in a batch of ${GROUP} | ${pair(cpu.put, cpu.puts)} |`,
     `| measured: CPU of a linearizable get alone, in a batch of ${GROUP} | ${pair(cpu.get, cpu.gets)} |`,
     `| measured: CPU that a relay adds to a call in such a batch | ${relayCall.toFixed(0)} µs |`,
+    `| counted: the voter's sockets for ${CROWD} watchers | ${atVoter} |`,
+    `| measured: CPU of an event for each of a regional relay's ${RELAY_SOCKETS_MAX} sockets | ${delivery.toFixed(0)} µs |`,
     "",
     "| Modelled, a second | Relays | Busiest object | Latency: p50, p99 | A million: calls and duration |",
     "| --- | --- | --- | --- | --- |",
     ...rows,
+    "",
+    "| Modelled watchers of one key | Relays and trunks | Feeds at the voter | The last one hears of a write after | A month: duration |",
+    "| --- | --- | --- | --- | --- |",
+    watchersRow("1000", delivery, { watchers: 1000, regions: 1 }),
+    watchersRow("10 000 in one region", delivery, { watchers: 10_000, regions: 1 }),
+    watchersRow("1 000 000 in one region", delivery, { watchers: 1e6, regions: 1 }),
+    watchersRow("1 000 000 in nine regions", delivery, { watchers: 1e6, regions: 9 }),
   ].join("\n");
 }

@@ -1,6 +1,7 @@
 /**
  * The Worker with the route `/groups?kind=put|get&size=N&count=N&via=voter|relay`, which sends groups of
- * calls one after another. It uses no client, so that nearly all CPU time is the objects'.
+ * calls one after another. It uses no client, so that nearly all CPU time is the objects'. For the same
+ * reason, a socket to `/regional` ends at a regional relay without passing the edge.
  */
 import { EMPTY, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
@@ -8,6 +9,8 @@ import { wholeRange } from "../../shared/mvcc/types.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
 import { LINK_VERSION, type LinkRequest } from "../../shared/wire/link.ts";
 import { packCalls, readParts, type Outcome } from "../../worker/cluster/call-group.ts";
+import { objectUrl } from "../../worker/cluster/object-url.ts";
+import { relayInTier } from "../../worker/cluster/regional-tiers.ts";
 import app from "../../worker/index.ts";
 import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
 import { ServerlessLanes } from "../../worker/upstream/serverless-lanes.ts";
@@ -66,8 +69,11 @@ async function sendGroup(objects: StoreObjects, query: URLSearchParams): Promise
 export default {
   async fetch(request: Request, env: EdgeEnv, context: ExecutionContext): Promise<Response> {
     const { pathname, searchParams } = new URL(request.url);
-    if (pathname !== "/groups") return app.fetch(request, env, context);
     const objects = new StoreObjects(env);
+    if (pathname === "/regional") {
+      return objects.stubInRegion(relayInTier("oc", 1, 0)).fetch(objectUrl("/link"), request);
+    }
+    if (pathname !== "/groups") return app.fetch(request, env, context);
     for (let left = Number(searchParams.get("count")); left > 0; left -= 1) {
       await sendGroup(objects, searchParams);
     }
