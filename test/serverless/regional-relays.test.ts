@@ -197,16 +197,26 @@ test("permissions hold at a relay", async () => {
   await allSee([seen], ["mine/a=1"]);
 });
 
-test("server-sent events come from a relay too", async () => {
+test.for([
+  { protocol: "server-sent events", path: "/watch?key=streamed", event: '"value":"heard"' },
+  {
+    protocol: "the JSON gateway",
+    path: "/v3/watch",
+    init: { method: "POST", body: `{"create_request":{"key":"${btoa("streamed")}"}}` },
+    event: `"value":"${btoa("heard")}"`,
+  },
+])("a watch by $protocol comes from a relay too", async ({ path, init, event }) => {
   await fillVoter();
   await edge.platform.clear();
-  const response = await edge.fetch("/watch?prefix=sse/", { headers: HEADERS });
-  await posting().put("sse/a", "heard");
+  const response = await edge.fetch(path, { ...init, headers: HEADERS });
   let text = "";
   for await (const chunk of response.body ?? []) {
-    if ((text += Buffer.from(chunk).toString()).includes("heard")) break;
+    // The first message says that the watch is established.
+    if (text === "") await posting().put("streamed", "heard");
+    if ((text += Buffer.from(chunk).toString()).includes(event)) break;
   }
-  expect([text.includes("event: put"), (await calledRelays()).length > 0]).toEqual([true, true]);
+  expect(text).toContain(event);
+  expect(await calledRelays()).not.toEqual([]);
 });
 
 test("while no relay can be reached, the voter takes a small crowd's sockets", async () => {

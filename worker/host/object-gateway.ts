@@ -13,10 +13,11 @@ import { protoServices } from "../../shared/peer/proto/methods.ts";
 import type { ProtoServices } from "../../shared/peer/proto/methods.ts";
 import { httpKindOf } from "../cluster/http-call.ts";
 import { openSocket, upgradedBy, wantsSocket } from "../http/upgrade.ts";
+import { NO_FENCE } from "../sql/fence.ts";
 import { GatewayResponse, pushedRequestOf } from "./gateway-response.ts";
 import { ObjectGatewaySocket } from "./gateway-socket.ts";
 import type { LinkRoom } from "./link-room.ts";
-import type { ServedPeer } from "./peer-node.ts";
+import type { LinkNode } from "./socket-link.ts";
 
 /** The highest limit that can be configured. The services enforce the configured one. */
 const REQUEST_BYTES_MAX = LIMITS.edgeRequestBytesMax;
@@ -24,16 +25,13 @@ const REQUEST_BYTES_MAX = LIMITS.edgeRequestBytesMax;
 /** Calls that may be quiet for any length of time. */
 const WAITING_CALLS = /\/(watch|lock\/lock|election\/(campaign|observe))$/;
 
-/** A short unary call needs no fence row, for the same reason as a POST of the link (`link-post.ts`). */
-const NO_FENCE = { pass: (): void => undefined };
-
 export class ObjectGateway {
-  readonly #node: ServedPeer;
+  readonly #node: LinkNode;
   readonly #room: LinkRoom;
   readonly #methods: ProtoServices;
   readonly #serve: Gateway<PushedRequest>;
 
-  constructor(node: ServedPeer, room: LinkRoom) {
+  constructor(node: LinkNode, room: LinkRoom) {
     this.#node = node;
     this.#room = room;
     this.#methods = protoServices(node.peer.services);
@@ -47,6 +45,7 @@ export class ObjectGateway {
   async fetch(request: Request, target: string): Promise<Response> {
     if (wantsSocket(request)) return this.#upgrade(request, target);
     const body = new Uint8Array(await request.arrayBuffer());
+    // A short unary call needs no fence row, for the same reason as a POST of the link (`link-post.ts`).
     const fence = httpKindOf(target) === undefined ? this.#node.fence : NO_FENCE;
     const response = new GatewayResponse(fence, this.#room);
     const { signal } = request;

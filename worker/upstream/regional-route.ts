@@ -33,6 +33,10 @@ const RESPONSE_MILLISECONDS = 1000;
 /** After a relay has failed, reads take the voter's tree for this long. */
 const REST_MILLISECONDS = 1000;
 
+const GATEWAY_WATCH = "/v3/watch";
+
+type Send = (init: RequestInit) => Promise<Response>;
+
 /** The tier that an isolate uses. */
 class Tier {
   #heard = { tier: 0, at: 0 };
@@ -58,11 +62,14 @@ export class RegionalRoute {
     this.#objects = objects;
   }
 
-  /** Returns the response to a link's upgrade, from a voter or a relay. */
-  async dial(
-    init: RequestInit,
-    toVoter: (init: RequestInit) => Promise<Response>,
-  ): Promise<Response> {
+  /** Opens a link's socket or a watch of the gateway, at a voter or a relay. Undefined for any other request. */
+  dial(path: string, init: RequestInit, toVoter: Send): Promise<Response> | undefined {
+    const isLink = path === "/link" && init.body === undefined;
+    const isWatch = path === GATEWAY_WATCH && isAnonymous(init);
+    return isLink || isWatch ? this.#dial(path, init, toVoter) : undefined;
+  }
+
+  async #dial(path: string, init: RequestInit, toVoter: Send): Promise<Response> {
     let tier = this.#sockets.current;
     if (tier === 0) {
       const headers = new Headers(init.headers);
@@ -73,8 +80,8 @@ export class RegionalRoute {
     }
     for (let failures = 0; failures < FAILURES_MAX && tier <= TIER_MAX;) {
       const relay = await this.#relayIn(tier);
-      const response = await relay.fetch(objectUrl("/link"), init).catch(() => undefined);
-      if (response?.status === 101) return response;
+      const response = await relay.fetch(objectUrl(path), init).catch(() => undefined);
+      if (response !== undefined && ![FULL, 503].includes(response.status)) return response;
       init.signal?.throwIfAborted();
       await response?.body?.cancel();
       if (response?.status === FULL) this.#sockets.use((tier += 1));
@@ -117,6 +124,11 @@ export class RegionalRoute {
     const objects = this.#objects();
     return objects.stubInRegion(relayInTier(await objects.ownRegion(), tier, Math.random()));
   }
+}
+
+/** Only a voter knows the permissions of etcd's users. */
+function isAnonymous({ headers }: RequestInit): boolean {
+  return ![...new Headers(headers).keys()].some((name) => /(authorization|token)$/.test(name));
 }
 
 /** The edge has encoded or checked the batch, so it is well-formed. */

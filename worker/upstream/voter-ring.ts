@@ -157,11 +157,10 @@ export class VoterRing implements Members {
     return route;
   }
 
-  /** Sends a request to a voter, or to a current voter if that object is none. A link's socket may end at a relay. */
+  /** Sends a request to a voter, or to a current voter if that object is none. A stream may end at a relay. */
   fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
     const toVoter = (sent: RequestInit): Promise<Response> => this.#fetch(asked, path, sent);
-    const isSocket = path === "/link" && init.body === undefined;
-    return isSocket && this.#regional ? this.#regional.dial(init, toVoter) : toVoter(init);
+    return this.#regional?.dial(path, init, toVoter) ?? toVoter(init);
   }
 
   async #fetch(asked: number, path: string, init: RequestInit): Promise<Response> {

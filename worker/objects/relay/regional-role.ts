@@ -9,10 +9,12 @@ import type { ReplicaTiming } from "../../../shared/replica/replica-host.ts";
 import { WindowReplica } from "../../../shared/replica/window-replica.ts";
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
 import type { CallGroup, GroupPart } from "../../cluster/call-group.ts";
+import { routeOf } from "../../cluster/object-url.ts";
 import { fullResponse, regionalName, trunkOf } from "../../cluster/regional-tiers.ts";
 import type { RegionalPlace } from "../../cluster/regional-tiers.ts";
 import { acceptLink } from "../../host/durable-link.ts";
 import { serveGroup } from "../../host/link-post.ts";
+import { ObjectGateway } from "../../host/object-gateway.ts";
 import { Occupancy, RELAY_SOCKETS_MAX } from "../../host/occupancy.ts";
 import type { LinkNode } from "../../host/socket-link.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -42,6 +44,7 @@ const REPLACED = "the store was replaced";
 /** The state of a relay from its first caller until it is idle, or has lost the store. */
 interface Run {
   readonly replica: WindowReplica;
+  gateway?: ObjectGateway;
   wasCalled: boolean;
   sparseReviews: number;
   cancelReview?: () => void;
@@ -66,14 +69,17 @@ export class RegionalRole extends Role {
     if (place.kind === "relay") this.#occupancy = new Occupancy(parts.room, RELAY_SOCKETS_MAX);
   }
 
-  /** Accepts a socket, once the relay follows the store. */
-  override async fetch(): Promise<Response> {
+  /** Accepts a link's socket or a watch of the gateway, once the relay follows the store. */
+  override async fetch(request: Request): Promise<Response> {
     const run = this.#use();
     const node = (await run.replica.whenFollowing()) ? this.#nodeOf(run) : undefined;
     if (node === undefined) throw new HttpError(503, "the relay can't follow the store");
     const occupancy = this.#occupancy;
     if (occupancy?.isFull === true) return fullResponse();
-    return acceptLink(node, this.#parts.room, { respondsToPings: true, occupancy });
+    const [route, { room }] = [routeOf(request), this.#parts];
+    if (route !== undefined)
+      return (run.gateway ??= new ObjectGateway(node, room)).fetch(request, route);
+    return acceptLink(node, room, { respondsToPings: true, occupancy });
   }
 
   /** Serves reads. It declines them until it follows the store. */

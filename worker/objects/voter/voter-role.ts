@@ -149,12 +149,12 @@ export class VoterRole extends Role {
 
   #serve(node: PeerNode, request: Request): Promise<Response> | Response {
     const { links, room } = this.#parts;
+    const isFull = (): boolean => links.occupancy.isFull || (this.#tree.width ?? 0) > 0;
+    if (request.headers.has(TIERS_HEADER) && isFull()) return fullResponse();
     const route = routeOf(request);
     if (route !== undefined)
       return this.#routes.take(route) ?? this.#serveRoute(node, request, route);
-    if (!wantsSocket(request)) return serveDurableLink(node, request, room);
-    const isFull = links.occupancy.isFull || (this.#tree.width ?? 0) > 0;
-    return isFull && request.headers.has(TIERS_HEADER) ? fullResponse() : links.accept(node);
+    return wantsSocket(request) ? links.accept(node) : serveDurableLink(node, request, room);
   }
 
   /** A call that could travel through relays counts toward their tree, and learns its width. */
