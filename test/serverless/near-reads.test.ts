@@ -59,6 +59,17 @@ test.for([
   await expect.poll(() => traced(path), PATIENCE).toEqual(["first", ["regional replica"]]);
 });
 
+test.for(["open", "binding"])("reads that start together share a call: %s", async (via) => {
+  const callsOf = async (): Promise<unknown> => {
+    await edge.platform.clear();
+    expect(await near(`${via}/together?key=near/a`)).toEqual(Array(20).fill("first"));
+    return Object.entries((await edge.platform.report()).attempts);
+  };
+  await expect
+    .poll(callsOf, PATIENCE)
+    .toEqual([[expect.stringMatching(/^replica:.* linkGroup$/), 1]]);
+});
+
 test("linearizable reads of openStore go through the replica, and see every write", async () => {
   await using writer = client();
   // The writer's request gives the isolate its region, whose replica may be new.

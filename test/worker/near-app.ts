@@ -14,6 +14,10 @@ const ROUTES: Record<string, (store: Store<string>, key: string) => Promise<unkn
   getMany: async (store, key) => (await store.getMany([key, `${key}-missing`]))[0]?.value,
   list: async (store, key) => (await store.list({ prefix: key })).entries[0]?.value,
   session: async (store, key) => (await store.get(key, { consistency: "session" }))?.value,
+  together: async (store, key) => {
+    const reads = Array.from({ length: 20 }, () => store.get(key, { consistency: "session" }));
+    return (await Promise.all(reads)).map((entry) => entry?.value);
+  },
   token: (store, key) => store.get(key).then(() => store.sessionToken),
   snapshot: (store, key) =>
     atomically(store, async (tx) => [await tx.get(key), await tx.get("far")]),

@@ -18,6 +18,9 @@ import type { ReplicaStatus } from "../../shared/replica/replica.ts";
 import { REPLICA_TIMING } from "../../shared/replica/replica-host.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
 import { serveDurableLink } from "../host/durable-link.ts";
+import type { CallGroup, GroupPart } from "../cluster/call-group.ts";
+import { serveGroup } from "../host/link-post.ts";
+import type { LinkNode } from "../host/socket-link.ts";
 import { LinkRoom } from "../host/link-room.ts";
 import { ObjectTimers } from "../host/object-timers.ts";
 import { NO_FENCE } from "../sql/fence.ts";
@@ -97,17 +100,28 @@ export class Replica extends DurableObject<EdgeEnv> {
     if (this.#name.learn(passedName(request))) await this.#open(this.#name.value);
     if (this.#name.isKnown && isBeacon(this.#name.value))
       return new Response(null, { status: 204 });
-    if (this.#core === undefined)
-      return problemResponse(new HttpError(503, "the store was deleted"));
+    const node = this.#serving();
+    if (node !== undefined) return serveDurableLink(node, request, this.#room);
+    const reason = this.#core ? "the replica is still copying its range" : "the store was deleted";
+    return problemResponse(new HttpError(503, reason));
+  }
+
+  /** Serves several reads in one event. If it declines them, their POSTs say why. */
+  async linkGroup(group: CallGroup, name?: string): Promise<GroupPart | undefined> {
+    if (this.#name.learn(name)) await this.#open(this.#name.value);
+    const node = this.#serving();
+    return node && serveGroup(node, group, this.#room.timers, () => ({}));
+  }
+
+  /** Notes a request, and returns the replica if it has a copy. */
+  #serving(): LinkNode | undefined {
+    if (this.#core === undefined) return undefined;
     this.#lastRequestAt = this.#room.timers.wallClock();
     this.#follow();
     const { clusterId, incarnation, services } = this.#core;
-    if (clusterId === undefined) {
-      return problemResponse(new HttpError(503, "the replica is still copying its range"));
-    }
-    // A replica reads its storage in the turn in which it responds.
-    const node = { clusterId, memberId: incarnation, peer: { services }, fence: NO_FENCE };
-    return serveDurableLink(node, request, this.#room);
+    if (clusterId === undefined) return undefined;
+    // A replica reads its storage in the turn in which it responds, so it needs no fence.
+    return { clusterId, memberId: incarnation, peer: { services }, fence: NO_FENCE };
   }
 
   /** Reports the replica's state, for operators and tests. */

@@ -10,7 +10,7 @@ import type { LeaseHubStub } from "./hub-stub.ts";
 
 export type VoterStub = PeerStub & ControlStub & ControllerStub & { fetch: typeof fetch };
 
-export interface ReplicaStub {
+export interface ReplicaStub extends Pick<ControlStub, "linkGroup"> {
   readonly fetch: typeof fetch;
   erase(): Promise<void>;
 }

@@ -16,10 +16,14 @@ import { stubNamed } from "../cluster/stubs.ts";
 import { misconfigured } from "../settings/parsers.ts";
 import { settingsOf, type Settings } from "../settings/settings.ts";
 import type { EdgeEnv, ReplicaStub } from "./bindings.ts";
+import { Gatherer, sendReads } from "./gatherer.ts";
+import { isMethodMissing } from "./group-sender.ts";
 import { objectMember, type Member } from "./members.ts";
 
 /** A Durable Object with a longer name isn't told its name by the platform. */
 const OBJECT_NAME_BYTES_MAX = 1024;
+
+type ReadStub = Omit<ReplicaStub, "erase">;
 
 /** Throws a `TypeError` if `name` is not a valid prefix. */
 export function rangeOf(name: string): KeyRange {
@@ -57,7 +61,8 @@ export class FollowedRanges {
   readonly #ranges: readonly { readonly name: string; readonly prefix: Bytes }[];
   readonly cluster: string;
   readonly #shard: number;
-  readonly #stubOf: (name: string) => Pick<ReplicaStub, "fetch">;
+  readonly #stubOf: (name: string) => ReadStub;
+  readonly #replicas = new Map<string, Member>();
   /** How long to wait for a replica before asking the members. */
   readonly waitMilliseconds: number;
   /** Replicas that failed recently, and until when they are skipped, by the platform's clock. */
@@ -71,7 +76,7 @@ export class FollowedRanges {
       readonly waitMilliseconds: number;
       /** The shard that this isolate uses, counted from 0. */
       readonly shard: number;
-      readonly stubOf: (name: string) => Pick<ReplicaStub, "fetch">;
+      readonly stubOf: (name: string) => ReadStub;
     },
   ) {
     this.cluster = options.cluster;
@@ -100,7 +105,9 @@ export class FollowedRanges {
     // The longest prefixes leave room for "apac", but not for "apac-ne".
     const fits = !hint.includes("-") || utf8(exact).length <= OBJECT_NAME_BYTES_MAX;
     const name = fits ? exact : this.#objectName(followed.name, hint.replace(/-.*/, ""));
-    return objectMember(name, () => this.#stubOf(name));
+    const replica = this.#replicas.get(name) ?? replicaMember(name, () => this.#stubOf(name));
+    this.#replicas.set(name, replica);
+    return replica;
   }
 
   #objectName(range: string, hint: string): string {
@@ -120,6 +127,20 @@ export class FollowedRanges {
   rest(name: string, until: number): void {
     this.#resting.set(name, until);
   }
+}
+
+/** The reads that a request makes together share one call. A single read is a POST. */
+function replicaMember(name: string, stub: () => ReadStub): Member {
+  const gatherer = new Gatherer(async (calls) => {
+    if (calls.length === 1) calls[0]?.resolve(undefined);
+    else await sendReads(stub(), calls);
+  });
+  return objectMember(name, stub, (batch) =>
+    gatherer.add({ batch, tenant: 0 }).catch((error: unknown) => {
+      if (isMethodMissing(error)) return undefined;
+      throw error;
+    }),
+  );
 }
 
 /** Parses a replica's object name. Returns undefined for any other name. */

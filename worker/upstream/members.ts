@@ -17,7 +17,7 @@ import type { MemberNetwork } from "./bindings.ts";
 
 /** An `Endpoint` has the link, by a call or by a socket. */
 export interface Member extends Endpoint {
-  /** Only the voters of a serverless store have it. */
+  /** Only replicas and the voters of a serverless store have it. */
   readonly rpc?: LinkRpc | undefined;
   /** Sends an HTTP request. `path` includes the query. */
   fetch(path: string, init: MemberInit): Promise<Response>;
@@ -81,8 +81,12 @@ export function membersAs(tenant: number, members: Members): Members {
 }
 
 /** Returns the member in one Durable Object. Each call gets a new stub, since none may outlive its request. */
-export function objectMember(name: string, stub: () => { fetch: typeof fetch }): Member {
-  return memberOver(name, (path, init) => stub().fetch(objectUrl(path), init));
+export function objectMember(
+  name: string,
+  stub: () => { fetch: typeof fetch },
+  rpc?: LinkRpc,
+): Member {
+  return memberOver(name, (path, init) => stub().fetch(objectUrl(path), init), rpc);
 }
 
 /** Returns the members at these URLs. `network` carries their requests, or else the runtime does. */

@@ -6,8 +6,7 @@
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { isCacheable } from "../../shared/replica/window-replica.ts";
 import { decodeCallBatch } from "../../shared/wire/link-codec.ts";
-import { GROUPED_CALL_BYTES_MAX, packCalls, readParts } from "../cluster/call-group.ts";
-import type { GroupedCall } from "../cluster/call-group.ts";
+import { GROUPED_CALL_BYTES_MAX, type GroupedCall } from "../cluster/call-group.ts";
 import { objectUrl } from "../cluster/object-url.ts";
 import {
   FULL,
@@ -16,10 +15,9 @@ import {
   TIER_MAX,
   TIERS_HEADER,
 } from "../cluster/regional-tiers.ts";
-import { withDeadline } from "../cluster/timers.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import type { VoterStub } from "./bindings.ts";
-import { Gatherer, type WaitingCall } from "./gatherer.ts";
+import { Gatherer, sendReads, type WaitingCall } from "./gatherer.ts";
 import type { StoreObjects } from "./store-objects.ts";
 
 /** After this time an isolate starts at the voters again, and so the upper tiers drain. */
@@ -28,8 +26,6 @@ const TIER_MILLISECONDS = 60_000;
 const FAILURES_MAX = 3;
 /** A dial that has failed goes on in at least this tier, which has several relays. */
 const SPARE_TIER = 3;
-/** A relay responds to reads within this time, if only to say that it lives. */
-const RESPONSE_MILLISECONDS = 1000;
 /** After a relay has failed, reads take the voter's tree for this long. */
 const REST_MILLISECONDS = 1000;
 
@@ -108,16 +104,8 @@ export class RegionalRoute {
   async #sendReads(calls: readonly WaitingCall[]): Promise<void> {
     const tier = Math.max(1, this.#reads.current);
     const relay = await this.#relayIn(tier);
-    const head = { origins: 1, width: 0, withinMilliseconds: RESPONSE_MILLISECONDS };
-    const response = relay.linkGroup({ ...head, calls: packCalls(calls) });
-    const first = await withDeadline(response, 2 * RESPONSE_MILLISECONDS);
-    if (first === undefined) return calls.forEach((call) => call.resolve(undefined));
-    if (first.load !== "quiet") this.#reads.use(first.load === "full" ? tier + 1 : tier);
-    await readParts(first, (outcomes) => {
-      for (const [position, outcome] of outcomes) {
-        calls[position]?.resolve(outcome instanceof Uint8Array ? outcome : undefined);
-      }
-    });
+    const { load = "quiet" } = await sendReads(relay, calls);
+    if (load !== "quiet") this.#reads.use(load === "full" ? tier + 1 : tier);
   }
 
   async #relayIn(tier: number): Promise<VoterStub> {

@@ -8,7 +8,12 @@ import { OPEN_END } from "../../../../shared/mvcc/types.ts";
 import { configOf } from "../../../../worker/upstream/edge-config.ts";
 import { FollowedRanges, partsOfName, rangeOf } from "../../../../worker/upstream/followed.ts";
 
-const HOW = { cluster: "c", waitMilliseconds: 1000, shard: 0, stubOf: () => ({ fetch }) };
+const HOW = {
+  cluster: "c",
+  waitMilliseconds: 1000,
+  shard: 0,
+  stubOf: () => ({ fetch, linkGroup: async () => undefined }),
+};
 const prefixSpan = (text: string) => ({
   key: utf8(text),
   rangeEnd: prefixEnd(utf8(text)) ?? EMPTY,
@@ -64,7 +69,7 @@ describe("a followed range", () => {
     expect(() => new FollowedRanges(["a/", long], HOW)).toThrow(/bytes at most.*€€€/);
     expect(nameFor(["k".repeat(900)], prefixSpan("k".repeat(901)))).toHaveLength(915);
     const env = { QUORATE_PEERS: "http://127.0.0.1:1", QUORATE_REPLICAS: long };
-    const REPLICA = { getByName: () => ({ fetch, erase: () => Promise.resolve() }) };
+    const REPLICA = { getByName: () => ({ ...HOW.stubOf(), erase: () => Promise.resolve() }) };
     expect(() => configOf({ ...env, REPLICA })).toThrow(/QUORATE_REPLICAS.*bytes at most/);
   });
 

@@ -26,7 +26,7 @@ test("a replica that can't be reached in time is skipped for a while, and the me
     cluster: "c",
     waitMilliseconds: 1000,
     shard: 0,
-    stubOf: () => ({ fetch }),
+    stubOf: () => ({ fetch, linkGroup: async () => undefined }),
   });
   const options = {
     platform,
