@@ -1,7 +1,7 @@
 /**
- * What a `PeerObject` is: a voter, a relay, a member beside Node members, or a named store's controller.
- * The object forwards every event to its one role. A role overrides the events that it expects, and refuses
- * the others.
+ * What a `PeerObject` is: a voter, a relay, a regional relay, a member beside Node members, or a named
+ * store's controller. The object forwards every event to its one role. A role overrides the events that it
+ * expects, and refuses the others.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Host } from "../../shared/peer/host.ts";
