@@ -99,3 +99,8 @@ export function checkOptions<Options extends object>(
 export function checkObject(options: unknown): void {
   if (kindOf(options) !== "Object") refuse("options", "an object", options);
 }
+
+/** Whether JavaScript calls a method of this name by itself, as `await` and `JSON.stringify` do. */
+export function isImplicitMethod(name: string): boolean {
+  return ["then", "toJSON", "toString", "valueOf"].includes(name);
+}

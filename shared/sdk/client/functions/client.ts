@@ -1,5 +1,5 @@
 /** The caller's side of functions: a typed object whose methods are calls on the link. */
-import { checkOptions, invalid, refuse } from "../arguments.ts";
+import { checkOptions, invalid, isImplicitMethod, refuse } from "../arguments.ts";
 import type { CallOptions } from "../caller.ts";
 import type { AnyStore } from "../recipes/session.ts";
 import { json } from "../values.ts";
@@ -50,10 +50,10 @@ export function functionsOf<Declared extends Pick<Functions, "definitions">>(
     core.session.saw(header.revision);
     return decodeOutcome(outcome);
   };
-  const get = (_: object, name: string | symbol): unknown =>
-    typeof name === "string" && name !== "then"
+  const get = (target: object, name: string | symbol): unknown =>
+    typeof name === "string" && !isImplicitMethod(name)
       ? (...args: unknown[]) => call(name, args)
-      : undefined;
+      : Reflect.get(target, name);
   return new Proxy({}, { get }) as FunctionClient<Declared>;
 }
 

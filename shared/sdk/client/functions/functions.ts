@@ -2,7 +2,7 @@
  * An app's declaration of its functions, job handlers and schedules. Hosts reach the code that runs
  * functions only through it, so a bundle without a declaration doesn't contain that code.
  */
-import { checkObject, invalid, refuse } from "../arguments.ts";
+import { checkObject, invalid, isImplicitMethod, refuse } from "../arguments.ts";
 import type { Definition, FunctionDefinition } from "./definitions.ts";
 import type { JobDefinition, ScheduleDefinition } from "./definitions.ts";
 import { FunctionRunner } from "./runner.ts";
@@ -31,9 +31,12 @@ export class Functions<Declared extends Definitions = Definitions> {
   }
 
   #add(name: string, definition: Definition): void {
-    // `await` would take a client with a method `then` for a promise.
-    if (name === "" || name === "then" || name.length > NAME_CHARACTERS_MAX) {
-      refuse("a name", `1 to ${NAME_CHARACTERS_MAX} characters other than "then"`, name);
+    if (name === "" || isImplicitMethod(name) || name.length > NAME_CHARACTERS_MAX) {
+      refuse(
+        "a name",
+        `1 to ${NAME_CHARACTERS_MAX} characters other than "then", "toJSON", "toString" and "valueOf"`,
+        name,
+      );
     }
     const { kind } = Object(definition) as { kind?: unknown };
     if (typeof definition === "function") {

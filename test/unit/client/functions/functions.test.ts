@@ -94,6 +94,16 @@ describe("a call", () => {
     expect(json().decode(outcome)).toMatchObject({ error: { status: "unimplemented" } });
   });
 
+  test("is not made by logging the client", async () => {
+    const { store, api } = await start(bank);
+    const calls = vi.spyOn(store.scope.client, "call");
+    expect([JSON.stringify({ api }), String(api as unknown)]).toEqual([
+      '{"api":{}}',
+      "[object Object]",
+    ]);
+    expect(calls).not.toHaveBeenCalled();
+  });
+
   test("says what to do in a store without functions", async () => {
     await using cluster = await startTestCluster();
     const api = functionsOf<typeof bank>(cluster.connect());
@@ -234,6 +244,7 @@ describe("a declaration", () => {
     [() => defineFunctions({ a: notes, b: notes }), /declared under two names/],
     // oxlint-disable-next-line no-thenable -- It is the mistake under test.
     [() => defineFunctions({ then: run }), /other than "then"/],
+    [() => defineFunctions({ toJSON: run }), /other than "then", "toJSON"/],
     [() => defineFunction({ args: z.string() as never, run }), /one schema for each argument/],
     [() => defineFunction({ readonly: true, run } as never), /unknown option "readonly"/],
     [() => defineJob({ concurrency: 0, run }), /concurrency must be an integer/],
