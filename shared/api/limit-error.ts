@@ -16,4 +16,9 @@ export class LimitError extends RpcError {
     super(rpcError(code).status, errorText(code), { code });
     this.detail = detail;
   }
+
+  /** The message with its detail, for callers who don't compare it with etcd's. */
+  get fullMessage(): string {
+    return `${this.message}: ${this.detail}`;
+  }
 }

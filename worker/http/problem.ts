@@ -73,10 +73,7 @@ function describe(error: unknown): {
     status,
     body: {
       type: known.code === undefined ? "about:blank" : `urn:quorate:error:${known.code}`,
-      title:
-        known instanceof LimitError
-          ? `${known.message}: ${known.detail}`
-          : shortened(known.message),
+      title: known instanceof LimitError ? known.fullMessage : shortened(known.message),
       status,
       code: STATUS[known.status],
       grpcStatus: known.status,

@@ -2,7 +2,7 @@
 import { checkOptions, invalid, isImplicitMethod, refuse } from "../arguments.ts";
 import type { CallOptions } from "../caller.ts";
 import type { AnyStore } from "../recipes/session.ts";
-import { json } from "../values.ts";
+import { encodeValue, json } from "../values.ts";
 import type { FunctionDefinition, FunctionTx } from "./definitions.ts";
 import type { Functions } from "./functions.ts";
 import { decodeOutcome } from "./outcome.ts";
@@ -45,7 +45,11 @@ export function functionsOf<Declared extends Pick<Functions, "definitions">>(
   const call = async (name: string, args: unknown[]): Promise<unknown> => {
     // The transport changes with `signIn`.
     const { client, core } = store.scope;
-    const request = { method: "run", name, args: json().encode(withoutOmitted(args)) } as const;
+    const request = {
+      method: "run",
+      name,
+      args: encodeValue(json(), withoutOmitted(args)),
+    } as const;
     const { header, outcome } = await client.call(request, store.defaults);
     core.session.saw(header.revision);
     return decodeOutcome(outcome);

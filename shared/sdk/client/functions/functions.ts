@@ -2,7 +2,7 @@
  * An app's declaration of its functions, job handlers and schedules. Hosts reach the code that runs
  * functions only through it, so a bundle without a declaration doesn't contain that code.
  */
-import { checkObject, invalid, isImplicitMethod, refuse } from "../arguments.ts";
+import { invalid, isImplicitMethod, kindOf, refuse } from "../arguments.ts";
 import type { Definition, FunctionDefinition } from "./definitions.ts";
 import type { JobDefinition, ScheduleDefinition } from "./definitions.ts";
 import { FunctionRunner } from "./runner.ts";
@@ -25,7 +25,8 @@ export class Functions<Declared extends Definitions = Definitions> {
   readonly #functions = new Map<string, FunctionDefinition<never, unknown>>();
 
   constructor(definitions: Declared) {
-    checkObject(definitions);
+    if (kindOf(definitions) !== "Object")
+      refuse("a declaration", "an object of functions", definitions);
     this.definitions = definitions;
     for (const [name, definition] of Object.entries(definitions)) this.#add(name, definition);
   }

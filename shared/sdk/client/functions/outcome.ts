@@ -6,9 +6,10 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import type { ErrorCode, StatusName } from "../../../api/errors.ts";
+import { LimitError } from "../../../api/limit-error.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { json } from "../values.ts";
+import { encodeValue, json } from "../values.ts";
 
 interface Failure {
   readonly status: StatusName;
@@ -36,13 +37,14 @@ export class FunctionError extends RpcError {
 
 /** Throws `ValueError` if the value has no JSON form. */
 export function encodeResult(value: unknown): Bytes {
-  return json<Outcome>().encode({ value });
+  return encodeValue(json<Outcome>(), { value });
 }
 
 /** The stack and the cause stay on the server. */
 export function encodeError(error: unknown): Bytes {
   const { status = "unknown", code } = error instanceof RpcError ? error : {};
-  const message = messageOf(error).slice(0, MESSAGE_CHARACTERS_MAX);
+  const text = error instanceof LimitError ? error.fullMessage : messageOf(error);
+  const message = text.slice(0, MESSAGE_CHARACTERS_MAX);
   return json<Outcome>().encode({ error: { status, message, code } });
 }
 

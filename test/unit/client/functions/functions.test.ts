@@ -94,6 +94,20 @@ describe("a call", () => {
     expect(json().decode(outcome)).toMatchObject({ error: { status: "unimplemented" } });
   });
 
+  test("that exceeds a limit of the store names it, and a bigint is an invalid argument", async () => {
+    const { api } = await start(
+      defineFunctions({
+        many(tx, count: number) {
+          for (let n = 0; n < count; n += 1) tx.put(`${n}`, "");
+        },
+        big: () => 1n,
+      }),
+    );
+    await expect(api.many(200)).rejects.toThrow(/has 200 operations, and the limit is 128/);
+    await expect(api.many(1n as never)).rejects.toMatchObject({ status: "invalidArgument" });
+    await expect(api.big()).rejects.toMatchObject({ status: "invalidArgument" });
+  });
+
   test("is not made by logging the client", async () => {
     const { store, api } = await start(bank);
     const calls = vi.spyOn(store.scope.client, "call");
@@ -241,6 +255,7 @@ describe("a declaration", () => {
 
   test.for<[() => unknown, RegExp]>([
     [() => defineFunctions({ a: { run } as never }), /"a" must be a function, or the result of/],
+    [() => defineFunctions(undefined as never), /a declaration must be an object of functions/],
     [() => defineFunctions({ a: notes, b: notes }), /declared under two names/],
     // oxlint-disable-next-line no-thenable -- It is the mistake under test.
     [() => defineFunctions({ then: run }), /other than "then"/],
