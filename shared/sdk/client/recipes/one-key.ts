@@ -100,9 +100,11 @@ export async function update<Value>(
     store,
     async (state) => {
       const stored = await state.stored(state.nameOf(view, textFrom(key, "a key")));
-      const before = stored && new Entry(stored, view.space, view.codec).value;
-      const value = await change(before);
-      if (value === undefined) return before;
+      const decoded = (): Value | undefined =>
+        stored && new Entry(stored, view.space, view.codec).value;
+      const value = await change(decoded());
+      // `change` may have modified its argument.
+      if (value === undefined) return decoded();
       const keepLease = lease === undefined && ttl === undefined && stored !== undefined;
       state.write({ ...put(key, value, { lease, ttl, keepLease }), view });
       return value;

@@ -170,6 +170,12 @@ describe("create and replace", () => {
 });
 
 describe("update", () => {
+  test("that writes nothing returns the stored value, even if its function has modified it", async () => {
+    const lists = cases.connect().as(json<number[]>());
+    await lists.put("k", [1]);
+    expect((await update(lists, "k", (list) => void list?.push(2))).value).toEqual([1]);
+  });
+
   test("concurrent updates from several clients are all applied", async () => {
     const clients = [1, 2, 3].map(() => cases.connect().as(json<number>()));
     const calls = Array.from({ length: 30 }, (_, n) => {

@@ -87,7 +87,8 @@ export class TxRecords<Value, Index extends string = string> {
       return async () => {
         const before = await this.get(id);
         const record = change(before);
-        if (record === undefined) return before;
+        // `change` may have modified its argument.
+        if (record === undefined) return this.get(id);
         if (kindOf(record) === "Promise") refuse("the result of change", "the record", record);
         const stored = encodeValue(this.#declared.codec, record);
         const isKept = (options.ttl ?? options.lease) === undefined && before !== undefined;

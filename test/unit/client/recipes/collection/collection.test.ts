@@ -56,6 +56,11 @@ describe("records", () => {
 
     const updated = await records.update("1", (task) => task && { ...task, due: -1, tags: [] });
     expect(updated).toEqual(ada(-1, { tags: [] }));
+    const forgotten = await records.update(
+      "1",
+      (task) => void Object.assign(task ?? {}, { due: 7 }),
+    );
+    expect(forgotten).toEqual(updated);
     expect(await records.update("none", (task) => task)).toBeUndefined();
     expect(await ids(records.query("byOwner"))).toEqual(["1", "2"]);
     expect((await records.query("byTag").first())?.value).toEqual(ada(9, { tags: ["b"] }));
