@@ -202,11 +202,13 @@ export class StmRun<Value> {
  * @throws {RpcError} `aborted`, which is retryable, after 100 conflicts. An error of `body` is
  *   passed on.
  */
-export function atomically<Value, Result>(
+export async function atomically<Value, Result>(
   store: BasicStore<Value>,
   body: (run: StmRun<Value>) => Result | Promise<Result>,
   options: WaitOptions = {},
 ): Promise<{ readonly result: Result; readonly revision: number }> {
+  if (!("withView" in Object(store))) refuse("a store", "a Store", store);
+  if (typeof body !== "function") refuse("a transaction", "a function of tx", body);
   return hostedRun(store, body, options, {});
 }
 

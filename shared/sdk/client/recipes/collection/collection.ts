@@ -182,6 +182,7 @@ export class Records<Value, Index extends string = string> {
 
   /** Deletes an index, which need not be declared any more. Returns whether it existed. */
   async dropIndex(name: string, options: WaitOptions = {}): Promise<boolean> {
+    checkOptions(options, []);
     const { traceparent } = options;
     checkIndexName(name);
     return boundedWait(options, (signal) => dropIndex(this.#keys, name, { signal, traceparent }));
