@@ -29,7 +29,9 @@ export function grantOfProps(props: StoreProps = {}): Grant {
   }
   const unknown = Object.keys(props).find((name) => !PROP_NAMES.includes(name));
   if (unknown !== undefined) {
-    throw invalidProps(`${JSON.stringify(unknown)} is unknown: use ${PROP_NAMES.join(", ")}`);
+    throw invalidProps(
+      `${JSON.stringify(unknown)} is unknown: use ${PROP_NAMES.join(", ")}, or with KVEntrypoint namespace`,
+    );
   }
   const { read, write, tenant, store, stores: patterns } = props;
   const stores = parseStorePatterns(patterns ?? store ?? "");

@@ -36,6 +36,9 @@ export async function copyKv(
   to: KVNamespace,
   options: KVNamespaceListOptions = {},
 ): Promise<CopiedPage> {
+  if ([from, to].some((kv) => typeof kv?.getWithMetadata !== "function")) {
+    throw new TypeError("copyKv needs two KV namespaces. Are both in the wrangler configuration?");
+  }
   const page = await from.list({ ...options, limit: options.limit ?? PAGE_KEYS });
   let copied = 0;
   const tooLarge: string[] = [];

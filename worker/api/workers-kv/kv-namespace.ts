@@ -26,6 +26,9 @@ const TYPES = ["text", "json", "arrayBuffer", "stream"];
 
 /** Returns a namespace that passes for a binding of Workers KV. */
 export function namespaceOver(storage: KvStorage, options: KvOptions): KVNamespace {
+  // A binding has no keys of its own, so it would pass for empty options.
+  if ("getWithMetadata" in options)
+    throw new TypeError("Pass the old namespace as { movingFrom }.");
   const unknown = Object.keys(options).find((name) => name !== "movingFrom");
   if (unknown !== undefined)
     throw new TypeError(`The option "${unknown}" is unknown: use movingFrom.`);
@@ -55,7 +58,7 @@ export class WorkersKv {
 
   /** Returns undefined for a namespace that `kvBinding` or `kvNamespace` didn't make. */
   static storageOf(kv: object): KvStorage | undefined {
-    return #storage in kv ? kv.#storage : undefined;
+    return typeof kv === "object" && #storage in kv ? kv.#storage : undefined;
   }
 
   async get(key: string | readonly string[], options?: KvGetOptions): Promise<unknown> {

@@ -14,8 +14,15 @@ import { StoreStorage } from "./store-storage.ts";
  * const kv = kvNamespace(openStore(env, { namespace: "sessions/" }));
  * await kv.put(id, JSON.stringify(session), { expirationTtl: 10 });
  * ```
+ * @throws {TypeError} If `store` is not a client of the store.
  */
 export function kvNamespace(store: AnyStore, options: KvOptions = {}): KVNamespace {
+  // A service binding seems to have every property, each as a function.
+  if (typeof store?.as !== "function" || "fetch" in store) {
+    throw new TypeError(
+      "kvNamespace needs a store, such as openStore(env). For a service binding, use kvBinding.",
+    );
+  }
   const view = store.as(relayedBytes);
   const { core, prefix } = view.scope;
   // `openStore` makes a client for each request, and those of one store share their write lanes.
