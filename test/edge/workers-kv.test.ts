@@ -165,3 +165,7 @@ test("copyKv moves values, metadata and expiries in pages, and large values too"
     value: "buffer 255,0",
   });
 });
+
+test("copyKv into a binding without kvBinding keeps the app's writes too", async () => {
+  expect(await play("bareCopy")).toEqual([[1, ["new", null, "old"]], 3]);
+});

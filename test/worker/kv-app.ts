@@ -394,6 +394,16 @@ const SCENES: Record<string, (env: Env, seed: number) => Promise<unknown>> = {
     };
   },
 
+  async bareCopy(env) {
+    const prefix = "bare/";
+    for (const name of ["a", "b", "c"]) await env.OLD.put(prefix + name, "old");
+    const kv = kvBinding(env.BOUND, { movingFrom: env.OLD });
+    await Promise.all([kv.put("bare/a", "new"), kv.delete("bare/b")]);
+    const read = () => Promise.all(["a", "b", "c"].map((name) => env.BOUND.get(prefix + name)));
+    const moving = [(await copyKv(env.OLD, env.BOUND, { prefix })).copied, await read()];
+    return [moving, (await copyKv(env.OLD, env.WRITE_ONLY, { prefix })).copied];
+  },
+
   async copy(env) {
     await env.OLD.put("copy/binary", bytes(0xff, 0), {
       metadata: { n: 1 },

@@ -70,11 +70,15 @@ export async function copyKv(
   return { copied, tooLarge, ...(!page.list_complete && { cursor: page.cursor }) };
 }
 
-async function putCopy(
-  to: KVNamespace,
+/** Returns false if the app's own write or delete stands. */
+export async function putCopy(
+  to: KVNamespace | WorkersKv,
   name: string,
   body: KvBody,
-  { metadata, expiration }: { readonly metadata: unknown; readonly expiration: number | undefined },
+  {
+    metadata,
+    expiration,
+  }: { readonly metadata?: unknown; readonly expiration?: number | undefined },
 ): Promise<boolean> {
   const storage = WorkersKv.storageOf(to);
   if (storage !== undefined) {
@@ -82,8 +86,10 @@ async function putCopy(
     return failingAs("PUT", storage.put(name, body, write));
   }
   const value = body instanceof Uint8Array ? body : streamOf(body);
-  await to.put(name, value, { metadata, ...(expiration !== undefined && { expiration }) });
-  return true;
+  // A bare binding to `KVEntrypoint` heeds `isCopy`, and any other namespace ignores it.
+  const options = { metadata, isCopy: true, ...(expiration !== undefined && { expiration }) };
+  const isCopied: unknown = await to.put(name, value, options);
+  return isCopied !== false;
 }
 
 /**

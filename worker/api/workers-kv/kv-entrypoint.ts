@@ -19,12 +19,13 @@ import { BATCHED_METHODS, CONTENT_TYPE, encodeChunks, encodeMessage } from "./bi
 import { framesOf, outcomeOf, readChunks, readMessage } from "./binding-protocol.ts";
 import type { Call } from "./binding-protocol.ts";
 import { CachedStorage } from "./cached-storage.ts";
+import { putCopy } from "./copy-kv.ts";
 import type { KvGetOptions, KvValue } from "./kv-arguments.ts";
-import { WorkersKv } from "./kv-namespace.ts";
+import { valueBytes, WorkersKv } from "./kv-namespace.ts";
 import { KvFailure } from "./kv-storage.ts";
 import type { KvStorage, LargeValue, Write } from "./kv-storage.ts";
 import { StoreStorage, asKv } from "./store-storage.ts";
-import { streamOf } from "./streams.ts";
+import { bodyOf, chunksOf, streamOf } from "./streams.ts";
 
 /** The permissions name whole keys, with the namespace. */
 export interface KVProps extends Omit<StoreProps, "stores"> {
@@ -67,8 +68,15 @@ export class KVEntrypoint extends WorkerEntrypoint<EdgeEnv, KVProps | undefined>
     return (await this.#kv(key, options)).getWithMetadata(key, options);
   }
 
-  async put(key: string, value: KvValue, options?: KVNamespacePutOptions): Promise<void> {
-    return (await this.#kv(key, options)).put(key, value, options);
+  async put(key: string, value: KvValue, options?: KVNamespacePutOptions): Promise<unknown> {
+    const kv = await this.#kv(key, options);
+    // A copy reads whether the app has written its key, which a write-only binding can't.
+    const { read, write } = this.ctx.props ?? {};
+    const isCopy = "isCopy" in Object(options) && (read !== undefined || write === undefined);
+    if (!isCopy) return kv.put(key, value, options);
+    const body =
+      value instanceof ReadableStream ? await bodyOf(chunksOf(value)) : valueBytes(value);
+    return putCopy(kv, key, body, options ?? {});
   }
 
   async delete(key: string): Promise<void> {

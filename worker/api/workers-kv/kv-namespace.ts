@@ -207,7 +207,7 @@ export class WorkersKv {
 }
 
 /** KV takes any primitive as its text, such as `null` or a bigint. */
-function valueBytes(value: unknown): Bytes {
+export function valueBytes(value: unknown): Bytes {
   const isPrimitive = Object(value) !== value && typeof value !== "symbol";
   const bytes = isPrimitive ? utf8(String(value)) : copiedBytes(value);
   if (bytes !== undefined) return bytes;
