@@ -281,6 +281,7 @@ export interface LinkWelcome {
   readonly kind: "welcome";
   readonly version: number;
   readonly clusterId: bigint;
+  /** 0n if a relay or the edge responds. */
   readonly memberId: bigint;
   /** The member's applied index: a floor for writes that start now. */
   readonly appliedIndex: number;

@@ -63,6 +63,8 @@ test("every protocol's session and bounded reads of a hot key end in the region"
   ];
   for (const read of reads)
     await expect.poll(() => traced(read), PATIENCE).toEqual(["first", ["region"]]);
+  const { headers } = await edge.fetch("/kv/hot?consistency=serializable");
+  expect(headers.get("x-quorate-served-by")).toBe("relay");
   await traced(() => near("open/together?key=hot"));
   expect(Object.values((await edge.platform.report()).attempts)).toEqual([1]);
   expect((await traced(() => near("open/get?key=hot")))[1]).toEqual(["relay", "quorate"]);

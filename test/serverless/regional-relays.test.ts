@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { CompactedError, connect, Mutex } from "../../shared/sdk/client/index.ts";
 import type { WatchOptions } from "../../shared/sdk/client/index.ts";
+import { objectUrl } from "../../worker/cluster/object-url.ts";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../edge/edge.ts";
 import { edits } from "../edge/strict-platform.ts";
 import { makeKey, secondsFromNow, type TokenKey } from "../support/clients/tokens.ts";
@@ -110,6 +111,13 @@ async function restart(name: string): Promise<void> {
   const object = objects.getByName(name) as unknown as { restart(): Promise<void> };
   await expect(async () => object.restart()).rejects.toThrow("restarted");
 }
+
+test("a beacon among the voters responds, and stores nothing", async () => {
+  await edge.platform.clear();
+  const beacon = (await edge.runtime.getDurableObjectNamespace("PEER")).getByName("beacon:oc");
+  expect((await beacon.fetch(objectUrl("/"))).status).toBe(204);
+  expect((await edge.platform.report()).bill.rowsWritten).toBe(0);
+});
 
 test("the first sockets end at the voter", async () => {
   await edge.platform.clear();

@@ -9,7 +9,7 @@ import { HttpError } from "./problem.ts";
 /** Metadata of the last upstream response in a request. */
 export interface Served extends LinkHeader {
   readonly clusterId: bigint;
-  /** `peer <member id in hex>`, or `replica <incarnation in hex>`. */
+  /** `peer <member id in hex>`, `replica <incarnation in hex>`, or `relay`. */
   readonly by: string;
   /** Undefined if the member doesn't know how stale it is. */
   readonly ageMilliseconds: number | undefined;
@@ -21,7 +21,8 @@ export function servedBy(
   ageMilliseconds: number | undefined,
 ): Served {
   const { clusterId, memberId } = welcome;
-  return { ...header, clusterId, by: `peer ${memberId.toString(16)}`, ageMilliseconds };
+  const by = memberId === 0n ? "relay" : `peer ${memberId.toString(16)}`;
+  return { ...header, clusterId, by, ageMilliseconds };
 }
 
 export const SERVED_HEADERS = [

@@ -26,7 +26,7 @@ const TIER_MILLISECONDS = 60_000;
 const FAILURES_MAX = 3;
 /** A dial that has failed goes on in at least this tier, which has several relays. */
 const SPARE_TIER = 3;
-/** After a relay has failed, reads take the voter's tree for this long. */
+/** After a relay has failed or declined, reads take the voter's tree for this long. */
 const REST_MILLISECONDS = 1000;
 
 const GATEWAY_WATCH = "/v3/watch";
@@ -104,8 +104,9 @@ export class RegionalRoute {
   async #sendReads(calls: readonly WaitingCall[]): Promise<void> {
     const tier = Math.max(1, this.#reads.current);
     const relay = await this.#relayIn(tier);
-    const { load = "quiet" } = await sendReads(relay, calls);
-    if (load !== "quiet") this.#reads.use(load === "full" ? tier + 1 : tier);
+    const { load } = await sendReads(relay, calls);
+    if (load === undefined) this.#failedAt = Date.now();
+    else if (load !== "quiet") this.#reads.use(load === "full" ? tier + 1 : tier);
   }
 
   async #relayIn(tier: number): Promise<VoterStub> {

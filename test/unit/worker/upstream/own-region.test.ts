@@ -36,6 +36,11 @@ test("one probe finds the nearest region, and calls beside it don't wait", async
   expect(called).toHaveLength(8);
 });
 
+test("a Worker without replicas has its beacons among the voters", async () => {
+  const PEER = beacons({ eeur: 10 }).env.REPLICA as unknown as NonNullable<EdgeEnv["PEER"]>;
+  expect(await found(new OwnRegion(undefined).find({ PEER }))).toBe("eeur");
+});
+
 test("a probe stays within the jurisdiction", async () => {
   const { env, called } = beacons({ oc: 10, eeur: 100 });
   expect(await found(new OwnRegion("eu").find(env))).toBe("eeur");
