@@ -38,7 +38,7 @@ const ROW_BYTES =
 export interface SqlLogOptions {
   /** A smaller row size, for tests. */
   readonly pieceBytes?: number | undefined;
-  /** Called after entries were inserted. */
+  /** Called after entries were inserted, and after the term or the vote has changed. */
   readonly onWrite?: () => void;
 }
 
@@ -169,14 +169,16 @@ export class SqlLogStore implements LogStore {
     if (snapshot !== undefined) this.#restart(snapshot);
     const before = this.#hardState;
     this.#hardState = hardState ?? before;
+    const isNewTermOrVote =
+      this.#hardState?.term !== before?.term || this.#hardState?.vote !== before?.vote;
     const mustStore =
       snapshot !== undefined ||
-      this.#hardState?.term !== before?.term ||
-      this.#hardState?.vote !== before?.vote ||
+      isNewTermOrVote ||
       // A member that holds a membership change must know, also after a restart, that the previous
       // change is committed. Otherwise it could campaign with a membership that is two changes old.
       entries.some(({ kind }) => kind === "membership");
     if (mustStore) this.storeHardState();
+    if (isNewTermOrVote) this.#onWrite?.();
     const first = entries[0];
     if (first !== undefined) {
       assert(

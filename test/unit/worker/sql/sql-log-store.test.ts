@@ -50,6 +50,20 @@ function append(log: LogStore, entries: Entry[], hardState?: LogWrite["hardState
 }
 
 describe("the stored log", () => {
+  test("tells the fence of a new term or vote, and not of a commit index", () => {
+    let writes = 0;
+    const log = new SqlLogStore(new NodeSql(), { onWrite: () => void (writes += 1) });
+    const counts = [
+      { term: 1, vote: undefined, commit: 0 },
+      { term: 1, vote: "1", commit: 0 },
+      { term: 1, vote: "1", commit: 1 },
+    ].map((hardState) => {
+      append(log, [], hardState);
+      return writes;
+    });
+    expect(counts).toEqual([1, 2, 2]);
+  });
+
   test("stores the commit index with a membership entry, not by itself", () => {
     const sql = new NodeSql();
     const log = new SqlLogStore(sql);
