@@ -11,6 +11,15 @@ import { Page } from "./page.ts";
 import type { SqlValues } from "./sql-values.ts";
 import { consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
 
+/** What an overflow page of SQLite holds, and what a row needs besides its blob to fit a leaf. */
+const OVERFLOW_BYTES = 4092;
+const ROW_OVERHEAD_BYTES = 34;
+/**
+ * SQLite rebalances its B-tree when a row is deleted, but not when one shrinks there. A page that
+ * would leave a larger gap moves to a new row. Without that, splits waste a quarter of a database.
+ */
+const GAP_BYTES_MAX = 1024;
+
 export class PageStore {
   readonly #sql: Sql;
   readonly #table: string;
@@ -47,10 +56,13 @@ export class PageStore {
     return stored;
   }
 
-  /** Stores a page, in the row of the one that it replaces if there is one. Returns its id. */
+  /** Stores a page, usually in the row of the one that it replaces. Returns its id. */
   write(page: Page, replaced: StoredPage | undefined): number {
-    if (replaced?.reference !== undefined) this.#values.remove(replaced.reference);
-    const id = replaced?.id ?? this.#nextId();
+    const keepsRow =
+      replaced !== undefined && localBytes(replaced.page) - localBytes(page) <= GAP_BYTES_MAX;
+    if (replaced !== undefined && !keepsRow) this.remove(replaced);
+    else if (replaced?.reference !== undefined) this.#values.remove(replaced.reference);
+    const id = keepsRow ? replaced.id : this.#nextId();
     const isLarge = page.bytes.length > this.#values.pieceBytes;
     const reference = isLarge ? this.#values.add(page.bytes) : undefined;
     consume(this.#sql.exec(this.#replace, id, reference ?? page.buffer));
@@ -69,4 +81,9 @@ export class PageStore {
     this.#lastId = (this.#lastId ?? numberOfColumn(oneRow(this.#sql.exec(query))["id"])) + 1;
     return this.#lastId;
   }
+}
+
+/** Returns about how much of a page SQLite stores in its B-tree. The rest fills overflow pages. */
+function localBytes({ bytes }: Page): number {
+  return (bytes.length + ROW_OVERHEAD_BYTES) % OVERFLOW_BYTES;
 }
