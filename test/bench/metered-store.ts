@@ -47,7 +47,7 @@ const liveKey = (at: number): string => `live/${String(at).padStart(8, "0")}`;
 interface Call {
   /** `keys` is the number of live keys. */
   run(store: Store<string>, keys: number): Promise<unknown>;
-  /** How many calls in a row give a mean that includes a checkpoint of the journal. */
+  /** How many calls in a row give a mean that includes some checkpoints of a small store. */
   readonly times: number;
   /** For how long afterwards the call still causes work. */
   readonly lastsSeconds?: number;
@@ -60,28 +60,28 @@ export const CALLS = {
   "listing among expired keys": { run: (store) => store.list({ prefix: "expired/" }), times: 20 },
   "overwrite among 20 keys": {
     run: (store) => store.put(`hot/${randomInt(20)}`, VALUE),
-    times: 1000,
+    times: 2000,
   },
   "overwrite at random": {
     run: (store, keys) => store.put(liveKey(randomInt(keys)), VALUE),
-    times: 1000,
+    times: 4000,
   },
   "put with a TTL, and its expiry": {
     run: (store) => store.put(`tenants/0/${randomName()}`, VALUE, { ttl: TTL_SECONDS }),
-    times: 300,
+    times: 1000,
     lastsSeconds: TTL_SECONDS + 1,
   },
   "function with two puts": {
     run: (store) => functionsOf<typeof bank>(store).transfer(randomName(), "bank", 0),
-    times: 300,
+    times: 1000,
   },
   "lock and release": {
     run: async (store) => (await new Mutex(store, "lock").lock()).release(),
-    times: 100,
+    times: 400,
   },
   "job with one write": {
     run: (store) => new JobQueue(store.as(json()), "notes").add({ id: "note" }),
-    times: 100,
+    times: 300,
     lastsSeconds: RECHECK_SECONDS,
   },
 } satisfies Record<string, Call>;
@@ -163,8 +163,10 @@ export class MeteredStore implements AsyncDisposable {
   async awake(name: CallName, { compacts = false } = {}): Promise<Bill> {
     const call: Call = CALLS[name];
     if (compacts) await this.#compact();
-    const bill = await this.#billed(call.times, async () => {
-      for (let done = 0; done < call.times; done += 1) await call.run(this.store, this.#liveKeys);
+    // A large store's checkpoints are up to five times as far apart.
+    const times = call.times * Math.min(Math.ceil(this.#liveKeys / 20_000), 5);
+    const bill = await this.#billed(times, async () => {
+      for (let done = 0; done < times; done += 1) await call.run(this.store, this.#liveKeys);
       await sleep(1000 * (call.lastsSeconds ?? 0));
       if (compacts) await this.#compact();
     });

@@ -1,8 +1,8 @@
 /**
- * Measures the storage engine of a serverless store with 100 000 keys in local workerd, beside that
+ * Measures the storage engine of a serverless store in local workerd, beside that
  * of another checkout if one is given. Both get the load in alternating turns.
  *
- *     npx node test/bench/pages.ts [--other DIR]
+ *     npx node test/bench/pages.ts [--other DIR] [--keys 100000]
  */
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -13,9 +13,15 @@ import { median } from "./compare.ts";
 import { machineLine } from "./report.ts";
 import { BenchWorker, VALUE_BYTES } from "./serverless-worker.ts";
 
-const KEYS = 100_000;
+const { other, keys: KEYS } = readOrExit(() => {
+  const { values } = parseArgs({
+    options: { other: { type: "string" }, keys: { type: "string", default: "100000" } },
+  });
+  if (!/^[1-9]\d*$/.test(values.keys)) throw new Error("--keys must be a positive integer");
+  return { other: values.other, keys: Number(values.keys) };
+}, "pages.ts [--other DIR] [--keys N]");
 const TURNS = 6;
-const WAKES = 15;
+const WAKES = 21;
 const BATCH = 100;
 const VALUE = "v".repeat(VALUE_BYTES);
 
@@ -28,6 +34,8 @@ interface Subject {
   readonly worker: BenchWorker;
   readonly store: Store<string>;
   readonly figures: Map<string, number>;
+  /** The longest response time so far, in milliseconds. */
+  slowest: number;
 }
 
 async function send({ worker }: Subject, init: RequestInit = {}): Promise<void> {
@@ -38,9 +46,10 @@ async function send({ worker }: Subject, init: RequestInit = {}): Promise<void> 
 
 const put = (subject: Subject): Promise<void> => send(subject, { method: "PUT", body: VALUE });
 
+/** The puts of all turns include at least one checkpoint. */
 const WORKLOADS = [
   { name: "get", calls: 200, keys: 1, run: (subject: Subject) => send(subject) },
-  { name: "put", calls: 200, keys: 1, run: put },
+  { name: "put", calls: 650, keys: 1, run: put },
   {
     name: `get in a batch of ${BATCH}`,
     calls: 30,
@@ -62,7 +71,11 @@ async function measureCpu(subjects: readonly Subject[]): Promise<void> {
     for (let turn = 0; turn <= TURNS; turn += 1) {
       for (const subject of subjects) {
         const before = subject.worker.cpuSeconds;
-        for (let call = 0; call < calls; call += 1) await run(subject);
+        for (let call = 0; call < calls; call += 1) {
+          const began = performance.now();
+          await run(subject);
+          if (turn > 0) subject.slowest = Math.max(subject.slowest, performance.now() - began);
+        }
         const share = (1e6 * (subject.worker.cpuSeconds - before)) / (TURNS * calls * keys);
         subject.figures.set(label, turn === 0 ? 0 : (subject.figures.get(label) ?? 0) + share);
       }
@@ -74,19 +87,16 @@ async function measureCpu(subjects: readonly Subject[]): Promise<void> {
 async function measureWakes(subject: Subject): Promise<void> {
   const times: number[] = [];
   for (let wake = 0; wake < WAKES; wake += 1) {
-    for (let count = 0; count < 40; count += 1) await put(subject);
+    for (let count = 0; count < 190; count += 1) await put(subject);
     await subject.worker.evict();
     const began = performance.now();
     await send(subject);
     times.push(performance.now() - began);
   }
   subject.figures.set("first response after an eviction, median ms", median(times));
+  subject.figures.set("the same, slowest ms", Math.max(...times));
 }
 
-const { other } = readOrExit(
-  () => parseArgs({ options: { other: { type: "string" } } }).values,
-  "pages.ts [--other DIR]",
-);
 await using stack = new AsyncDisposableStack();
 const subjects: Subject[] = [];
 for (const checkout of other === undefined ? [{}] : [{}, { root: resolve(other) }]) {
@@ -95,11 +105,12 @@ for (const checkout of other === undefined ? [{}] : [{}, { root: resolve(other) 
   const store = connect({ edge: worker.url, timeoutMilliseconds: 60_000 });
   stack.defer(() => store.close());
   await store.putMany(Array.from({ length: KEYS }, (_, number) => [keyOf(number), VALUE]));
-  subjects.push({ worker, store, figures: new Map() });
+  subjects.push({ worker, store, figures: new Map(), slowest: 0 });
 }
 await measureCpu(subjects);
 for (const subject of subjects) {
   const { worker, store, figures } = subject;
+  figures.set("slowest response, ms", subject.slowest);
   figures.set("database, MB", (await store.status()).dbSize / 1e6);
   figures.set("the isolate's memory, MB", (await worker.isolateBytes()) / 1e6);
   store.close();

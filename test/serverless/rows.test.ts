@@ -108,7 +108,19 @@ test("a large store is cheap to load, to overwrite at random, and to page throug
   const { rowsWritten } = await billOf(() => store.putMany(entries));
   expect(rowsWritten / MANY).toBeLessThanOrEqual(0.1);
   const randomKey = (): string => numbered("k/", prng.below(MANY));
-  expect(await rowsOfOverwrite(600, randomKey)).toBeLessThanOrEqual(3.5);
+  // The mean needs several checkpoints, so the puts are batched. Alone, each has a journal row.
+  const [batches, batch] = [200, 100];
+  await compact();
+  const overwrites = await billOf(async () => {
+    for (let each = 0; each < batches; each += 1) {
+      const keys = new Set<string>();
+      while (keys.size < batch) keys.add(randomKey());
+      await store.putMany([...keys].map((key) => [key, VALUE]));
+    }
+    await compact();
+  });
+  // With its call, that is $2.50 a million.
+  expect(1 + (overwrites.rowsWritten - batches) / (batches * batch)).toBeLessThanOrEqual(2.35);
   const page = async (): Promise<void> => {
     expect((await store.list({ prefix: "k/" }, { limit: 10 })).count).toBe(MANY);
   };

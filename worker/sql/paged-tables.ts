@@ -37,9 +37,9 @@ export interface PageLimits {
   readonly pageBytes: number;
   /** The most bytes of a large value in one row, which holds 2 MB. */
   readonly pieceBytes: number;
-  /** A checkpoint is made once this many rows have changed. Each may rewrite a page. */
+  /** A checkpoint is made once this many rows have changed, times `checkpointScale`. */
   readonly checkpointRows: number;
-  /** It is also made once this many bytes were written or freed. A start replays up to that much. */
+  /** It is also made once this many bytes were written or freed, times the same factor. */
   readonly checkpointBytes: number;
 }
 
@@ -49,6 +49,17 @@ export const PAGE_LIMITS: PageLimits = {
   checkpointRows: 1536,
   checkpointBytes: 256 * 1024,
 };
+
+/**
+ * Returns the factor for both limits of a checkpoint, if the table `key` fills this many pages.
+ * Scattered changes share page writes only if they are about as many as the pages, so the factor
+ * rises with the store. Its maximum bounds the memory, the replay at a start, and the journal's
+ * largest row. In a much larger store they share nothing, and a large checkpoint would only block
+ * for longer, so the factor falls again.
+ */
+function checkpointScale(pages: number): number {
+  return Math.max(1, Math.min(pages / 256, 5, 16_384 / pages));
+}
 
 /** The names of a generation's tables. */
 export const PAGED_TABLES = ["journal", "pages", "values"] as const;
@@ -69,10 +80,14 @@ export class PagedTables implements Generation {
   readonly #trees: Record<Table, PageTree>;
   readonly #sizes = byTable(() => ({ rows: 0, bytes: 0 }));
   #overlay = new Overlay();
+  /** The distinct rows of the overlay. Each may rewrite a page. */
+  #changedRows = 0;
   /** The bytes of the keys and cells that were written to the overlay. */
   #writtenBytes = 0;
   /** How much the next checkpoint will add to the pages. It may be negative. */
   #pendingBytes = 0;
+  /** Whether the overlay has reached a limit. It stays true until the checkpoint. */
+  #isLarge = false;
   /** The changes that the journal lacks. They aren't collected once the overlay is large. */
   #changes: (readonly [Table, ...Row])[] = [];
 
@@ -113,13 +128,11 @@ export class PagedTables implements Generation {
   }
 
   get isCheckpointDue(): boolean {
-    return this.#isLarge || -this.#pendingBytes >= this.#limits.checkpointBytes;
+    return this.#isLarge || -this.#pendingBytes >= this.#scale * this.#limits.checkpointBytes;
   }
 
-  /** Once this is true, it stays true until the checkpoint. */
-  get #isLarge(): boolean {
-    const { checkpointRows, checkpointBytes } = this.#limits;
-    return this.#overlay.rows >= checkpointRows || this.#writtenBytes >= checkpointBytes;
+  get #scale(): number {
+    return checkpointScale(this.#sizes.key.bytes / this.#limits.pageBytes);
   }
 
   isSuperseded(): boolean {
@@ -196,6 +209,8 @@ export class PagedTables implements Generation {
     this.index = index;
     this.#overlay = new Overlay();
     this.#changes = [];
+    this.#isLarge = false;
+    this.#changedRows = 0;
     this.#writtenBytes = 0;
     this.#pendingBytes = 0;
     this.#writeState();
@@ -232,11 +247,17 @@ export class PagedTables implements Generation {
 
   #change(table: Table, key: Bytes, cell: Bytes): void {
     this.#enter(table, key, cell);
+    const { checkpointRows, checkpointBytes } = this.#limits;
+    const fill = Math.max(this.#changedRows / checkpointRows, this.#writtenBytes / checkpointBytes);
+    this.#isLarge ||= fill >= this.#scale;
     if (!this.#isLarge) this.#changes.push([table, key, cell]);
   }
 
   #enter(table: Table, key: Bytes, cell: Bytes): void {
-    this.#overlay.put(table, key, cell);
+    const rows = this.#overlay.maps[table];
+    const before = rows.size;
+    rows.set(key, cell);
+    this.#changedRows += rows.size - before;
     this.#writtenBytes += key.length + cell.length;
   }
 

@@ -182,7 +182,8 @@ test.each(seeds)("pages hold what rows hold, across restarts (seed %i)", (seed) 
   });
   engine.backend.apply(history.index, (writer) => {
     for (const { table, key } of rows) writer.delete(table, key);
-    for (let count = 0; count < 400; count += 1) writer.put("meta", utf8("last"), EMPTY);
+    // These writes fill the journal, and leave one row.
+    for (let count = 0; count < 25_000; count += 1) writer.put("meta", utf8("last"), EMPTY);
   });
   const counts =
     "SELECT (SELECT count(*) FROM g1_pages) AS pages, count(*) AS large FROM g1_values";

@@ -5,7 +5,7 @@ import { createStore } from "../../../../shared/mvcc/mvcc-store.ts";
 import { backendConformance } from "../../backend/conformance/conformance.ts";
 import { SqlBackend } from "../../../../worker/sql/sql-backend.ts";
 import type { Sql } from "../../../../worker/sql/sql.ts";
-import type { PageLimits } from "../../../../worker/sql/paged-tables.ts";
+import { PagedTables, type PageLimits } from "../../../../worker/sql/paged-tables.ts";
 import { NodeSql } from "../../../support/disks/node-sql.ts";
 import { NO_ROOM, SMALL_PAGES, withRowLayout } from "./support.ts";
 
@@ -107,6 +107,44 @@ test("a value of 1 KiB takes less than 1.5 KB, and overwriting or deleting it fr
   });
   // Only the journal's table may have grown.
   expect(sql.databaseSize).toBeLessThanOrEqual(empty + 4096);
+});
+
+test.each([
+  { change: "split", valueBytes: 120 },
+  { change: "grow into an overflow page", valueBytes: 60 },
+])("pages that $change leave little unused space in the database", ({ valueBytes }) => {
+  const sql = new NodeSql();
+  const backend = new SqlBackend(sql);
+  const fill = (step: number, suffix: string, bytes: number): void =>
+    backend.apply(1, (writer) => {
+      for (let each = 0; each < 20_000; each += step) {
+        writer.put("key", utf8(`${100_000 + each}/${suffix}`), new Uint8Array(bytes));
+      }
+    });
+  fill(1, "", 120);
+  fill(1, "", valueBytes);
+  fill(5, "added", 120);
+  expect(sql.databaseSize / backend.sizeOf("key").bytes).toBeLessThan(1.25);
+});
+
+test.each([
+  { pages: 10, rows: 40 },
+  { pages: 512, rows: 80 },
+  { pages: 2000, rows: 200 },
+  { pages: 20_000, rows: 40 },
+])("a store of $pages pages makes a checkpoint after $rows distinct rows", ({ pages, rows }) => {
+  const sql = new NodeSql();
+  const limits = { ...SMALL_PAGES, pieceBytes: 1e6 };
+  const tables = PagedTables.create(sql, 1, limits);
+  tables.put("key", utf8("k"), new Uint8Array(pages * limits.pageBytes - 1));
+  tables.checkpoint(1);
+  let changed = 1;
+  for (; changed < 1000; changed += 1) {
+    tables.put("meta", utf8("hot"), EMPTY);
+    if (tables.isCheckpointDue) break;
+    tables.put("dedup", Uint8Array.of(changed), EMPTY);
+  }
+  expect(changed).toBe(rows);
 });
 
 test("a newer layout is refused", () => {
