@@ -76,9 +76,11 @@ afterAll(async () => {
 
 test("a quiet store gets POSTs, and they make its tree grow", async () => {
   const read = () => counted(() => post("kv/range", key("first")));
-  expect(await read()).toMatchObject({ posts: 1, relayed: 0, rows: 0 });
+  // A fence row would be there at every attempt, unlike a row of the store's background work.
+  const patience = { timeout: 20_000, interval: 500 };
+  await expect.poll(read, patience).toMatchObject({ posts: 1, relayed: 0, rows: 0 });
   for (let count = 0; count < DIRECT_CALLS; count += 1) await post("kv/range", key("first"));
-  await expect.poll(read).toMatchObject({ posts: 0, groups: 1, relayed: 1, rows: 0 });
+  await expect.poll(read, patience).toMatchObject({ posts: 0, groups: 1, relayed: 1, rows: 0 });
 });
 
 test("equal puts share the voter's events, and each gets its own revision", async () => {

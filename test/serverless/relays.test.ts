@@ -9,10 +9,14 @@ import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 const ENTRY = join(import.meta.dirname, "..", "worker", "crowd-app.ts");
 const SIZER = "worker/objects/relay/tree-sizer.ts";
 const CALLERS = 200;
+const BURST_CALLS = 100;
+const INTERVAL_MILLISECONDS = 20;
 
 /** The tree grows with the number of calls, and not with their rate, which depends on the machine. */
 const BY_COUNT: readonly Edit[] = [
   { file: SIZER, find: "WINDOW_MILLISECONDS = 1000", replace: "WINDOW_MILLISECONDS = 1e9" },
+  { file: SIZER, find: "BURST_MILLISECONDS = 200", replace: "BURST_MILLISECONDS = 1e9" },
+  { file: SIZER, find: "BURST_IN_FLIGHT = 32", replace: "BURST_IN_FLIGHT = 1" },
   { file: SIZER, find: "LEAF_CALLS = 500", replace: "LEAF_CALLS = 2000" },
 ];
 
@@ -47,21 +51,27 @@ async function eventsOf(work: () => Promise<unknown>): Promise<{ voter: number; 
   return { voter: sum("quorate/0@eu "), relays: sum("relay:quorate/0@eu:") };
 }
 
-test("a quiet store has no relays", async () => {
-  expect(await eventsOf(() => increments(10, 10))).toEqual({ voter: 100, relays: 0 });
+test("a quiet store's calls pass no relay", async () => {
+  expect(await eventsOf(() => increments(8, 10))).toEqual({ voter: 80, relays: 0 });
 });
 
-test(
-  "3000 calls of 200 callers are a small fraction of that at the voter",
+test.for([
+  // Each caller has a call in flight when the first response tells of the tree.
+  { store: "a quiet store", directMax: CALLERS + BURST_CALLS - 80 },
+  { store: "a store with a tree", directMax: 0 },
+])(
+  "3000 calls of 200 callers reach the voter of $store in batches",
   { timeout: 180_000 },
-  async () => {
-    await increments(CALLERS, 3);
-    const before = await counter();
+  async ({ directMax }) => {
+    const [before, began] = [await counter(), performance.now()];
     const events = await eventsOf(() => increments(CALLERS, 15));
+    const intervals = (performance.now() - began) / INTERVAL_MILLISECONDS;
+    const direct = (await edge.platform.report()).attempts["quorate/0@eu link"] ?? 0;
     expect(await counter()).toBe(before + 3000);
-    expect(events.relays).toBeGreaterThanOrEqual(3000);
-    // A batch leaves every 20 ms, so a slow machine fills it less.
-    expect(events.voter).toBeLessThanOrEqual(600);
+    expect(direct).toBeLessThanOrEqual(directMax);
+    expect(events.relays).toBeGreaterThanOrEqual(3000 - direct);
+    // One batch leaves in each interval, so a slow machine fills it less.
+    expect(events.voter - direct).toBeLessThanOrEqual(1 + intervals);
   },
 );
 

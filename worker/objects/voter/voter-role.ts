@@ -101,8 +101,7 @@ export class VoterRole extends Role {
   override async link(batch: Bytes): Promise<LinkResult | undefined> {
     this.#depth.calledByEdge();
     const node = this.#nodeForCall();
-    if (node !== undefined) this.#tree.count(1, 0);
-    const replies = node && (await serveCall(node, batch));
+    const replies = node && (await this.#tree.countDirect(serveCall(node, batch)));
     return replies && [replies, this.#voter?.listed, this.#tree.width];
   }
 
@@ -159,11 +158,11 @@ export class VoterRole extends Role {
 
   /** A call that could travel through relays counts toward their tree, and learns its width. */
   async #serveRoute(node: PeerNode, request: Request, route: string): Promise<Response> {
-    const isCounted = httpKindOf(route) !== undefined && !wantsSocket(request);
-    if (isCounted) this.#tree.count(1, 0);
-    const response = await serveObjectRoute(node, request, route, this.#parts.room);
+    const served = serveObjectRoute(node, request, route, this.#parts.room);
+    if (httpKindOf(route) === undefined || wantsSocket(request)) return served;
+    const response = await this.#tree.countDirect(served);
     const { width } = this.#tree;
-    if (isCounted && width !== undefined) response.headers.set(WIDTH_HEADER, `${width}`);
+    if (width !== undefined) response.headers.set(WIDTH_HEADER, `${width}`);
     return response;
   }
 

@@ -126,7 +126,7 @@ describe("the tree's width", () => {
       await clock.settle();
       return sizer.width;
     };
-    return { after, placed };
+    return { after, placed, clock, sizer };
   }
 
   test("is 0 up to 400 calls a second, grows at once, and shrinks within half a minute", async () => {
@@ -134,6 +134,33 @@ describe("the tree's width", () => {
     expect([await after(5, 400), placed]).toEqual([0, []]);
     expect([await after(1, 401), await after(1, 8000), placed.length]).toEqual([1, 16, 30]);
     expect([await after(14, 10), await after(16, 10)]).toEqual([16, 0]);
+  });
+
+  /** Returns the widths that calls are told, which come at this interval and each take this long. */
+  async function widthsOf(calls: number, { interval = 1, takes = 1 }, { clock, sizer } = start()) {
+    const widths: number[] = [];
+    for (let call = 0; call < calls; call += 1) {
+      void sizer.countDirect(new Promise<void>((resolve) => clock.schedule(takes, resolve)));
+      widths.push(sizer.width ?? 0);
+      await clock.advance(interval);
+    }
+    return widths;
+  }
+
+  test("is 1 from a burst's 101st call on, with no wait for the relay, and 0 a second later", async () => {
+    const started = start();
+    await started.after(4, 10);
+    const widths = await widthsOf(150, { takes: 50 }, started);
+    expect([widths.lastIndexOf(0), widths.indexOf(1), await started.after(1, 10)]).toEqual([
+      99, 100, 0,
+    ]);
+  });
+
+  test.each([
+    ["a few fast callers make 400 calls", 400, { interval: 1, takes: 8 }],
+    ["400 slow calls come in each second", 2000, { interval: 2.5, takes: 500 }],
+  ])("stays 0 while %s", async (_, calls, pace) => {
+    expect(new Set(await widthsOf(calls, pace))).toEqual(new Set([0]));
   });
 
   test("leaves several voters a level's depth for their own calls", async () => {
