@@ -1,7 +1,7 @@
 /** Validates the options of a new named store, and fills in the Worker's defaults. */
-import { RpcError } from "../../shared/api/errors.ts";
 import { storeNameFault } from "../../shared/api/stores.ts";
 import type { ForkSource, StoreOptions } from "../../shared/api/stores.ts";
+import { invalid } from "../../shared/sdk/client/arguments.ts";
 import { missingBucketFault } from "../settings/backup-settings.ts";
 import { JURISDICTION_NAMES, regionsFault } from "../settings/location.ts";
 import type { StoreSpec } from "../cluster/store-entry.ts";
@@ -75,8 +75,4 @@ export function checkInteger(name: string, value: unknown, min: number, max: num
   if (value === undefined) return;
   if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return;
   throw invalid(`${name} must be a whole number from ${min} to ${max}`);
-}
-
-function invalid(text: string): RpcError {
-  return new RpcError("invalidArgument", text);
 }
