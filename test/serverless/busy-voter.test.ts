@@ -14,6 +14,7 @@ const BY_COUNT = [
   ...edits("worker/objects/relay/tree-sizer.ts", {
     "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e15",
     "DIRECT_CALLS_MAX = 400": "DIRECT_CALLS_MAX = 50",
+    "LEAF_CALLS = 500": "LEAF_CALLS = 50",
   }),
   ...edits("worker/host/occupancy.ts", {
     "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e15",

@@ -24,6 +24,11 @@ export interface RelayPlace {
   readonly index: number;
 }
 
+/** Whether a voter with such a tree is busy. A short burst gets a single relay, and doesn't count. */
+export function isBusyAt(width: number | undefined): boolean {
+  return width !== undefined && width > 1;
+}
+
 /** Returns the number of relays between the edge and the voter. */
 export function levelsOf(width: number): number {
   let levels = 0;

@@ -11,6 +11,7 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Endpoint } from "../../shared/sdk/client/platform.ts";
+import { isBusyAt } from "../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../cluster/voter-control.ts";
@@ -145,7 +146,7 @@ export class VoterRing implements Members {
     const route = this.#routeTo(number);
     // A busy voter that has restarted couldn't bear a lookup and a POST from every isolate.
     if (this.#failures >= this.count && route.width === 0) return undefined;
-    const near = this.#regional?.read({ batch, tenant }, { isBusy: route.width > 0 });
+    const near = this.#regional?.read({ batch, tenant }, { isBusy: isBusyAt(route.width) });
     return (near && (await near)) ?? route.send({ batch, tenant });
   }
 

@@ -11,7 +11,7 @@ import type { CallGroup, GroupPart, VoterNews } from "../../cluster/call-group.t
 import { httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { routeOf } from "../../cluster/object-url.ts";
 import { fullResponse, TIERS_HEADER } from "../../cluster/regional-tiers.ts";
-import { levelsOf, type RelayPlace } from "../../cluster/relay-tree.ts";
+import { isBusyAt, levelsOf, type RelayPlace } from "../../cluster/relay-tree.ts";
 import { addressOf, type VoterAddress } from "../../cluster/roster.ts";
 import { withDeadline } from "../../cluster/timers.ts";
 import type { ControlCall, LinkResult } from "../../cluster/voter-control.ts";
@@ -148,7 +148,7 @@ export class VoterRole extends Role {
 
   #serve(node: PeerNode, request: Request): Promise<Response> | Response {
     const { links, room } = this.#parts;
-    const isFull = (): boolean => links.occupancy.isFull || (this.#tree.width ?? 0) > 0;
+    const isFull = (): boolean => links.occupancy.isFull || isBusyAt(this.#tree.width);
     if (request.headers.has(TIERS_HEADER) && isFull()) return fullResponse();
     const route = routeOf(request);
     if (route !== undefined)
