@@ -327,8 +327,9 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
       this.#duplicates = response.fragment ? 0 : (this.#partial?.count ?? 0);
       // Pin the start, so that a reconnect before the first event loses nothing.
       if (this.#next === 0) this.#next = response.header.revision + 1;
+      const first = this.#next;
       // Wait for the rest of the batch: a compacted start revision is reported right after this.
-      queueMicrotask(() => this.#settleReady(this.#next));
+      queueMicrotask(() => this.#settleReady(first));
       this.#cancelTimeout();
       this.#cancelOutage?.();
       this.#cancelOutage = undefined;

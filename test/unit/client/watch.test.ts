@@ -134,6 +134,12 @@ test("a slow reader pauses the watch, and then gets every event", async () => {
   );
 });
 
+test("is ready with its first revision, although its history arrives in the same batch", async () => {
+  const { revision: fromRevision } = await store.put("k", "one");
+  await store.put("k", "two");
+  expect(await store.watch("k", { fromRevision }).ready).toBe(fromRevision);
+});
+
 test("previous values count toward the buffer limit", async () => {
   const value = "x".repeat(1000);
   await store.put("k", value);
