@@ -1,7 +1,8 @@
 /**
  * The watch registry of a window. A watcher that needs a revision below the window's floor gets it from a
  * watch at the source, and returns to the window as soon as that has its next revision. Its client notices
- * nothing, and only the source can tell it that a revision was compacted.
+ * nothing, and only the source can tell it that a revision was compacted. No watcher gets ahead of the
+ * window, or a later progress notification would make its client resume too early.
  *
  * Watchers of the same events that wait together share one such watch, from the earliest of their
  * revisions. So a crowd that resumes after an outage is a few watches at the source.
@@ -187,11 +188,13 @@ export class CatchUps implements WatchRegistry {
     }
     // Progress says nothing while a revision is incomplete.
     if (created || (events.length === 0 && catchUp.next.number > 0)) return;
+    const last = events.at(-1)?.kv.modRevision ?? header.revision;
+    const { revision } = this.#window;
     const batch: WatchBatch = {
-      events,
-      isPartial: fragment,
-      headerRevision: header.revision,
-      lastRevision: events.at(-1)?.kv.modRevision ?? header.revision,
+      events: last > revision ? events.filter(({ kv }) => kv.modRevision <= revision) : events,
+      isPartial: fragment && last <= revision,
+      headerRevision: Math.min(header.revision, revision),
+      lastRevision: Math.min(last, revision),
       encoded: new Map(),
     };
     const from = catchUp.next;

@@ -45,10 +45,10 @@ export abstract class Follower<
   readonly consensus = { leaderlessMilliseconds: (): number => 0 };
   protected readonly feed: ReplicaFeed;
   protected readonly openStreams: OpenStreams;
+  protected readonly points: ReadPoints;
   protected streams: WatchStreams;
   readonly #options: FollowerOptions;
   readonly #fed: FedState;
-  readonly #points: ReadPoints;
   #cancelTick: (() => void) | undefined;
 
   constructor(options: FollowerOptions, { store, fed, progressMilliseconds }: Followed<Store>) {
@@ -73,7 +73,7 @@ export abstract class Follower<
         advanced: (toHistory) => {
           if (toHistory) this.streams.catchUpSoon();
           else this.streams.applied();
-          this.#points.reached();
+          this.points.reached();
         },
         following: () => this.feedChanged(true),
         ended: () => this.feedChanged(false),
@@ -89,7 +89,7 @@ export abstract class Follower<
       wentBack: (confirmed: number, seen: number) =>
         this.feed.lose(`the cluster is at revision ${confirmed}, and was at ${seen}`),
     };
-    this.#points = new ReadPoints(host, source, () => store.revision);
+    this.points = new ReadPoints(host, source, () => store.revision);
   }
 
   /** The ID of the source cluster. It is undefined until the state is loaded, when no client can be served. */
@@ -103,7 +103,7 @@ export abstract class Follower<
 
   /** An upper bound of the state's staleness in milliseconds; undefined if unknown. */
   get ageMilliseconds(): number | undefined {
-    return this.#points.ageMilliseconds();
+    return this.points.ageMilliseconds();
   }
 
   /** Follows the cluster until `stop`. */
@@ -129,7 +129,7 @@ export abstract class Follower<
     owner: ConfirmationOwner,
     { timeoutMilliseconds = READ_MILLISECONDS }: CallContext,
   ): void {
-    this.#points.join(owner, Math.min(timeoutMilliseconds, READ_MILLISECONDS));
+    this.points.join(owner, Math.min(timeoutMilliseconds, READ_MILLISECONDS));
   }
 
   /** Whether the state meets a read's bounds without a round. */
@@ -152,13 +152,13 @@ export abstract class Follower<
   }
 
   protected feedChanged(isFollowing: boolean): void {
-    if (isFollowing) this.#points.flushSoon();
+    if (isFollowing) this.points.flushSoon();
   }
 
   /** See `FeedListener.replaced`. */
   protected replaced(compacted: boolean): void {
     this.state.generation += 1;
-    this.#points.failAll();
+    this.points.failAll();
     if (compacted) return this.streams.catchUpSoon();
     // End all watches so that they restart, here or at the members, which may have what they need.
     const former = this.streams;
@@ -168,7 +168,7 @@ export abstract class Follower<
 
   protected broken(error: unknown): void {
     this.stop();
-    this.#points.failAll();
+    this.points.failAll();
     this.streams.stop();
     this.#options.fatal(error);
   }
@@ -176,7 +176,7 @@ export abstract class Follower<
   /** Runs a round without a read, to check the connection and refresh the age. */
   #prove(): void {
     const nobody = { confirmed: (): void => undefined, failed: (): void => undefined };
-    this.#points.join(nobody, this.#options.timing.silenceMillisecondsMax);
+    this.points.join(nobody, this.#options.timing.silenceMillisecondsMax);
   }
 
   #tickLater(): void {

@@ -97,6 +97,7 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
 
   override stop(): void {
     super.stop();
+    this.points.failAll();
     this.#cancelOutage?.();
     this.#change.resolve(false);
   }
@@ -109,7 +110,8 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     if (!isFollowing) return this.#endAfterOutage();
     this.#cancelOutage?.();
     this.#cancelOutage = undefined;
-    // The window may have skipped ahead.
+    // The window may have skipped ahead, past watchers and to the revision of a round.
+    this.points.reached();
     this.streams.catchUpSoon();
   }
 

@@ -57,6 +57,7 @@ export const SLOW_UNIT_FILES: readonly string[] = [
   "test/unit/peer/proto/decode.test.ts",
   "test/unit/mvcc/key-filter.test.ts",
   "test/unit/peer/state/steps.test.ts",
+  "test/unit/replica/window-history.test.ts",
 ];
 
 /**

@@ -36,6 +36,10 @@ export class ScriptedCluster {
   isDown = false;
   /** Watch responses are kept until `release`. */
   isHeld = false;
+  /** Chooses the watches that `isHeld` applies to. */
+  holds: (create: WatchCreate) => boolean = () => true;
+  /** The requests of all watches ever opened. */
+  readonly creates: WatchCreate[] = [];
   /** The most events in one response. More are sent as fragments. */
   fragmentEvents = Infinity;
   /** False for a member that ignores a watch's `afterKey`. */
@@ -122,6 +126,7 @@ interface OpenWatch {
   readonly listener: WatchListener;
   watcher: Watcher | undefined;
   held: LinkWatchResponse[];
+  isClosed?: boolean;
 }
 
 class ScriptedLink implements Caller {
@@ -178,6 +183,7 @@ class ScriptedLink implements Caller {
     const { store } = this.#cluster;
     const open: OpenWatch = { create, listener, watcher: undefined, held: [] };
     this.#watches.add(open);
+    this.#cluster.creates.push(create);
     const { afterKey, startRevision } = create;
     const resumes = afterKey !== undefined && this.#cluster.resumesWithin;
     const startSub = resumes ? store.watches.subAfter(afterKey, startRevision) : undefined;
@@ -202,6 +208,7 @@ class ScriptedLink implements Caller {
     return {
       close: () => {
         open.watcher?.cancel();
+        open.isClosed = true;
         this.#watches.delete(open);
       },
       progress: () => this.#progress(open),
@@ -212,7 +219,7 @@ class ScriptedLink implements Caller {
     for (const open of this.#watches) {
       const { held } = open;
       open.held = [];
-      for (const response of held) open.listener.response(response);
+      for (const response of held) if (open.isClosed !== true) open.listener.response(response);
     }
   }
 
@@ -253,17 +260,28 @@ class ScriptedLink implements Caller {
   }
 
   #deliver(open: OpenWatch, batch: WatchBatch): boolean {
-    const events = batch.events.map((event) => ({ ...event, previous: undefined }));
-    const size = Math.min(this.#cluster.fragmentEvents, events.length);
-    for (let first = 0; first < events.length; first += size) {
-      const fragment = first + size < events.length;
-      this.#send(open, { events: events.slice(first, first + size), fragment });
+    const { store, fragmentEvents: size } = this.#cluster;
+    const { previousKv, resumable } = open.create;
+    const all = batch.events.map(({ type, kv }) => {
+      const previous = previousKv ? store.watches.previous(kv.key, kv.modRevision) : undefined;
+      return { type, kv, previous };
+    });
+    // A resumable watch's fragments are within one revision.
+    const isSplit = resumable === true && all.length > size;
+    const revisions = [...new Set(all.map(({ kv }) => kv.modRevision))];
+    const eventsAt = (revision: number) => all.filter(({ kv }) => kv.modRevision === revision);
+    const runs = isSplit ? revisions.map(eventsAt) : [all];
+    for (const events of runs) {
+      for (let first = 0; first < events.length; first += size) {
+        const fragment = first + size < events.length;
+        this.#send(open, { events: events.slice(first, first + size), fragment });
+      }
     }
     return true;
   }
 
   #send(open: OpenWatch, fields: Partial<LinkWatchResponse>): void {
-    const { store, raftTerm, bend, isHeld } = this.#cluster;
+    const { store, raftTerm, bend, isHeld, holds } = this.#cluster;
     const response: LinkWatchResponse = {
       header: { revision: store.revision, raftTerm },
       watchId: 0n,
@@ -276,7 +294,7 @@ class ScriptedLink implements Caller {
       ...fields,
     };
     for (const each of bend(response)) {
-      if (isHeld) open.held.push(each);
+      if (isHeld && holds(open.create)) open.held.push(each);
       else open.listener.response(each);
     }
   }
