@@ -4,7 +4,14 @@ import { mutantNamed } from "./mutants.ts";
 import type { SimulationOptions } from "./simulation.ts";
 
 /** The values of `--serverless`. */
-export const PROTOCOLS = ["rosters", "controller", "restore", "functions", "relays"] as const;
+export const PROTOCOLS = [
+  "rosters",
+  "controller",
+  "restore",
+  "functions",
+  "relays",
+  "regions",
+] as const;
 
 export type Protocol = (typeof PROTOCOLS)[number];
 

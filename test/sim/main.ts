@@ -24,7 +24,7 @@ Runs whole clusters in a simulated world, with faults, and checks what their cli
   --memberSet N    scenario N of a member set's start
   --elections 1    contested elections, in which voters crash after each vote
   --sleep 1        a store that sleeps and is evicted, with sparse requests
-  --serverless rosters|controller|restore|functions|relays
+  --serverless rosters|controller|restore|functions|relays|regions
                    the Worker and its Durable Objects, in one of their protocols
 `;
 const PROGRESS_MILLISECONDS = 5000;

@@ -10,6 +10,18 @@ const PROTOCOLS: readonly (readonly [Protocol, number, readonly string[]])[] = [
   ["restore", 12, ["restores", "failedRestores"]],
   ["functions", 4, ["failedCalls", "laterAttempts"]],
   ["relays", 3, ["relayedCalls", "innerCalls", "laterParts"]],
+  [
+    "regions",
+    4,
+    [
+      "relayedEvents",
+      "relayedGets",
+      "groupedGets",
+      "trunkFeeds",
+      "watchesFromNow",
+      "compactedWatches",
+    ],
+  ],
 ];
 
 test.for(PROTOCOLS)("%s: the rules hold under faults", async ([serverless, length, figures]) => {

@@ -5,6 +5,7 @@
 import { ProgramProcess } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import type { ObjectStorage, StorageUser } from "./object-storage.ts";
+import type { SimSocket } from "./sockets.ts";
 
 /** How long a superseded instance that never writes runs on. */
 const SUPERSEDED_MILLISECONDS = 20_000;
@@ -13,6 +14,9 @@ const SUPERSEDED_MILLISECONDS = 20_000;
 export type Settled = { readonly value: unknown } | { readonly error: Error };
 
 export class Isolate extends ProgramProcess {
+  /** The ends of sockets that it has had. */
+  readonly sockets = new Set<SimSocket>();
+  readonly pendingTimers = new Set<object>();
   /** The replies that it owes. They fail if it is killed. */
   readonly #replies = new Set<(settled: Settled) => void>();
 
@@ -23,6 +27,22 @@ export class Isolate extends ProgramProcess {
   /** On Workers, `performance.now()` is `Date.now()`. */
   override now(): number {
     return this.wallClock();
+  }
+
+  override after(milliseconds: number, run: () => void): () => void {
+    const cancel = super.after(milliseconds, () => {
+      this.pendingTimers.delete(cancel);
+      run();
+    });
+    this.pendingTimers.add(cancel);
+    return () => {
+      this.pendingTimers.delete(cancel);
+      cancel();
+    };
+  }
+
+  get openSockets(): SimSocket[] {
+    return [...this.sockets].filter(({ isOpen }) => isOpen);
   }
 
   /** Lets something leave the isolate. */

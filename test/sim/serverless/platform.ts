@@ -13,7 +13,7 @@ import { SimObject, type ObjectHost } from "./sim-object.ts";
 import type { SimSocket } from "./sockets.ts";
 import { worker, type ObjectMethods } from "./worker-module.ts";
 
-const SECRET = "the secret of the simulated edge";
+export const SECRET = "the secret of the simulated edge";
 
 /** A call of an object's method. */
 export interface Call {
@@ -171,7 +171,10 @@ export class Platform implements ObjectHost {
     signal?.throwIfAborted();
     const response = await new Promise<Message>((resolve, reject) => {
       signal?.addEventListener("abort", () => reject(signal.reason as Error));
-      (this.#call(stub, "fetch", [request]) as Promise<Message>).then(resolve, reject);
+      (this.#call(stub, "fetch", [request]) as Promise<Message>).then((message) => {
+        if (signal?.aborted === true) message.webSocket?.cut();
+        resolve(message);
+      }, reject);
     });
     const { webSocket } = response;
     webSocket?.attach(this.world, stub.from);
@@ -209,7 +212,7 @@ export class Platform implements ObjectHost {
 
   #send(stub: Stub, call: Call, settle: (settled: Settled) => void): void {
     const { world } = this;
-    const { from, to, label } = call;
+    const { from, to, method, label } = call;
     const lost = {
       error: Object.assign(new Error("Network connection lost."), { retryable: true }),
     };
@@ -221,6 +224,10 @@ export class Platform implements ObjectHost {
         const outcome = response.isLost === true ? lost : settled;
         if ("error" in outcome) world.note(`${from.name} < ${to.name} ${label}: ${outcome.error}`);
         this.inFlight.delete(call);
+        // A socket that its caller never gets is broken.
+        if (method === "fetch" && "value" in settled && (outcome === lost || !from.alive)) {
+          (settled.value as Message).webSocket?.cut();
+        }
         settle(outcome);
       });
     };
@@ -252,9 +259,11 @@ export class Edge {
   fetch(method: string, path: string, body?: string | Uint8Array): Promise<Response> {
     const headers = { authorization: `Bearer ${SECRET}`, "content-type": "application/json" };
     const init = { method, headers, ...(body !== undefined && { body }) };
-    return this.#run(() =>
-      worker.default.fetch(new Request(`http://localhost${path}`, init), this.#env),
-    );
+    return this.serve(new Request(`http://localhost${path}`, init));
+  }
+
+  serve(request: Request): Promise<Response> {
+    return this.#run(() => worker.default.fetch(request, this.#env));
   }
 
   /** Runs Worker code that uses `openStore`, for the named store or the default one. */

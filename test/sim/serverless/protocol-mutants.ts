@@ -1,4 +1,4 @@
-/** One mutant for each rule of rosters and witnesses, of the controller, the restore, functions, jobs and relays. */
+/** One mutant for each rule of rosters, the controller, the restore, functions, jobs and both kinds of relays. */
 import type { Protocol } from "../command-line.ts";
 import type { Edit, Mutant } from "../mutants.ts";
 
@@ -13,6 +13,9 @@ const RUNNER = "shared/sdk/client/functions/runner.ts";
 const JOB_ALARM = "worker/objects/functions/job-alarm.ts";
 const RELAY_CORE = "worker/objects/relay/relay-core.ts";
 const TREE_SIZER = "worker/objects/relay/tree-sizer.ts";
+const EVENT_WINDOW = "shared/replica/event-window.ts";
+const CATCH_UPS = "shared/replica/catch-ups.ts";
+const WINDOW_REPLICA = "shared/replica/window-replica.ts";
 
 function mutantsOf(serverless: Protocol) {
   return (name: string, seedsFrom: number, breaks: string, ...edits: Edit[]): Mutant => {
@@ -25,6 +28,7 @@ const controller = mutantsOf("controller");
 const restore = mutantsOf("restore");
 const functions = mutantsOf("functions");
 const relays = mutantsOf("relays");
+const regions = mutantsOf("regions");
 
 export const SERVERLESS_MUTANTS: readonly Mutant[] = [
   rosters("founderIgnoresRival", 6, "a founder goes on although a witness has another cluster", {
@@ -184,5 +188,47 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     file: TREE_SIZER,
     find: "Math.min(this.#wanted, widthWithin(this.#placed))",
     replace: "this.#wanted",
+  }),
+
+  regions("evictionKeepsFloor", 1, "a window evicts a revision, and still claims to have it", {
+    file: EVENT_WINDOW,
+    find: "this.#events -= changes.length;\n    this.watchFloor = revision + 1;",
+    replace: "this.#events -= changes.length;",
+  }),
+  regions("windowForgetsPrevious", 3, "a window evicts the version that a later event replaces", {
+    file: EVENT_WINDOW,
+    find: "isReplaced ? revision - 1 : revision",
+    replace: "revision",
+  }),
+  regions(
+    "catchUpReturnsEarly",
+    3,
+    "a watcher returns to the window before that has its revision",
+    {
+      file: CATCH_UPS,
+      find: "if (number > 0 || revision < this.#window.watchFloor || !this.#behind.has(watcher)) return;",
+      replace:
+        "watcher.next = { revision: Math.max(revision, this.#window.watchFloor), number: 0 };",
+    },
+  ),
+  regions("catchUpRepeatsEvents", 8, "a shared catch-up gives every watcher all its events", {
+    file: CATCH_UPS,
+    find: "eventsFrom(watcher.next, batch.events, from)",
+    replace: "batch.events",
+  }),
+  regions("cacheOutlivesWindow", 1, "a cached key is served after the window has passed it", {
+    file: "shared/replica/hot-keys.ts",
+    find: " && cached.revision >= compactRevision",
+    replace: "",
+  }),
+  regions("boundedGetSkipsRound", 1, "a relay serves a bounded get whatever its own age is", {
+    file: WINDOW_REPLICA,
+    find: "cached && !this.isFresh(fresh)",
+    replace: "false",
+  }),
+  regions("watchSkipsRound", 1, "a watch from now starts at the revision of a window that lags", {
+    file: WINDOW_REPLICA,
+    find: "request.startRevision === 0",
+    replace: "false",
   }),
 ];

@@ -3,6 +3,7 @@ import type { Protocol } from "../command-line.ts";
 import type { SimulationOptions, SimulationResult } from "../simulation.ts";
 import { CONTROLLER } from "./controller.ts";
 import { FUNCTIONS } from "./functions.ts";
+import { REGIONS } from "./regions.ts";
 import { RELAYS } from "./relays.ts";
 import { RESTORE } from "./restore.ts";
 import { ROSTERS } from "./rosters.ts";
@@ -14,6 +15,7 @@ const SCENARIOS: Readonly<Record<Protocol, Scenario>> = {
   restore: RESTORE,
   functions: FUNCTIONS,
   relays: RELAYS,
+  regions: REGIONS,
 };
 
 export function runProtocol(

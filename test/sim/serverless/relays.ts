@@ -19,20 +19,21 @@ export const RELAYS: Scenario = { faultMilliseconds: 12_000, play };
 
 const isRelay = (name: string): boolean => name.startsWith("relay:");
 
-/** Returns the class `PeerObject`, in which the chosen objects lack the method of relays. */
-function partlyDeployed(isOld: (name: string) => boolean): ObjectClass {
+/** Returns the class `PeerObject`, in which the chosen objects lack the roles of relays. */
+export function partlyDeployed(isOld: (name: string) => boolean): ObjectClass {
   return new Proxy(worker.PeerObject, {
     construct(Current, [context, env]: [{ id: { name: string } }, object]) {
       const linkGroup = (): never => {
         throw new TypeError('The RPC receiver does not implement the method "linkGroup".');
       };
-      return isOld(context.id.name) ? { linkGroup } : new Current(context, env);
+      const fetch = (): Response => Response.json({ title: "no voter's name" }, { status: 503 });
+      return isOld(context.id.name) ? { linkGroup, fetch } : new Current(context, env);
     },
   });
 }
 
-async function play(run: Run): Promise<void> {
-  const { prng, faults, platform } = run;
+/** Draws a store, and returns the names of its voters and the variables that deploy it. */
+export function drawStore({ prng }: Run) {
   const store = prng.chance(0.3) ? "named" : undefined;
   const jurisdiction = prng.pick(["", "eu"]);
   const count = prng.pick([1, 1, 3]);
@@ -42,13 +43,38 @@ async function play(run: Run): Promise<void> {
     { length: count },
     (_, number) => `${cluster}/${number}${jurisdiction && `@${jurisdiction}`}`,
   );
+  const variables = { QUORATE_VOTERS: String(count), QUORATE_JURISDICTION: jurisdiction };
+  return { store, voters, variables };
+}
+
+/** Tells the voters of these loads, in calls a second, until the faults are over. */
+export async function reportLoad(
+  run: Run,
+  voters: readonly string[],
+  loads: readonly number[],
+): Promise<void> {
+  while (run.faults.isActive) {
+    const group = { calls: packCalls([]), origins: run.prng.pick(loads), width: 0 };
+    for (const voter of voters) {
+      run
+        .edge()
+        .callObject(voter, "linkGroup", group)
+        .catch(() => undefined);
+    }
+    await sleep(1100);
+  }
+}
+
+async function play(run: Run): Promise<void> {
+  const { prng, faults, platform } = run;
+  const { store, voters, variables } = drawStore(run);
   const clients = new StoreClients(run, store);
   const oldShare = prng.pick([0, 0, 0.3]);
 
   platform.objectClass = partlyDeployed(
     (name) => isRelay(name) && faults.strike(`an older release: ${name}`, oldShare),
   );
-  platform.deploy({ QUORATE_VOTERS: String(count), QUORATE_JURISDICTION: jurisdiction });
+  platform.deploy(variables);
   await run.eventually("a write", () => clients.put());
 
   const created = new Set<string>();
@@ -66,23 +92,9 @@ async function play(run: Run): Promise<void> {
   };
   faults.isFavored = ({ label }) => ["linkGroup", "rest"].includes(label) && prng.chance(0.03);
 
-  async function reportLoad(): Promise<void> {
-    const loads = LOADS.slice(0, prng.between(1, LOADS.length));
-    while (faults.isActive) {
-      const group = { calls: packCalls([]), origins: prng.pick(loads), width: 0 };
-      for (const voter of voters) {
-        run
-          .edge()
-          .callObject(voter, "linkGroup", group)
-          .catch(() => undefined);
-      }
-      await sleep(1100);
-    }
-  }
-
   const client = (): Promise<void> => clients.keepBusy(0.3, 100);
   await run.withFaults([
-    reportLoad,
+    () => reportLoad(run, voters, LOADS.slice(0, prng.between(1, LOADS.length))),
     ...Array.from({ length: run.options.clients ?? 10 }, () => client),
   ]);
 

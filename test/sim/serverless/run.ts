@@ -43,6 +43,8 @@ export class Run {
   readonly options: SimulationOptions;
   readonly figures: Record<string, number> = {};
   readonly faultMilliseconds: number;
+  /** These functions restore what the run has changed in its thread, however it ends. */
+  readonly undo: (() => void)[] = [];
 
   constructor(world: World, options: SimulationOptions, faultMilliseconds: number) {
     this.world = world;
@@ -155,7 +157,7 @@ export async function runScenario(
 ): Promise<SimulationResult> {
   const world = new World(options.seed, print);
   const run = new Run(world, options, options.time ?? scenario.faultMilliseconds);
-  const undo = [virtualGlobals(), socketGlobals(), captureReports(world)];
+  run.undo.push(virtualGlobals(), socketGlobals(), captureReports(world));
   let isDone = false;
   try {
     new ProgramProcess(world, { name: "operator", clockRate: 1 }).enter(() => {
@@ -167,7 +169,7 @@ export async function runScenario(
     await world.run(run.faultMilliseconds + HANG_MILLISECONDS, () => isDone);
     if (!isDone && world.failure === undefined) world.fail("a request never ended");
   } finally {
-    for (const each of undo) each();
+    for (const each of run.undo) each();
     run.platform.close();
   }
   const { strikes } = run.faults;

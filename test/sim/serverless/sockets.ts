@@ -2,12 +2,14 @@
  * WebSockets of the simulated platform, between a caller and the object that has accepted them.
  * Messages arrive in order. A socket closes when the isolate at either end dies, and never hibernates.
  */
+import { currentProcess } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import type { Isolate } from "./isolates.ts";
 
 const LATENCY_MILLISECONDS = 5;
 const OPEN = 1;
 const CLOSED = 3;
+const BROKEN = { code: 1006, reason: "" };
 
 type Listener = (event: { data?: unknown; code?: number; reason?: string }) => void;
 
@@ -15,6 +17,8 @@ export class SimSocket {
   readyState = OPEN;
   binaryType = "arraybuffer";
   other: SimSocket | undefined;
+  /** What this end sends before this time of the world is held until then. */
+  stalledUntil = 0;
   #home: { readonly world: World; readonly isolate: Isolate } | undefined;
   readonly #listeners: { readonly type: string; readonly listener: Listener }[] = [];
 
@@ -24,11 +28,29 @@ export class SimSocket {
     const forever = (): Promise<never> => new Promise(() => undefined);
     const died = (): void => {
       this.readyState = CLOSED;
-      this.#transmit("close", { code: 1006, reason: "" });
+      this.#transmit("close", BROKEN);
     };
     isolate.serve(forever, died);
-    if (this.other?.readyState === CLOSED)
-      this.other.#transmit("close", { code: 1006, reason: "" });
+    isolate.sockets.add(this);
+    if (this.other?.readyState === CLOSED) this.other.#transmit("close", BROKEN);
+  }
+
+  get isOpen(): boolean {
+    return this.readyState === OPEN;
+  }
+
+  accept(): void {
+    const isolate = currentProcess() as Isolate;
+    if (this.#home === undefined) this.attach(isolate.world, isolate);
+  }
+
+  /** Breaks the connection. This end hears of it at once, if anybody has it. */
+  cut(): void {
+    const { other } = this;
+    const world = (this.#home ?? (other && other.#home))?.world;
+    this.#receive("close", BROKEN);
+    this.readyState = CLOSED;
+    world?.schedule(LATENCY_MILLISECONDS, () => other && other.#receive("close", BROKEN));
   }
 
   addEventListener(type: string, listener: Listener): void {
@@ -49,7 +71,8 @@ export class SimSocket {
   serializeAttachment(): void {}
 
   #transmit(type: string, event: Parameters<Listener>[0]): void {
-    this.#home?.world.schedule(LATENCY_MILLISECONDS, () => {
+    const world = this.#home?.world;
+    world?.schedule(Math.max(LATENCY_MILLISECONDS, this.stalledUntil - world.now), () => {
       if (this.other !== undefined) this.other.#receive(type, event);
     });
   }

@@ -1,12 +1,21 @@
 /** Clients that write and read one store through `openStore`, and record a history for the checker. */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Answer, Operation, Request } from "../history.ts";
-import { checkLinearizable } from "../linearizability.ts";
+import type { Entry } from "../../../shared/sdk/client/values.ts";
+import type { Answer, ObservedKv, Operation, Request } from "../history.ts";
+import { checkLinearizable, type CheckOptions } from "../linearizability.ts";
 import type { Edge } from "./platform.ts";
 import type { Run } from "./run.ts";
 
 export const KEYS = ["a", "b", "c"];
+
+/** An isolate of the edge, or a client with a connection of its own. */
+type Caller = Pick<Edge, "withStore">;
+
+export function observedKv(entry: Entry<string>): ObservedKv {
+  const { key, value, createRevision, modRevision, version } = entry;
+  return { key, value, createRevision, modRevision, version, lease: 0n };
+}
 
 export class StoreClients {
   readonly #run: Run;
@@ -35,12 +44,12 @@ export class StoreClients {
 
   put(edge = this.#run.edge()): Promise<Answer> {
     const [key, value] = [this.#run.prng.pick(KEYS), `v${this.#operations.length}`];
-    return this.#perform(edge, { kind: "put", key, value, lease: 0n }, async (store) => ({
+    return this.perform(edge, { kind: "put", key, value, lease: 0n }, async (store) => ({
       revision: (await store.put(key, value)).revision,
     }));
   }
 
-  read(edge = this.#run.edge()): Promise<Answer> {
+  read(edge: Caller = this.#run.edge()): Promise<Answer> {
     const request = {
       kind: "range",
       key: "a",
@@ -48,12 +57,9 @@ export class StoreClients {
       serializable: false,
       atRevision: 0,
     } as const;
-    return this.#perform(edge, request, async (store) => {
+    return this.perform(edge, request, async (store) => {
       const { entries, revision } = await store.list({ from: "a", to: "z" });
-      const kvs = entries.map(({ key, value, createRevision, modRevision, version }) => {
-        return { key, value, createRevision, modRevision, version, lease: 0n };
-      });
-      return { revision, kvs };
+      return { revision, kvs: entries.map(observedKv) };
     });
   }
 
@@ -66,13 +72,25 @@ export class StoreClients {
     }
   }
 
-  checkHistory(): void {
-    const verdict = checkLinearizable(this.#operations);
+  /** Returns the highest revision that any client was told before this time of the world. */
+  acknowledgedBefore(time: number): number {
+    return this.#operations.reduce(
+      (highest, { outcome, returned = Infinity }) =>
+        typeof outcome === "object" && returned < time
+          ? Math.max(highest, outcome.revision)
+          : highest,
+      1,
+    );
+  }
+
+  checkHistory(options?: CheckOptions): void {
+    const verdict = checkLinearizable(this.#operations, options);
     if (!verdict.ok) throw new Error(`not linearizable: ${verdict.reason}`);
   }
 
-  async #perform(
-    edge: Edge,
+  /** Sends a request, and records it in the history. */
+  async perform(
+    edge: Caller,
     request: Request,
     send: (store: Store<string>) => Promise<Answer>,
   ): Promise<Answer> {

@@ -1,0 +1,147 @@
+/**
+ * A store's one history, as a watch at its voters receives it past the edge and all relays, and the checks
+ * of what other clients have seen against it. Only revisions that it already has may be compacted.
+ */
+import { connect } from "../../../shared/sdk/client/index.ts";
+import type { SocketLike } from "../../../shared/sdk/client/platform.ts";
+import type { Store } from "../../../shared/sdk/client/store.ts";
+import { objectUrl } from "../../../worker/cluster/object-url.ts";
+import { inSpan, type KeySpan, type ObservedEvent, type ObservedKv } from "../history.ts";
+import { sameEvents, sameKvs } from "../model.ts";
+import { byRevision } from "../observers.ts";
+import { Isolate } from "./isolates.ts";
+import type { Run } from "./run.ts";
+import { observedKv } from "./store-clients.ts";
+
+export interface SeenEvent extends ObservedEvent {
+  readonly previous: ObservedKv | undefined;
+  /** Whether a compaction that takes its previous value was sent before it arrived. */
+  readonly mayBeCompacted?: boolean;
+}
+
+/** What one watch has asked for, and what it has got. */
+export interface SeenWatch {
+  readonly name: string;
+  readonly span: KeySpan;
+  readonly previous: boolean;
+  readonly only: "put" | "delete" | undefined;
+  /** Its first revision; undefined until a watch from now is created. */
+  from: number | undefined;
+  readonly events: SeenEvent[];
+}
+
+/** The result of a get, which must have been current at `floor` or later. */
+export interface SeenGet {
+  readonly name: string;
+  readonly key: string;
+  readonly floor: number;
+  readonly found: ObservedKv | undefined;
+}
+
+interface Objects {
+  readonly PEER: { getByName(name: string): { fetch: typeof fetch } };
+}
+
+export class VoterHistory {
+  /** The last revision that it has whole. */
+  revision = 1;
+  /** The revisions of all compactions that were sent. */
+  readonly compactions = new Set<number>();
+  readonly #run: Run;
+  readonly #store: Store<string>;
+  readonly #events: SeenEvent[] = [];
+
+  constructor(run: Run, voters: readonly string[]) {
+    const { PEER } = run.platform.envOf(new Isolate(run.world, "observer")) as Objects;
+    const endpoints = voters.map((_, number) => `http://localhost:${number + 1}`);
+    const openSocket = async (url: string): Promise<SocketLike> => {
+      const voter = PEER.getByName(voters[Number(new URL(url).port) - 1] as string);
+      const response = await voter.fetch(objectUrl("/link"), { headers: { upgrade: "websocket" } });
+      const { webSocket } = response as { webSocket?: SocketLike };
+      if (webSocket === undefined) throw new Error(`status ${response.status}`);
+      return webSocket;
+    };
+    this.#run = run;
+    this.#store = connect({ endpoints, transport: "socket", platform: { openSocket } });
+    void this.#follow();
+  }
+
+  get byRevision(): ReadonlyMap<number, readonly ObservedEvent[]> {
+    return byRevision(this.#events);
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+
+  /** Whether the watch has as many events as the history has for it. */
+  isComplete(watch: SeenWatch): boolean {
+    return watch.from !== undefined && watch.events.length >= this.#expectedBy(watch).length;
+  }
+
+  /** Checks that the watch has got a prefix of its events. */
+  checkWatch(watch: SeenWatch): void {
+    const all = this.#expectedBy(watch);
+    for (const [position, seen] of watch.events.entries()) {
+      const [expected, { key, modRevision }] = [all[position], seen.kv];
+      const got = `${watch.name} got ${key}@${modRevision}`;
+      if (expected === undefined || !sameEvents([seen], [expected])) {
+        return this.#run.world.fail(`${got}, and its next event is ${nameOf(expected?.kv)}`);
+      }
+      const previous = watch.previous ? expected.previous : undefined;
+      if (seen.previous === undefined && seen.mayBeCompacted === true) continue;
+      this.#run.check(
+        isSame(seen.previous, previous),
+        () => `${got} after ${nameOf(seen.previous)}, not after ${nameOf(previous)}`,
+      );
+    }
+  }
+
+  /** Checks that somebody has compacted a revision that the watch may still have needed. */
+  checkCompacted({ name, from = 0, events }: SeenWatch, compactRevision: number): void {
+    const next = events.at(-1)?.kv.modRevision ?? from;
+    this.#run.check(
+      this.compactions.has(compactRevision) && next < compactRevision,
+      () => `${name} is told at revision ${next} of a compaction at ${compactRevision}`,
+    );
+  }
+
+  checkGet({ name, key, floor, found }: SeenGet): void {
+    const changes = this.#events.filter(({ kv }) => kv.key === key);
+    const atFloor = changes.findLast(({ kv }) => kv.modRevision <= floor);
+    const allowed = [atFloor, ...changes.filter(({ kv }) => kv.modRevision > floor)].map(
+      stateAfter,
+    );
+    this.#run.check(
+      allowed.some((each) => isSame(each, found)),
+      () => `${name} found ${nameOf(found)}; revision ${floor} has ${nameOf(allowed[0])}`,
+    );
+  }
+
+  #expectedBy({ from = Infinity, span, only }: SeenWatch): SeenEvent[] {
+    return this.#events.filter(
+      ({ type, kv }) => kv.modRevision >= from && inSpan(kv.key, span) && type === (only ?? type),
+    );
+  }
+
+  async #follow(): Promise<void> {
+    const watch = this.#store.watch({ from: "a", to: "z" }, { fromRevision: 1 });
+    for await (const { type, key, entry, revision, more } of watch) {
+      const previous = stateAfter(this.#events.findLast(({ kv }) => kv.key === key));
+      this.#events.push({ type, kv: observedKv(entry), previous });
+      if (!more) this.revision = revision;
+    }
+  }
+}
+
+function stateAfter(event: ObservedEvent | undefined): ObservedKv | undefined {
+  return event?.type === "put" ? event.kv : undefined;
+}
+
+function isSame(one: ObservedKv | undefined, other: ObservedKv | undefined): boolean {
+  return sameKvs(one ? [one] : [], other ? [other] : []);
+}
+
+function nameOf(kv: ObservedKv | undefined): string {
+  return kv === undefined ? "nothing" : `${kv.key}@${kv.modRevision}`;
+}
