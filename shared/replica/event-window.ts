@@ -91,6 +91,12 @@ export class EventWindow implements WatchSource, FedState {
     return TAKEN;
   }
 
+  /** Drops the events up to this revision, or all that it has. */
+  evictUpTo(revision: number): void {
+    while (this.#events > 0 && this.watchFloor <= revision) this.#evictOldest();
+    this.watchFloor = Math.max(this.watchFloor, Math.min(revision, this.revision) + 1);
+  }
+
   get #isOverfull(): boolean {
     return this.reader.bytes + this.#events * EVENT_BYTES > this.#limits.bytesMax;
   }

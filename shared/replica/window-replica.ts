@@ -8,17 +8,20 @@
  * - A watch gets each revision once and in order, or is told that the cluster has compacted it, or ends.
  * - A watch "from now" and a progress request wait until the window has every write from before they
  *   arrived. Later writes of the same link wait for them, so the watch sees those.
+ * - A watch from a compacted revision is told so, although the window may still have held it.
  * - Session and bounded reads are as fresh as requested.
  */
 import { RpcError } from "../api/errors.ts";
 import { deferred, type Deferred } from "../base/deferred.ts";
 import { FIRST_KEY, OPEN_END } from "../mvcc/types.ts";
 import type { WatchContext } from "../peer/service/watch/watch-context.ts";
+import { OWN_CALL } from "../peer/services.ts";
 import type { CallContext, Services, WatchSink, WatchStream } from "../peer/services.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkRequest, LinkRequestOf, LinkResponse, LinkResponseOf } from "../wire/link.ts";
 import { readsUsage } from "../wire/quota-keys.ts";
 import { CatchUps } from "./catch-ups.ts";
+import { Compactions } from "./compactions.ts";
 import { EventWindow, WINDOW_LIMITS, type WindowLimits } from "./event-window.ts";
 import { Follower, type FollowerOptions } from "./follower.ts";
 import { HotKeys } from "./hot-keys.ts";
@@ -48,6 +51,7 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
   readonly #options: WindowReplicaOptions;
   readonly #window: EventWindow;
   readonly #hotKeys: HotKeys;
+  readonly #compactions: Compactions;
   /** For each link, the watch requests that wait for a round. */
   readonly #waiting = new WeakMap<object, Promise<unknown>>();
   /** Settles with the feed's next change. */
@@ -56,18 +60,25 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
 
   constructor(options: WindowReplicaOptions) {
     const window = new EventWindow(options.limits ?? WINDOW_LIMITS);
+    const compactions = new Compactions({
+      host: options.host,
+      read: (request) => options.forward(request, OWN_CALL),
+      source: () => this.feed.source,
+    });
     const store = {
       get revision(): number {
         return window.revision;
       },
-      // Only the members know what is compacted.
-      compactRevision: 0,
+      get compactRevision(): number {
+        return compactions.revision;
+      },
       watches: new CatchUps(window, () => this.feed.source),
     };
     const followed = { store, fed: window, progressMilliseconds: PROGRESS_MILLISECONDS };
     super({ ...options, key: FIRST_KEY, rangeEnd: OPEN_END }, followed);
     this.#options = options;
     this.#window = window;
+    this.#compactions = compactions;
     this.#hotKeys = new HotKeys(window);
     this.services = {
       ...readOnlyServices({
@@ -153,6 +164,13 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     return new Promise((confirmed, failed) => this.confirm({ confirmed, failed }, call));
   }
 
+  /** Resolves once a watch from this revision gets what it would get at a member. */
+  async #prepare(start: number, call: CallContext): Promise<void> {
+    if (start === 0) return this.#confirmed(call);
+    await this.#compactions.refresh();
+    this.#window.evictUpTo(this.#compactions.revision);
+  }
+
   /** Returns a stream whose requests keep their order while one waits for a round. */
   #openWatch(sink: WatchSink, call: CallContext): WatchStream {
     const stream = this.openStream(sink, call);
@@ -166,21 +184,28 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
       if (isOpen) sink.end(error as RpcError);
       close();
     };
-    const inTurn = (request: () => void, needsRound = false): void => {
+    const inTurn = (request: () => void, prepare?: () => Promise<void>): void => {
       if (!isOpen) return;
-      if (waiting === 0 && !needsRound) return request();
+      if (waiting === 0 && prepare === undefined) return request();
       if ((waiting += 1) > WAITING_MAX) return fail(TOO_MANY);
-      const round = needsRound ? this.#confirmed(call) : undefined;
-      const turn = Promise.all([this.#waiting.get(link), round]).then(() => {
+      const turn = Promise.all([this.#waiting.get(link), prepare?.()]).then(() => {
         waiting -= 1;
         request();
       }, fail);
       this.#waiting.set(link, turn);
     };
     return {
-      create: (request) => inTurn(() => stream.create(request), request.startRevision === 0),
+      create: (request) =>
+        inTurn(
+          () => stream.create(request),
+          () => this.#prepare(request.startRevision, call),
+        ),
       cancel: (id) => inTurn(() => stream.cancel(id)),
-      progress: () => inTurn(() => stream.progress(), true),
+      progress: () =>
+        inTurn(
+          () => stream.progress(),
+          () => this.#confirmed(call),
+        ),
       resume: () => stream.resume(),
       close,
     };

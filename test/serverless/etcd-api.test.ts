@@ -3,6 +3,9 @@ import { describe } from "vitest";
 import { GATEWAY_SUITES } from "../api/all-suites.ts";
 import { runApiSuites, type ApiSuite, type Target } from "../api/api-suite.ts";
 import { membershipChanges, membershipRefusals } from "../api/suites/membership.ts";
+import { watchControl, watchEvents } from "../api/suites/watch.ts";
+import { edits } from "../edge/strict-platform.ts";
+import type { Edit } from "../sim/mutants.ts";
 import { GatewayChannel } from "../support/clients/gateway-channel.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { PATIENT, startServerless, untilHealthy } from "../edge/edge.ts";
@@ -13,9 +16,13 @@ const VARIABLES = { ...PATIENT, QUORATE_VOTERS: "1", QUORATE_TICK_MS: "100" };
 /** This test needs an interval of 200 ms. A serverless store has no such setting, and uses etcd's ten minutes. */
 const NEEDS_A_FLAG = "watch: progress_notify ";
 
-async function start(): Promise<Target> {
+const NO_ROOM = edits("worker/host/occupancy.ts", {
+  "VOTER_SOCKETS_MAX = 1000": "VOTER_SOCKETS_MAX = 0",
+});
+
+async function start(without: readonly Edit[] = []): Promise<Target> {
   const dataDir = makeTempDir("serverless-api");
-  const edge = await startServerless(dataDir, VARIABLES);
+  const edge = await startServerless(dataDir, VARIABLES, { without });
   await untilHealthy(edge);
   const { host } = new URL(edge.url ?? "");
   const channel = new GatewayChannel(host);
@@ -32,16 +39,24 @@ async function start(): Promise<Target> {
   };
 }
 
+const TARGET = { label: "serverless", protocol: "gateway", members: 1 } as const;
+
+const withoutFlags =
+  (suite: ApiSuite): ApiSuite =>
+  (test, options) =>
+    suite((name, ...rest) => {
+      if (!name.startsWith(NEEDS_A_FLAG)) test(name, ...rest);
+    }, options);
+
 describe("API on a serverless store", () => {
   // A serverless store changes its voters through /voters, not through etcd's member calls.
   const suites = GATEWAY_SUITES.filter(
     (suite) => suite !== membershipChanges && suite !== membershipRefusals,
-  ).map(
-    (suite): ApiSuite =>
-      (test, options) =>
-        suite((name, ...rest) => {
-          if (!name.startsWith(NEEDS_A_FLAG)) test(name, ...rest);
-        }, options),
   );
-  runApiSuites({ label: "serverless", protocol: "gateway", members: 1, start }, suites);
+  runApiSuites({ ...TARGET, start }, suites.map(withoutFlags));
+});
+
+describe("watches at a regional relay", () => {
+  const suites = [watchEvents, watchControl].map(withoutFlags);
+  runApiSuites({ ...TARGET, start: () => start(NO_ROOM) }, suites);
 });

@@ -156,7 +156,9 @@ test("a watch from before the window gets its history, and returns to the window
   await expect.poll(watchersAtVoter, PATIENCE).toBeLessThanOrEqual(2);
 
   await writer.compact(fromRevision + 1);
-  await allSee([await watcher("old/", { fromRevision })], ["compacted"]);
+  await expect(client().watch({ prefix: "old/" }, { fromRevision }).ready).rejects.toThrow(
+    CompactedError,
+  );
 });
 
 test("a revision that is larger than the window reaches those whom it concerns", async () => {
