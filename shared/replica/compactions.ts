@@ -29,8 +29,8 @@ const ONE_KEY: Omit<WatchCreate, "startRevision"> = {
 export interface CompactionsOptions {
   readonly host: Pick<ReplicaHost, "schedule">;
   read(request: LinkRequestOf<"range">): Promise<unknown>;
-  /** Returns undefined while there is no connection. */
-  source(): Pick<Caller, "watch"> | undefined;
+  /** Resolves with undefined if there is no connection. */
+  source(): Promise<Pick<Caller, "watch"> | undefined>;
 }
 
 export class Compactions {
@@ -57,9 +57,10 @@ export class Compactions {
   }
 
   async #learn(startRevision: number): Promise<void> {
+    const source = await this.#options.source();
     const told = deferred<number>();
     const cancel = this.#options.host.schedule(CANCEL_MILLISECONDS, () => told.resolve(0));
-    const opening = this.#options.source()?.watch(
+    const opening = source?.watch(
       { ...ONE_KEY, startRevision },
       {
         response: ({ canceled, compactRevision }) =>

@@ -31,6 +31,8 @@ import { readOnlyServices } from "./read-only-services.ts";
 const PROGRESS_MILLISECONDS = 30_000;
 /** A relay whose feed is down for this long ends, and its clients find out why at the members. */
 const OUTAGE_MILLISECONDS = 10_000;
+/** A new feed starts, ends and starts again if its window skips ahead, which it may do twice. */
+const CHANGES_MAX = 5;
 /** The requests of a watch stream that may wait for a round. */
 const WAITING_MAX = 1000;
 
@@ -55,7 +57,8 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
   /** For each link, the watch requests that wait for a round. */
   readonly #waiting = new WeakMap<object, Promise<unknown>>();
   /** Settles with the feed's next change. */
-  #change: Deferred<boolean> = deferred();
+  #change: Deferred<void> = deferred();
+  #lastAttempt: "pending" | "followed" | "failed" = "pending";
   #cancelOutage: (() => void) | undefined;
 
   constructor(options: WindowReplicaOptions) {
@@ -63,7 +66,7 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     const compactions = new Compactions({
       host: options.host,
       read: (request) => options.forward(request, OWN_CALL),
-      source: () => this.feed.source,
+      source: async () => ((await this.whenFollowing()) ? this.feed.source : undefined),
     });
     const store = {
       get revision(): number {
@@ -96,9 +99,13 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     return this.feed.state === "following";
   }
 
-  /** Resolves with true once it follows, or with false if the feed's next attempt fails. */
+  /** Resolves with true once it follows, or with false if the feed's last attempt has failed. */
   async whenFollowing(): Promise<boolean> {
-    return this.isFollowing || this.#change.promise;
+    for (let changes = 0; changes < CHANGES_MAX; changes += 1) {
+      if (this.isFollowing || this.#lastAttempt === "failed") break;
+      await this.#change.promise;
+    }
+    return this.isFollowing;
   }
 
   override start(): void {
@@ -110,12 +117,14 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     super.stop();
     this.points.failAll();
     this.#cancelOutage?.();
-    this.#change.resolve(false);
+    this.#change.resolve();
   }
 
   protected override feedChanged(isFollowing: boolean): void {
     super.feedChanged(isFollowing);
-    this.#change.resolve(isFollowing);
+    this.#change.resolve();
+    const hadFollowed = this.#lastAttempt === "followed";
+    this.#lastAttempt = isFollowing ? "followed" : hadFollowed ? "pending" : "failed";
     if (this.feed.state === "stopped") return;
     this.#change = deferred();
     if (!isFollowing) return this.#endAfterOutage();

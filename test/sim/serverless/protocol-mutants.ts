@@ -228,7 +228,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
   }),
   regions("watchSkipsRound", 1, "a watch from now starts at the revision of a window that lags", {
     file: WINDOW_REPLICA,
-    find: "request.startRevision === 0",
-    replace: "false",
+    find: "if (start === 0) return this.#confirmed(call);",
+    replace: "if (start === 0) return;",
   }),
 ];
