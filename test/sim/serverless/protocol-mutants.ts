@@ -195,7 +195,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     find: "this.#events -= changes.length;\n    this.watchFloor = revision + 1;",
     replace: "this.#events -= changes.length;",
   }),
-  regions("windowForgetsPrevious", 3, "a window evicts the version that a later event replaces", {
+  regions("windowForgetsPrevious", 7, "a window evicts the version that a later event replaces", {
     file: EVENT_WINDOW,
     find: "isReplaced ? revision - 1 : revision",
     replace: "revision",
@@ -211,7 +211,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
         "watcher.next = { revision: Math.max(revision, this.#window.watchFloor), number: 0 };",
     },
   ),
-  regions("catchUpRepeatsEvents", 8, "a shared catch-up gives every watcher all its events", {
+  regions("catchUpRepeatsEvents", 23, "a shared catch-up gives every watcher all its events", {
     file: CATCH_UPS,
     find: "eventsFrom(watcher.next, batch.events, from)",
     replace: "batch.events",
