@@ -117,6 +117,8 @@ describe.each(Object.entries(WORKS))("during %s", (_name, work) => {
 
 test("control: if a large delete stops the clock, the lock, the lease and TTLs end early", async () => {
   const ended = await during(WORKS["a large delete"], 1, WITHOUT_CLOCK_RELEASE);
+  // A renewal at once could save the lease, before the clock has caught up.
+  await pause(1000);
   await expect
     .poll(ended)
     .toEqual({ isLockPassedOn: true, isLeaseLost: true, hasKeyExpiredEarly: true });
