@@ -4,6 +4,7 @@
  * model with those costs (`test/sim/relay-model.ts`).
  */
 import { connect } from "../../shared/sdk/client/index.ts";
+import { GROUP_CALLS_MAX } from "../../worker/cluster/call-group.ts";
 import { RELAY_SOCKETS_MAX } from "../../worker/host/occupancy.ts";
 import { platformAt } from "../edge/strict-platform.ts";
 import { modelRelays, type Costs, type Load } from "../sim/relay-model.ts";
@@ -25,7 +26,9 @@ const KINDS = {
   get: "kind=get&size=1&count=500",
   puts: `kind=put&size=${GROUP}&count=30`,
   gets: `kind=get&size=${GROUP}&count=40`,
-  relayedGets: `kind=get&size=${GROUP}&count=40&via=relay`,
+  // A relay passes a full group on at once. Waiting for its timer would count as the calls' CPU.
+  fullGets: `kind=get&size=${GROUP_CALLS_MAX}&count=30`,
+  relayedGets: `kind=get&size=${GROUP_CALLS_MAX}&count=30&via=relay`,
 };
 type Kind = keyof typeof KINDS;
 
@@ -39,7 +42,7 @@ async function ask(worker: BenchWorker, path: string): Promise<void> {
 async function measureCpu(turns: number): Promise<Record<Kind, number>> {
   const entry = "test/worker/group-costs.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: false, entry });
-  const cpu = { put: 0, get: 0, puts: 0, gets: 0, relayedGets: 0 };
+  const cpu = { put: 0, get: 0, puts: 0, gets: 0, fullGets: 0, relayedGets: 0 };
   for (let turn = 0; turn <= turns; turn += 1) {
     console.log(`  CPU, turn ${turn + 1} of ${turns + 1}`);
     for (const [kind, query] of Object.entries(KINDS) as [Kind, string][]) {
@@ -127,7 +130,7 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
   const [cold, grown] = await countEvents();
   const cpu = await measureCpu(turns);
   const { delivery, atVoter } = await measureWatchers();
-  const relayCall = Math.max(1, cpu.relayedGets - cpu.gets);
+  const relayCall = Math.max(1, cpu.relayedGets - cpu.fullGets);
   const [puts, gets] = [
     costsOf(cpu.put, cpu.puts, relayCall),
     costsOf(cpu.get, cpu.gets, relayCall),
@@ -155,7 +158,7 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
     `| counted: the same once the tree has grown | **${grown}** |`,
     `| measured: CPU of a put alone, in a batch of ${GROUP} | ${pair(cpu.put, cpu.puts)} |`,
     `| measured: CPU of a linearizable get alone, in a batch of ${GROUP} | ${pair(cpu.get, cpu.gets)} |`,
-    `| measured: CPU that a relay adds to a call in such a batch | ${relayCall.toFixed(0)} µs |`,
+    `| measured: CPU that a relay adds to a call in a full batch | ${relayCall.toFixed(0)} µs |`,
     `| counted: the voter's sockets for ${CROWD} watchers | ${atVoter} |`,
     `| measured: CPU of an event for each of a regional relay's ${RELAY_SOCKETS_MAX} sockets | ${delivery.toFixed(0)} µs |`,
     "",

@@ -31,9 +31,9 @@ const PUT = {
 const lanes = new ServerlessLanes();
 let sent = 0;
 
-function nextRequest(isPut: boolean): LinkRequest {
+function nextRequest(isPut: boolean, keys: number): LinkRequest {
   sent += 1;
-  const key = utf8(`key-${sent % KEYS}`);
+  const key = utf8(`key-${sent % keys}`);
   return isPut
     ? { method: "put", op: { ...PUT, key, value: utf8(`${sent}`.padEnd(100, "v")) } }
     : { method: "range", op: { kind: "range", ...wholeRange(key, EMPTY) }, serializable: false };
@@ -51,7 +51,11 @@ async function sendGroup(objects: StoreObjects, query: URLSearchParams): Promise
   const identities = Array.from({ length }, () => (isPut ? lanes.begin() : undefined));
   const calls = identities.map((identity) => {
     const call = { kind: "call", id: 1, timeoutMilliseconds: 0, requireLeader: true } as const;
-    const frame = encodeCallFrame({ ...call, identity, request: nextRequest(isPut) });
+    const frame = encodeCallFrame({
+      ...call,
+      identity,
+      request: nextRequest(isPut, Math.max(KEYS, length)),
+    });
     return { batch: joinFrames([HELLO, frame]), tenant: 0 };
   });
   const place = query.get("via") === "relay" ? { level: 0, index: 0 } : undefined;
