@@ -82,9 +82,9 @@ export class RowBlock {
     return length - key.length;
   }
 
-  /** Visits the rows in the order in which they were added. */
-  forEachRow(visit: (table: number, key: Bytes, value: Bytes) => void): void {
-    for (let offset = 0; offset < this.used;) {
+  /** Visits the rows from an offset on, in the order in which they were added. */
+  forEachRow(visit: (table: number, key: Bytes, value: Bytes) => void, from = 0): void {
+    for (let offset = from; offset < this.used;) {
       const key = this.key(offset);
       const value = this.value(offset);
       visit(this.bytes[offset] as number, key, value);

@@ -4,18 +4,18 @@
  *   slot, sequence, record: the state after the apply, then its changes. `paged-tables.ts` encodes it
  *
  * Deleting a row is billed like writing one, so slots are overwritten instead. The journal is slot 0
- * and the slots after it for as long as their sequence numbers rise. Writing slot 0 therefore
- * discards all others:
+ * and the slots after it for as long as their sequence numbers rise. Writing a slot therefore
+ * discards all later ones:
  *
  *     slot        0  1  2  3
- *     sequence    5  6  3  4     5 and 6 count; 3 and 4 are left from before
+ *     sequence    1  5  3  4     1 and 5 count; 5 has the changes of 2, 3 and 4 besides its own
  */
 import { bufferOf, type Bytes } from "../../shared/base/bytes.ts";
 import { bytesOfBlob, consume, numberOfColumn, type Sql } from "./sql.ts";
 
-/** Every start reads all slots. When they are used up, one row takes the changes of all. */
+/** Every start reads all slots. */
 const SLOTS = 32;
-/** A discarded record above this size is deleted, so that it takes no room and slows no start. */
+/** A checkpoint deletes the records above this size, so that they take no room and slow no start. */
 const DISCARDED_BYTES_MAX = 8 * 1024;
 
 export class Journal {
@@ -23,7 +23,8 @@ export class Journal {
   readonly #table: string;
   /** The size of the record in each slot, also of a discarded one. */
   readonly #sizes = Array.from({ length: SLOTS }, () => 0);
-  #nextSlot = 0;
+  /** The number of records that count. */
+  #length = 0;
   #sequence = 0;
 
   constructor(sql: Sql, table: string) {
@@ -43,16 +44,23 @@ export class Journal {
       const [slot, sequence] = [numberOfColumn(row["slot"]), numberOfColumn(row["sequence"])];
       const record = bytesOfBlob(row["record"]);
       this.#sizes[slot] = record.length;
-      if (slot !== this.#nextSlot || sequence <= this.#sequence) continue;
+      if (slot !== this.#length || sequence <= this.#sequence) continue;
       records.push(record);
-      this.#nextSlot += 1;
+      this.#length += 1;
       this.#sequence = sequence;
     }
     return records;
   }
 
-  get isFull(): boolean {
-    return this.#nextSlot === SLOTS;
+  /**
+   * The slot of the next record, which must repeat the changes of the records that it discards. In
+   * a full journal, that is the first slot whose record is no larger than all later ones together.
+   * So a record at least doubles when it is rewritten, and a change is rewritten only a few times.
+   */
+  get nextSlot(): number {
+    if (this.#length < SLOTS) return this.#length;
+    let later = this.storedBytes;
+    return this.#sizes.findIndex((size, slot) => size <= (later -= size) || slot === SLOTS - 1);
   }
 
   /** The bytes that the table holds. */
@@ -63,14 +71,14 @@ export class Journal {
   /** Whether another instance has written since `load`. It would have used one of two slots. */
   hasOtherWriter(): boolean {
     const query = `SELECT slot FROM ${this.#table} WHERE slot IN (0, ?) AND sequence > ?`;
-    return [...this.#sql.exec(query, this.#nextSlot, this.#sequence)].length > 0;
+    return [...this.#sql.exec(query, this.nextSlot, this.#sequence)].length > 0;
   }
 
-  append(record: Bytes): void {
+  write(slot: number, record: Bytes): void {
     const query = `INSERT OR REPLACE INTO ${this.#table} VALUES (?, ?, ?)`;
-    consume(this.#sql.exec(query, this.#nextSlot, this.#sequence + 1, bufferOf(record)));
-    this.#sizes[this.#nextSlot] = record.length;
-    this.#nextSlot += 1;
+    consume(this.#sql.exec(query, slot, this.#sequence + 1, bufferOf(record)));
+    this.#sizes[slot] = record.length;
+    this.#length = slot + 1;
     this.#sequence += 1;
   }
 
@@ -81,7 +89,6 @@ export class Journal {
       consume(this.#sql.exec(`DELETE FROM ${this.#table} WHERE slot = ?`, slot));
       this.#sizes[slot] = 0;
     }
-    this.#nextSlot = 0;
-    this.append(record);
+    this.write(0, record);
   }
 }

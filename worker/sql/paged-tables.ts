@@ -23,6 +23,7 @@ import { byTable, TABLES } from "../../shared/backend/backend.ts";
 import type { Row, ScanOptions, Table, TableSize } from "../../shared/backend/backend.ts";
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
+import { ROW_HEAD_BYTES } from "../../shared/backend/row-blocks.ts";
 import { type Generation, tableOf } from "./generation.ts";
 import { Journal } from "./journal.ts";
 import { PageStore } from "./page-store.ts";
@@ -82,14 +83,14 @@ export class PagedTables implements Generation {
   #overlay = new Overlay();
   /** The distinct rows of the overlay. Each may rewrite a page. */
   #changedRows = 0;
-  /** The bytes of the keys and cells that were written to the overlay. */
+  /** The size of all writes in the overlay's blocks. It is also the position of the next one. */
   #writtenBytes = 0;
+  /** The position of the first write of each record in the journal, and of the first that it lacks. */
+  #recordStarts = [0];
   /** How much the next checkpoint will add to the pages. It may be negative. */
   #pendingBytes = 0;
   /** Whether the overlay has reached a limit. It stays true until the checkpoint. */
   #isLarge = false;
-  /** The changes that the journal lacks. They aren't collected once the overlay is large. */
-  #changes: (readonly [Table, ...Row])[] = [];
 
   /** Creates an empty generation. Its tables must not exist yet. */
   static create(sql: Sql, number: number, limits: PageLimits): PagedTables {
@@ -180,25 +181,22 @@ export class PagedTables implements Generation {
   }
 
   commit(index: number): undefined {
+    const hasChanges = this.#recordStarts.at(-1) !== this.#writtenBytes;
     if (this.isCheckpointDue) this.checkpoint(index);
-    else if (index !== this.index || this.#changes.length > 0) this.#record(index);
+    else if (index !== this.index || hasChanges) this.#record(index);
   }
 
   #record(index: number): void {
-    const { isFull } = this.#journal;
-    const changes = isFull
-      ? TABLES.flatMap((table) => this.#rowsOf(table).map((row) => [table, ...row] as const))
-      : this.#changes;
+    const slot = this.#journal.nextSlot;
     this.index = index;
-    this.#changes = [];
     this.#writeState();
-    for (const [table, key, cell] of changes) {
-      writer.byte(TABLES.indexOf(table));
-      writer.bytes(key);
-      writer.bytes(cell);
+    let skipped = this.#recordStarts[slot] as number;
+    for (const block of this.#overlay.blocks) {
+      block.forEachRow(writeChange, Math.max(skipped, 0));
+      skipped -= block.used;
     }
-    if (isFull) this.#journal.restart(writer.finish());
-    else this.#journal.append(writer.finish());
+    this.#journal.write(slot, writer.finish());
+    this.#recordStarts.splice(slot + 1, Infinity, this.#writtenBytes);
   }
 
   /** Commits, and leaves all rows in the pages. */
@@ -208,7 +206,7 @@ export class PagedTables implements Generation {
     }
     this.index = index;
     this.#overlay = new Overlay();
-    this.#changes = [];
+    this.#recordStarts = [0, 0];
     this.#isLarge = false;
     this.#changedRows = 0;
     this.#writtenBytes = 0;
@@ -250,7 +248,6 @@ export class PagedTables implements Generation {
     const { checkpointRows, checkpointBytes } = this.#limits;
     const fill = Math.max(this.#changedRows / checkpointRows, this.#writtenBytes / checkpointBytes);
     this.#isLarge ||= fill >= this.#scale;
-    if (!this.#isLarge) this.#changes.push([table, key, cell]);
   }
 
   #enter(table: Table, key: Bytes, cell: Bytes): void {
@@ -258,7 +255,7 @@ export class PagedTables implements Generation {
     const before = rows.size;
     rows.set(key, cell);
     this.#changedRows += rows.size - before;
-    this.#writtenBytes += key.length + cell.length;
+    this.#writtenBytes += ROW_HEAD_BYTES + key.length + cell.length;
   }
 
   #rowsOf(table: Table): Row[] {
@@ -288,9 +285,18 @@ export class PagedTables implements Generation {
       this.#trees[table].root = { id: next(), height: next(), live: next(), newest: next() };
     }
     while (!record.atEnd) {
-      const [table, key, cell] = [TABLES[record.byte()], record.bytes(), record.bytes()];
+      const table = TABLES[record.byte()];
+      const key = record.bytes();
+      const cell = record.bytes();
       assert(table !== undefined, "a change in the journal names a table");
       this.#enter(table, key, cell.length === 0 ? DELETED : cell);
     }
+    this.#recordStarts.push(this.#writtenBytes);
   }
+}
+
+function writeChange(table: number, key: Bytes, cell: Bytes): void {
+  writer.byte(table);
+  writer.bytes(key);
+  writer.bytes(cell);
 }

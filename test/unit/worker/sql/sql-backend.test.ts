@@ -1,11 +1,11 @@
 /** The backend of a Durable Object, run on Node's SQLite: conformance, layout and bounds. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
 import { createStore } from "../../../../shared/mvcc/mvcc-store.ts";
 import { backendConformance } from "../../backend/conformance/conformance.ts";
 import { SqlBackend } from "../../../../worker/sql/sql-backend.ts";
 import type { Sql } from "../../../../worker/sql/sql.ts";
-import { PagedTables, type PageLimits } from "../../../../worker/sql/paged-tables.ts";
+import { PAGE_LIMITS, PagedTables, type PageLimits } from "../../../../worker/sql/paged-tables.ts";
 import { NodeSql } from "../../../support/disks/node-sql.ts";
 import { NO_ROOM, SMALL_PAGES, withRowLayout } from "./support.ts";
 
@@ -147,6 +147,31 @@ test.each([
   expect(changed).toBe(rows);
 });
 
+test("a long journal rewrites a change only a few times, and every start finds all changes", () => {
+  const limits = { ...PAGE_LIMITS, checkpointRows: 10_000, checkpointBytes: 1e6 };
+  const sql = new NodeSql();
+  const exec = vi.spyOn(sql, "exec");
+  let tables = PagedTables.create(sql, 1, limits);
+  const applies = 3000;
+  const valueOf = (index: number) => utf8(String(index).padEnd(150));
+  for (let index = 1; index <= applies; index += 1) {
+    tables.put("dedup", utf8(String(index)), valueOf(index));
+    tables.delete("dedup", utf8(String(index / 2)));
+    tables.commit(index);
+    if (index % 157 === 0) tables = PagedTables.open(sql, 1, limits);
+  }
+  const writes = exec.mock.calls.filter(([query]) => /^(INSERT|DELETE)/.test(query));
+  expect(writes).toHaveLength(applies);
+  const bytes = writes.reduce((sum, call) => sum + (call[3] as ArrayBuffer).byteLength, 0);
+  // Rewriting all changes whenever the slots are used up would take 27 times their size.
+  expect(bytes / (applies * 150)).toBeLessThan(6);
+  tables = PagedTables.open(sql, 1, limits);
+  for (let index = 1; index <= applies; index += 1) {
+    const value = 2 * index > applies ? valueOf(index) : undefined;
+    expect(tables.get("dedup", utf8(String(index)))).toEqual(value);
+  }
+});
+
 test("a newer layout is refused", () => {
   const sql = new NodeSql();
   expect(new SqlBackend(sql).visibleIndex).toBe(0);
@@ -201,7 +226,7 @@ test("a pin asks compaction to wait, and is dropped before it exhausts the memor
 
 test("an instance notices that a later one has written, whichever slot that used", () => {
   const sql = new NodeSql();
-  for (let index = 1; index <= 70; index += 1) {
+  for (let index = 1; index <= 200; index += 1) {
     const [old, next] = [new SqlBackend(sql), new SqlBackend(sql)];
     expect(old.isSuperseded()).toBe(false);
     next.apply(index, (writer) => writer.put("meta", utf8("owner"), EMPTY));
