@@ -21,6 +21,8 @@ const { other, keys: KEYS } = readOrExit(() => {
   return { other: values.other, keys: Number(values.keys) };
 }, "pages.ts [--other DIR] [--keys N]");
 const TURNS = 6;
+/** The compiler needs about a thousand requests. */
+const WARM_UP_TURNS = 2;
 const WAKES = 21;
 const BATCH = 100;
 const VALUE = "v".repeat(VALUE_BYTES);
@@ -48,7 +50,7 @@ const put = (subject: Subject): Promise<void> => send(subject, { method: "PUT", 
 
 /** The puts of all turns include at least one checkpoint. */
 const WORKLOADS = [
-  { name: "get", calls: 200, keys: 1, run: (subject: Subject) => send(subject) },
+  { name: "get", calls: 650, keys: 1, run: (subject: Subject) => send(subject) },
   { name: "put", calls: 650, keys: 1, run: put },
   {
     name: `get in a batch of ${BATCH}`,
@@ -67,8 +69,7 @@ const WORKLOADS = [
 async function measureCpu(subjects: readonly Subject[]): Promise<void> {
   for (const { name, calls, keys, run } of WORKLOADS) {
     const label = `CPU per random ${name}, µs`;
-    // Turn 0 warms up.
-    for (let turn = 0; turn <= TURNS; turn += 1) {
+    for (let turn = 1 - WARM_UP_TURNS; turn <= TURNS; turn += 1) {
       for (const subject of subjects) {
         const before = subject.worker.cpuSeconds;
         for (let call = 0; call < calls; call += 1) {
@@ -77,7 +78,7 @@ async function measureCpu(subjects: readonly Subject[]): Promise<void> {
           if (turn > 0) subject.slowest = Math.max(subject.slowest, performance.now() - began);
         }
         const share = (1e6 * (subject.worker.cpuSeconds - before)) / (TURNS * calls * keys);
-        subject.figures.set(label, turn === 0 ? 0 : (subject.figures.get(label) ?? 0) + share);
+        subject.figures.set(label, turn <= 0 ? 0 : (subject.figures.get(label) ?? 0) + share);
       }
     }
   }
