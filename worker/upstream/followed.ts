@@ -129,11 +129,11 @@ export class FollowedRanges {
   }
 }
 
-/** The reads that a request makes together share one call. A single read is a POST. */
+/** The reads that a request makes together share one call, and keep their own deadlines. One alone is a POST. */
 function replicaMember(name: string, stub: () => ReadStub): Member {
   const gatherer = new Gatherer(async (calls) => {
     if (calls.length === 1) calls[0]?.resolve(undefined);
-    else await sendReads(stub(), calls);
+    else await sendReads(calls, (group) => stub().linkGroup(group));
   });
   return objectMember(name, stub, (batch) =>
     gatherer.add({ batch, tenant: 0 }).catch((error: unknown) => {

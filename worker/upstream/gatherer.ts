@@ -10,15 +10,12 @@ import { deferred } from "../../shared/base/deferred.ts";
 import type { Deferred } from "../../shared/base/deferred.ts";
 import { GROUP_BYTES_MAX, GROUP_CALLS_MAX, packCalls, readParts } from "../cluster/call-group.ts";
 import type { GroupedCall, VoterNews } from "../cluster/call-group.ts";
-import { withDeadline } from "../cluster/timers.ts";
 import type { ControlStub } from "../cluster/voter-control.ts";
 
 /** A group leaves after this many microtasks without a new call. Methods differ in their number of `await`s. */
 const QUIET_MICROTASKS = 12;
 /** A group that is this old has lost its microtasks: the runtime has terminated its request. */
 const ORPHANED_MILLISECONDS = 1000;
-/** A follower responds to reads within this time, if only to say that it lives. */
-const RESPONSE_MILLISECONDS = 1000;
 
 export interface WaitingCall extends GroupedCall, Omit<Deferred<Bytes | undefined>, "promise"> {}
 
@@ -72,14 +69,12 @@ export class Gatherer {
   }
 }
 
-/** Sends reads to a replica or a regional relay. Those that it declines resolve with undefined. */
+/** Sends reads to a replica or a regional relay, with no deadline. Those that it declines resolve with undefined. */
 export async function sendReads(
-  follower: Pick<ControlStub, "linkGroup">,
   calls: readonly WaitingCall[],
+  send: ControlStub["linkGroup"],
 ): Promise<VoterNews> {
-  const head = { origins: 1, width: 0, withinMilliseconds: RESPONSE_MILLISECONDS };
-  const response = follower.linkGroup({ ...head, calls: packCalls(calls) });
-  const first = await withDeadline(response, 2 * RESPONSE_MILLISECONDS);
+  const first = await send({ origins: 1, width: 0, calls: packCalls(calls) });
   if (first === undefined) {
     for (const call of calls) call.resolve(undefined);
     return {};

@@ -15,6 +15,7 @@ import {
   TIER_MAX,
   TIERS_HEADER,
 } from "../cluster/regional-tiers.ts";
+import { withDeadline } from "../cluster/timers.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import type { VoterStub } from "./bindings.ts";
 import { Gatherer, sendReads, type WaitingCall } from "./gatherer.ts";
@@ -28,6 +29,8 @@ const FAILURES_MAX = 3;
 const SPARE_TIER = 3;
 /** After a relay has failed or declined, reads take the voter's tree for this long. */
 const REST_MILLISECONDS = 1000;
+/** A relay responds to reads within this time, if only to say that it lives. */
+const RESPONSE_MILLISECONDS = 1000;
 
 const GATEWAY_WATCH = "/v3/watch";
 
@@ -104,7 +107,10 @@ export class RegionalRoute {
   async #sendReads(calls: readonly WaitingCall[]): Promise<void> {
     const tier = Math.max(1, this.#reads.current);
     const relay = await this.#relayIn(tier);
-    const { load } = await sendReads(relay, calls);
+    const { load } = await sendReads(calls, (group) => {
+      const response = relay.linkGroup({ ...group, withinMilliseconds: RESPONSE_MILLISECONDS });
+      return withDeadline(response, 2 * RESPONSE_MILLISECONDS);
+    });
     if (load === undefined) this.#failedAt = Date.now();
     else if (load !== "quiet") this.#reads.use(load === "full" ? tier + 1 : tier);
   }

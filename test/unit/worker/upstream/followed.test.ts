@@ -2,9 +2,10 @@
  * worker/upstream/followed: replicas' names, the ranges they cover, and skipping an unresponsive
  * one.
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { EMPTY, prefixEnd, utf8 } from "../../../../shared/base/bytes.ts";
 import { OPEN_END } from "../../../../shared/mvcc/types.ts";
+import { packOutcomes, type GroupPart } from "../../../../worker/cluster/call-group.ts";
 import { configOf } from "../../../../worker/upstream/edge-config.ts";
 import { FollowedRanges, partsOfName, rangeOf } from "../../../../worker/upstream/followed.ts";
 
@@ -82,4 +83,18 @@ describe("a followed range", () => {
     expect([followed.isResting(a, 99), followed.isResting(b, 99)]).toEqual([true, false]);
     expect(followed.isResting(a, 100)).toBe(false);
   });
+});
+
+test("reads that share a call wait for a silent replica as long as the setting says", async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const part = Promise.withResolvers<GroupPart>();
+  const stubOf = () => ({ fetch, linkGroup: () => part.promise });
+  const followed = new FollowedRanges(["a/"], { ...HOW, waitMilliseconds: 10_000, stubOf });
+  const replica = followed.replicaFor(prefixSpan("a/"));
+  const replies = [utf8("one"), utf8("two")];
+  const reads = Promise.all(replies.map(async () => replica?.rpc?.(EMPTY))).catch(String);
+  await vi.advanceTimersByTimeAsync(9999);
+  part.resolve({ outcomes: packOutcomes([...replies.entries()]) });
+  expect(await reads).toEqual(replies);
 });
