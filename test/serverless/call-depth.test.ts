@@ -100,3 +100,21 @@ test("control: without the remedies, both exceed the platform's limits", async (
   expect(await depthOfWrites(voters)).toBeGreaterThan(2 * DEPTH_MAX);
   expect(await connectionsBesideHang(voters)).toBeGreaterThan(CONNECTIONS_MAX);
 });
+
+test("calls stay shallow while named stores and their directory are created", async () => {
+  const dataDir = makeTempDir("call-depth");
+  const variables = { ...PATIENT, QUORATE_VOTERS: "3" };
+  const edge = await startServerless(dataDir, variables, { rules: { depthMax: null } });
+  onTestFinished(async () => {
+    await edge.stop();
+    removeTempDir(dataDir);
+  });
+  const create = async (name: string): Promise<unknown> =>
+    jsonOf(await answered(() => edge.fetch(`/stores/${name}`, { method: "PUT" })), 201);
+  await create("first");
+  // Concurrent writes to the directory lengthen the chain that a controller's call has begun.
+  for (let round = 0; round < 8; round += 1)
+    await Promise.all(["a", "b", "c", "d"].map((name) => create(`${name}${round}`)));
+  const { peaks } = await edge.platform.report();
+  expect(Math.max(peaks.depthByEvent, peaks.depthByStub)).toBeLessThanOrEqual(DEPTH_MAX);
+});

@@ -12,6 +12,11 @@
 const DEPTH_MAX = 7;
 /** The assumed depth of the edge's calls, which may come through a service binding or a controller. */
 const EDGE_DEPTH = 3;
+/**
+ * The assumed depth of a call from an object that has been called back: a founder, which looks its store up
+ * at itself too, or a controller at which a voter has checked in.
+ */
+const OBJECT_DEPTH = 5;
 /** If the alarm is this late, calls leave without it: the platform's limit is still far. */
 const HOLD_MILLISECONDS = 1000;
 
@@ -19,6 +24,8 @@ export interface CallDepthOptions {
   after(milliseconds: number, run: () => void): () => void;
   /** Sets the object's alarm for now. */
   requestAlarm(): void;
+  /** The directory's clients are controllers. */
+  readonly isDirectory?: boolean;
 }
 
 export class CallDepth {
@@ -35,7 +42,12 @@ export class CallDepth {
 
   /** `relays` is the number of relays that the call has passed. */
   calledByEdge(relays = 0): void {
-    this.#enter(EDGE_DEPTH + relays);
+    this.#enter((this.#options.isDirectory === true ? OBJECT_DEPTH : EDGE_DEPTH) + relays);
+  }
+
+  /** A control call may come from a founder or a controller. */
+  calledForControl(): void {
+    this.#enter(OBJECT_DEPTH);
   }
 
   /** A voter of dba6851 sends no depth. Its call may have been caused by this voter's last. */

@@ -26,6 +26,7 @@ import type { PeerStub } from "../../host/stub-transport.ts";
 import { HttpError } from "../../http/problem.ts";
 import { wantsSocket } from "../../http/upgrade.ts";
 import { readBackupSettings } from "../../settings/backup-settings.ts";
+import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
 import { CONTROL_MILLISECONDS, StoreObjects } from "../../upstream/store-objects.ts";
 import { TreeSizer } from "../relay/tree-sizer.ts";
 import { ObjectRestore } from "../restore/object-restore.ts";
@@ -54,6 +55,7 @@ export class VoterRole extends Role {
     this.#depth = new CallDepth({
       after: (milliseconds, run) => parts.room.timers.after(milliseconds, run),
       requestAlarm: () => sleep.interrupt(),
+      isDirectory: settings.cluster === DIRECTORY_CLUSTER,
     });
     this.#tree = new TreeSizer({
       now: parts.room.timers.now,
@@ -119,7 +121,7 @@ export class VoterRole extends Role {
   }
 
   override control(call: ControlCall): Promise<unknown> {
-    this.#depth.calledByEdge();
+    this.#depth.calledForControl();
     return this.#activeVoter.control(call);
   }
 
