@@ -7,9 +7,10 @@ import { RpcError } from "../api/errors.ts";
 import { EMPTY } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
 import { messageOf } from "../base/message-of.ts";
-import { FIRST_KEY, wholeRange } from "../mvcc/types.ts";
+import { FIRST_KEY } from "../mvcc/types.ts";
 import type { Caller } from "../sdk/client/caller.ts";
 import type { LinkRequestOf, WatchCreate } from "../wire/link.ts";
+import { probeRead } from "./probe-read.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 
 /** A member that lags may not have compacted yet, and then cancels nothing. */
@@ -46,9 +47,8 @@ export class Compactions {
   /** Updates `revision`. It rejects with `unavailable`, after which a watch's client tries again. */
   async refresh(): Promise<void> {
     const revision = Math.max(1, this.revision);
-    const op = { kind: "range", ...wholeRange(FIRST_KEY, EMPTY), revision } as const;
     try {
-      await this.#options.read({ method: "range", op, serializable: false });
+      await this.#options.read(probeRead(FIRST_KEY, revision));
     } catch (cause) {
       if ((cause as RpcError).code !== "compacted") throw unavailable(messageOf(cause));
       if (this.revision > revision) return;

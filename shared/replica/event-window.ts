@@ -12,12 +12,13 @@ import { Slab } from "../base/slab.ts";
 import { Tables } from "../backend/memory-backend.ts";
 import { changeOfRevisionRow, encodeValueRow, findRow, keyRow } from "../mvcc/key-layout.ts";
 import { mainOfKeyRow, revisionRow } from "../mvcc/key-layout.ts";
-import { FIRST_KEY, wholeRange, type Event, type RevisionEvents } from "../mvcc/types.ts";
+import { FIRST_KEY, type Event, type RevisionEvents } from "../mvcc/types.ts";
 import { Watchers, type WatchSource } from "../mvcc/watchers.ts";
 import type { Caller } from "../sdk/client/caller.ts";
 import type { LinkWatchResponse } from "../wire/link.ts";
 import type { FedState, Loading, Taken } from "./feed.ts";
 import { byRevision, endOf, TAKEN } from "./intake.ts";
+import { probeRead } from "./probe-read.ts";
 
 export interface WindowLimits {
   readonly bytesMax: number;
@@ -60,8 +61,7 @@ export class EventWindow implements WatchSource, FedState {
   }
 
   async load(source: Caller, loading: Loading): Promise<void> {
-    const op = { kind: "range", ...wholeRange(FIRST_KEY, EMPTY), countOnly: true } as const;
-    const { header } = await source.call({ method: "range", op, serializable: false });
+    const { header } = await source.call(probeRead(FIRST_KEY));
     loading.check();
     this.clusterId = loading.clusterId();
     this.#loadedAt = header.revision;

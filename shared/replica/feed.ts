@@ -6,13 +6,13 @@
  * that it has.
  */
 import type { RpcError } from "../api/errors.ts";
-import { type Bytes, EMPTY } from "../base/bytes.ts";
+import type { Bytes } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
 import type { Caller, WatchHandle } from "../sdk/client/caller.ts";
 import { backoff } from "../sdk/client/attempts.ts";
-import { wholeRange } from "../mvcc/types.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../wire/link.ts";
 import type { LinkWelcome, WatchCreate } from "../wire/link.ts";
+import { probeRead } from "./probe-read.ts";
 import type { ReplicaHost, ReplicaTiming } from "./replica-host.ts";
 
 /** What a feed keeps current: a replica's copy (`intake.ts`) or a relay's window (`event-window.ts`). */
@@ -153,8 +153,7 @@ export class ReplicaFeed {
     const session = this.#followed;
     if (session?.source === undefined) return undefined;
     const { key, host, fed } = this.#options;
-    const op = { kind: "range", ...wholeRange(key, EMPTY), countOnly: true } as const;
-    const request = { method: "range", op, serializable: false } as const;
+    const request = probeRead(key);
     const how = { timeoutMilliseconds: CONFIRM_MILLISECONDS };
     const readApart = this.confirmsOnLink ? undefined : this.#options.readApart;
     const response =
