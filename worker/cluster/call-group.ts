@@ -73,6 +73,13 @@ export interface GroupPart extends VoterNews {
   readonly rest?: () => Promise<GroupPart>;
 }
 
+/** Returns what equal calls share, or undefined for a call that must not be merged with an equal one. */
+export function mergeKeyOf({ batch, http }: GroupedCall): string | undefined {
+  if (http === "write") return undefined;
+  // A grouped batch is small enough for one call, where `toBinaryString` would append byte by byte.
+  return (http ?? "link") + String.fromCharCode.apply(undefined, batch as unknown as number[]);
+}
+
 export function packCalls(calls: readonly GroupedCall[]): Bytes {
   return encodeCbor(calls.map(({ batch, tenant, http }) => [batch, tenant, http ?? null]));
 }

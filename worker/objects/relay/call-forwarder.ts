@@ -4,12 +4,12 @@
  * a call's client retries.
  */
 import { rpcError } from "../../../shared/api/errors.ts";
-import { type Bytes, toBinaryString } from "../../../shared/base/bytes.ts";
+import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
 import type { Endpoint } from "../../../shared/sdk/client/platform.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkRequest, LinkResponse, LinkWelcome } from "../../../shared/wire/link.ts";
-import { GROUPED_CALL_BYTES_MAX } from "../../cluster/call-group.ts";
+import { GROUPED_CALL_BYTES_MAX, mergeKeyOf } from "../../cluster/call-group.ts";
 import { withDeadline, type After } from "../../cluster/timers.ts";
 import type { ObjectTimers } from "../../host/object-timers.ts";
 import { memberOver, type Member } from "../../upstream/members.ts";
@@ -74,7 +74,7 @@ export class CallForwarder {
     const send = async (): Promise<Bytes | undefined> => member.rpc?.(batch, tenant);
     if (batch.length > GROUPED_CALL_BYTES_MAX) return send();
     return new Promise((resolve, reject) => {
-      const call = { key: toBinaryString(batch), tenant, bytes: batch.length, send };
+      const call = { key: mergeKeyOf({ batch, tenant }), tenant, bytes: batch.length, send };
       if (!this.#queue.add(call, resolve)) reject(rpcError("requestTooManyRequests"));
       this.#queue.flush();
     });

@@ -7,7 +7,7 @@
  * Those of the JSON gateway have none, and are never merged. A relay repeats nothing: a call that is lost
  * fails. So any tree is correct, and so are two instances of one relay.
  */
-import { unpackCalls } from "../../cluster/call-group.ts";
+import { mergeKeyOf, unpackCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
 import type { RelayPlace } from "../../cluster/relay-tree.ts";
@@ -52,7 +52,7 @@ export class CallRelay {
     this.#load.origins += group.origins;
     this.#load.width = Math.max(this.#load.width, group.width);
     for (const [position, call] of calls.entries()) {
-      const request = { ...call, key: keyOf(call), bytes: call.batch.length };
+      const request = { ...call, key: mergeKeyOf(call), bytes: call.batch.length };
       const settle = (outcome: Outcome): void => response.settle(position, outcome);
       if (!this.#core.add(request, settle)) settle(BUSY);
     }
@@ -69,10 +69,4 @@ export class CallRelay {
     this.#load = { origins: 0, width: this.#core.isEmpty ? 0 : head.width };
     return this.#sender.send(this.#sender.around(this.#parent), { calls, head, settle });
   }
-}
-
-/** A batch is small enough for one call, where `toBinaryString` would append byte by byte. */
-function keyOf({ batch, http }: GroupedCall): string | undefined {
-  if (http === "write") return undefined;
-  return (http ?? "link") + String.fromCharCode.apply(undefined, batch as unknown as number[]);
 }
