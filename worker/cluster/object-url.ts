@@ -8,6 +8,9 @@ const BASE = "http://member/object";
 /** An edge of the previous release sends `<cluster>/<number>` at the host `store` or `voter`. */
 const OBJECT_URL = /^\w+:\/\/(?:(?:store|voter)\/[^/]+|member)\/[^/]+(\/[^?]*)/;
 
+/** The route of a watch in etcd's JSON gateway. */
+export const WATCH_ROUTE = "/v3/watch";
+
 /** `path` includes the query. */
 export function objectUrl(path: string): string {
   return BASE + path;

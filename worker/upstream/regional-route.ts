@@ -7,7 +7,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { isCacheable } from "../../shared/replica/window-replica.ts";
 import { decodeCallBatch } from "../../shared/wire/link-codec.ts";
 import { GROUPED_CALL_BYTES_MAX, type GroupedCall } from "../cluster/call-group.ts";
-import { objectUrl } from "../cluster/object-url.ts";
+import { objectUrl, WATCH_ROUTE } from "../cluster/object-url.ts";
 import {
   FULL,
   relayInTier,
@@ -31,8 +31,6 @@ const SPARE_TIER = 3;
 const REST_MILLISECONDS = 1000;
 /** A relay responds to reads within this time, if only to say that it lives. */
 const RESPONSE_MILLISECONDS = 1000;
-
-const GATEWAY_WATCH = "/v3/watch";
 
 type Send = (init: RequestInit) => Promise<Response>;
 
@@ -64,7 +62,7 @@ export class RegionalRoute {
   /** Opens a link's socket or a watch of the gateway, at a voter or a relay. Undefined for any other request. */
   dial(path: string, init: RequestInit, toVoter: Send): Promise<Response> | undefined {
     const isLink = path === "/link" && init.body === undefined;
-    const isWatch = path === GATEWAY_WATCH && isAnonymous(init);
+    const isWatch = path === WATCH_ROUTE && isAnonymous(init);
     return isLink || isWatch ? this.#dial(path, init, toVoter) : undefined;
   }
 

@@ -20,8 +20,7 @@ import type { Frame } from "./socket-relay.ts";
 import { workerd } from "../../http/workerd.ts";
 import type { ServerSocket, UpgradeResponse } from "../../http/workerd.ts";
 import { withMember } from "../../upstream/failover.ts";
-
-const WATCH_PATH = "/v3/watch";
+import { WATCH_ROUTE } from "../../cluster/object-url.ts";
 
 export async function upgradeGateway(exchange: Exchange): Promise<Response> {
   const { request, grant } = exchange;
@@ -36,7 +35,7 @@ export async function upgradeGateway(exchange: Exchange): Promise<Response> {
   const { client, server } = openSocket();
   peer.accept();
   const gate = new Gate(exchange.config, grant, exchange.upstream.origin.arrival);
-  const countsWatches = pathname === WATCH_PATH && grant?.admin !== true;
+  const countsWatches = pathname === WATCH_ROUTE && grant?.admin !== true;
   for (const socket of [server, peer]) {
     socket.addEventListener("close", () => gate.close());
     socket.addEventListener("error", () => gate.close());
@@ -70,7 +69,7 @@ function authorized({ config }: Exchange, gate: Gate, pathname: string, frame: F
   }
   const { meter } = gate;
   // Any other call has one message, and was counted as a request.
-  if (pathname === WATCH_PATH) meter.upkeep("watch");
+  if (pathname === WATCH_ROUTE) meter.upkeep("watch");
   else if (pathname === "/v3/lease/keepalive") meter.upkeep("renewal");
   return authorizeGateway(gate, pathname, text, config.settings.itemLimit);
 }

@@ -5,7 +5,7 @@
 import { decodeCallBatch } from "../../../shared/wire/link-codec.ts";
 import { serveDurableLink } from "../../host/durable-link.ts";
 import { serveObjectRoute } from "../../host/object-routes.ts";
-import { routeOf } from "../../cluster/object-url.ts";
+import { routeOf, WATCH_ROUTE } from "../../cluster/object-url.ts";
 import type { ServedPeer } from "../../host/peer-node.ts";
 import { wantsSocket } from "../../http/upgrade.ts";
 import { StoreController } from "./controller.ts";
@@ -56,7 +56,7 @@ export class ControllerRole extends Role {
     const route = routeOf(request);
     const isSocket = wantsSocket(request);
     // Only the link's messages are checked for writes, and a watch has none.
-    const isReadOnly = !isSocket || route === undefined || route === "/v3/watch";
+    const isReadOnly = !isSocket || route === undefined || route === WATCH_ROUTE;
     if (entry.state !== "missing" || !isReadOnly) {
       return isSocket && route === undefined
         ? this.#acceptToRefuse()

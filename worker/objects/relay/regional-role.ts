@@ -22,7 +22,6 @@ import { NO_FENCE } from "../../sql/fence.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { objectMember, type Member } from "../../upstream/members.ts";
 import { followerConfig } from "../../upstream/store-config.ts";
-import { StoreObjects } from "../../upstream/store-objects.ts";
 import { FollowerUpstream } from "../follower-upstream.ts";
 import { Role, type RoleParts } from "../role.ts";
 import { CallForwarder } from "./call-forwarder.ts";
@@ -54,7 +53,6 @@ export class RegionalRole extends Role {
   protected readonly refusal = "the object is a regional relay";
   readonly #parts: RoleParts;
   readonly #config: EdgeConfig;
-  readonly #objects: StoreObjects;
   readonly #place: RegionalPlace;
   /** Undefined for a trunk, which takes every relay's feed. */
   readonly #occupancy: Occupancy | undefined;
@@ -64,7 +62,6 @@ export class RegionalRole extends Role {
     super();
     this.#parts = parts;
     this.#config = followerConfig(parts.env, cluster);
-    this.#objects = new StoreObjects(parts.env, cluster);
     this.#place = place;
     if (place.kind === "relay") this.#occupancy = new Occupancy(parts.room, RELAY_SOCKETS_MAX);
   }
@@ -127,8 +124,8 @@ export class RegionalRole extends Role {
   }
 
   #trunk(): Member | undefined {
-    const [trunk, objects] = [trunkOf(this.#place), this.#objects];
-    if (trunk === undefined) return undefined;
+    const [trunk, objects] = [trunkOf(this.#place), this.#config.voters?.objects];
+    if (trunk === undefined || objects === undefined) return undefined;
     return objectMember(regionalName(objects.cluster, trunk), () => objects.stubInRegion(trunk));
   }
 
