@@ -135,8 +135,8 @@ function replicaMember(name: string, stub: () => ReadStub): Member {
     if (calls.length === 1) calls[0]?.resolve(undefined);
     else await sendReads(calls, (group) => stub().linkGroup(group));
   });
-  return objectMember(name, stub, (batch) =>
-    gatherer.add({ batch, tenant: 0 }).catch((error: unknown) => {
+  return objectMember(name, stub, (call) =>
+    gatherer.add(call).catch((error: unknown) => {
       if (isMethodMissing(error)) return undefined;
       throw error;
     }),

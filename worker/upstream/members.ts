@@ -11,6 +11,8 @@ import type { Ring } from "../../shared/sdk/client/endpoints.ts";
 import { acceptedSocket } from "../../shared/sdk/client/fetcher.ts";
 import { postedReplies } from "../../shared/sdk/client/link-post.ts";
 import type { ClientPlatform, Endpoint } from "../../shared/sdk/client/platform.ts";
+import type { LinkRequest } from "../../shared/wire/link.ts";
+import type { GroupedCall } from "../cluster/call-group.ts";
 import { objectUrl } from "../cluster/object-url.ts";
 import { headWithin } from "../cluster/timers.ts";
 import type { MemberNetwork } from "./bindings.ts";
@@ -30,11 +32,13 @@ export interface MemberInit extends RequestInit {
 
 export type Members = Ring<Member>;
 
-/**
- * Serves a batch of link frames by RPC, perhaps through relays. Every write in it must have an idempotency
- * key. `tenant` is the tag of the caller's share. It returns undefined if the batch had no effect and must be POSTed.
- */
-export type LinkRpc = (batch: Bytes, tenant?: number) => Promise<Bytes | undefined>;
+export interface RpcCall extends GroupedCall {
+  /** The batch's only call. Without it, no regional relay serves the batch. */
+  readonly request?: LinkRequest | undefined;
+}
+
+/** Serves a batch by RPC, perhaps through relays. It returns undefined if that had no effect and must be POSTed. */
+export type LinkRpc = (call: RpcCall) => Promise<Bytes | undefined>;
 
 /** Returns the member behind a `fetch`, whose link is the route `/link` unless `rpc` serves it. */
 export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkRpc): Member {
@@ -44,8 +48,8 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
     name,
     fetch,
     rpc,
-    async link(batch, { headers, aborter }) {
-      const replies = await rpc?.(batch);
+    async link(batch, { headers, aborter, request }) {
+      const replies = await rpc?.({ batch, tenant: 0, request });
       if (replies !== undefined) return replies;
       const body = batch as Uint8Array<ArrayBuffer>;
       const init = { method: "POST", headers, body, signal: aborter.signal };
@@ -66,7 +70,7 @@ export function membersAs(tenant: number, members: Members): Members {
     const member = members.at(offset);
     const { name, rpc } = member;
     const fetch: Member["fetch"] = (path, init) => member.fetch(path, { ...init, tenant });
-    return rpc === undefined ? member : memberOver(name, fetch, (batch) => rpc(batch, tenant));
+    return rpc === undefined ? member : memberOver(name, fetch, (call) => rpc({ ...call, tenant }));
   };
   return {
     get count() {

@@ -13,13 +13,12 @@ import { VoterRing } from "./voter-ring.ts";
 import { isCreatingRequest } from "./creating-writes.ts";
 import { Directory } from "./directory.ts";
 import { refusalResponse } from "./refusal.ts";
-import type { GroupedCall } from "../cluster/call-group.ts";
 import { callController, controllerStub, GONE, notReadyError } from "../cluster/store-entry.ts";
 import type { StoreEntry } from "../cluster/store-entry.ts";
 import { storeSpec } from "./store-options.ts";
 import { settingsOf } from "../settings/settings.ts";
 import type { EdgeEnv } from "./bindings.ts";
-import { memberOver, objectMember, type Member, type Members } from "./members.ts";
+import { memberOver, objectMember, type Member, type Members, type RpcCall } from "./members.ts";
 
 /** A request is sent again after a stale entry, and after a concurrent creation. */
 const ATTEMPTS_MAX = 4;
@@ -88,7 +87,7 @@ export class NamedStore {
       return memberOver(
         ring.at(offset).name,
         (path, init) => this.#fetch(caller, number, path, init),
-        (batch, tenant = 0) => this.#link(caller, number, { batch, tenant }),
+        (call) => this.#link(caller, number, call),
       );
     };
     return {
@@ -104,14 +103,10 @@ export class NamedStore {
   }
 
   /** Like `VoterRing.link`. A store that isn't known to be ready is left to `#fetch`. */
-  async #link(
-    caller: StoreCaller,
-    number: number,
-    { batch, tenant }: GroupedCall,
-  ): Promise<Bytes | undefined> {
+  async #link(caller: StoreCaller, number: number, call: RpcCall): Promise<Bytes | undefined> {
     const generation = this.readyEntry?.generation;
     if (generation === undefined || !caller.mayUse(generation)) return undefined;
-    const sent = this.ring.link(number, batch, tenant);
+    const sent = this.ring.link(number, call);
     return noteUse(caller, generation, sent, (replies) => replies === undefined);
   }
 

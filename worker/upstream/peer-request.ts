@@ -4,6 +4,7 @@
  * batch for a serverless store's link takes the route of the edge's own calls, and so its relays.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
+import type { LinkRequest } from "../../shared/wire/link.ts";
 import type { EdgeConfig } from "./edge-config.ts";
 import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import { headWithin, withDeadline } from "../cluster/timers.ts";
@@ -25,6 +26,8 @@ export interface PeerRequest {
   readonly write: boolean;
   /** The caller retries with an idempotency key, so the member needs no probe. */
   readonly isIdempotent?: boolean;
+  /** The only call in a batch for the link. */
+  readonly soleRequest?: LinkRequest | undefined;
   /** With this, the call has no deadline and is sent only once. It ends when the signal aborts. */
   readonly until?: AbortSignal;
 }
@@ -53,7 +56,9 @@ export function requestPeer(
     // The write has not been sent yet, so a failed probe can still fail over.
     if (isOnce) await probe(member, turn.milliseconds);
     if (write || isOnce) turn.sendingWrite();
-    const byRpc = isGrouped ? member.rpc?.(request.body) : undefined;
+    const byRpc = isGrouped
+      ? member.rpc?.({ batch: request.body, tenant: 0, request: request.soleRequest })
+      : undefined;
     const replies = byRpc && (await withDeadline(byRpc, turn.milliseconds));
     if (replies !== undefined) return { response: linkResponse(replies), member };
     const response = await (until === undefined

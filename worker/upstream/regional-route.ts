@@ -5,8 +5,7 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { isCacheable } from "../../shared/replica/window-replica.ts";
-import { decodeCallBatch } from "../../shared/wire/link-codec.ts";
-import { GROUPED_CALL_BYTES_MAX, type GroupedCall } from "../cluster/call-group.ts";
+import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import { objectUrl, WATCH_ROUTE } from "../cluster/object-url.ts";
 import {
   FULL,
@@ -19,6 +18,7 @@ import { withDeadline } from "../cluster/timers.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import type { VoterStub } from "./bindings.ts";
 import { Gatherer, sendReads, type WaitingCall } from "./gatherer.ts";
+import type { RpcCall } from "./members.ts";
 import type { StoreObjects } from "./store-objects.ts";
 
 /** After this time an isolate starts at the voters again, and so the upper tiers drain. */
@@ -92,13 +92,9 @@ export class RegionalRoute {
   }
 
   /** Returns undefined, at once or later, if the call must go toward the voter. It never rejects. */
-  read(
-    call: GroupedCall,
-    voter: { readonly isBusy: boolean },
-  ): Promise<Bytes | undefined> | undefined {
+  read(call: RpcCall, voter: { readonly isBusy: boolean }): Promise<Bytes | undefined> | undefined {
     if (!voter.isBusy && this.#reads.current === 0) return undefined;
-    if (Date.now() - this.#failedAt < REST_MILLISECONDS || !isStaleGet(call.batch))
-      return undefined;
+    if (Date.now() - this.#failedAt < REST_MILLISECONDS || !isStaleGet(call)) return undefined;
     return this.#gatherer.add(call).catch(() => void (this.#failedAt = Date.now()));
   }
 
@@ -124,9 +120,6 @@ function isAnonymous({ headers }: RequestInit): boolean {
   return ![...new Headers(headers).keys()].some((name) => /(authorization|token)$/.test(name));
 }
 
-/** The edge has encoded or checked the batch, so it is well-formed. */
-function isStaleGet(batch: Bytes): boolean {
-  if (batch.length > GROUPED_CALL_BYTES_MAX) return false;
-  const [, call, another] = decodeCallBatch(batch);
-  return call?.kind === "call" && another === undefined && isCacheable(call.request);
+function isStaleGet({ batch, request }: RpcCall): boolean {
+  return batch.length <= GROUPED_CALL_BYTES_MAX && request !== undefined && isCacheable(request);
 }

@@ -19,7 +19,7 @@ import type { VoterList } from "../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import { withDeadline } from "../cluster/timers.ts";
 import { distance } from "../settings/location.ts";
-import { memberOver, type Member, type Members } from "./members.ts";
+import { memberOver, type Member, type Members, type RpcCall } from "./members.ts";
 import { RegionalRoute } from "./regional-route.ts";
 import { isRelayFailure, VoterRoute } from "./voter-route.ts";
 
@@ -141,13 +141,13 @@ export class VoterRing implements Members {
    * Sends a batch of link frames to a voter by RPC, and returns the replies. Returns
    * undefined if the batch had no effect and must be POSTed with `fetch`.
    */
-  async link(number: number, batch: Bytes, tenant = 0): Promise<Bytes | undefined> {
+  async link(number: number, call: RpcCall): Promise<Bytes | undefined> {
     if (!this.#numbers.includes(number)) return undefined;
     const route = this.#routeTo(number);
     // A busy voter that has restarted couldn't bear a lookup and a POST from every isolate.
     if (this.#failures >= this.count && route.width === 0) return undefined;
-    const near = this.#regional?.read({ batch, tenant }, { isBusy: isBusyAt(route.width) });
-    return (near && (await near)) ?? route.send({ batch, tenant });
+    const near = this.#regional?.read(call, { isBusy: isBusyAt(route.width) });
+    return (near && (await near)) ?? route.send(call);
   }
 
   #routeTo(number: number): VoterRoute {
@@ -218,7 +218,7 @@ export class VoterRing implements Members {
       memberOver(
         voterName(this.objects.cluster, number),
         (path, init) => this.fetch(number, path, init),
-        (batch, tenant) => this.link(number, batch, tenant),
+        (call) => this.link(number, call),
       ),
     );
     this.#position = Math.max(0, numbers.indexOf(current));

@@ -14,6 +14,7 @@ import type {
   LinkCallFrame,
   LinkMethod,
   LinkReplyFrame,
+  LinkRequest,
   LinkRequestOf,
   LinkWelcome,
 } from "../../wire/link.ts";
@@ -32,6 +33,8 @@ import type { Greeting } from "./link-connection.ts";
 import { limit } from "./platform.ts";
 import type { Endpoint, ResponseLike } from "./platform.ts";
 
+type CallFrame = LinkCallFrame & { readonly kind: "call" };
+
 export interface PostOptions {
   readonly greeting: Greeting;
   readonly timeoutMilliseconds: number;
@@ -45,17 +48,17 @@ export interface PostOptions {
   heard(welcome: LinkWelcome): void;
 }
 
-/** Returns the reply frames. With no `frames` it is only a handshake. */
+/** Returns the reply frames. Without `call` it is only a handshake. */
 export async function postFrames(
   endpoint: Endpoint,
-  frames: readonly LinkCallFrame[],
+  call: CallFrame | undefined,
   options: PostOptions,
 ): Promise<readonly LinkReplyFrame[]> {
   const { write, greeting } = options;
   const hello = { kind: "hello", version: LINK_VERSION, ...greeting } as const;
-  const body = joinFrames([hello, ...frames].map(encodeCallFrame));
+  const body = joinFrames((call ? [hello, call] : [hello]).map(encodeCallFrame));
   checkSize(body.length);
-  const batch = await post(endpoint, body, options);
+  const batch = await post(endpoint, body, call?.request, options);
   const replies = decodeReplies(endpoint.name, batch, write ? "unknown" : "none");
   for (const frame of replies) {
     if (frame.kind === "bye") throw errorOf(frame.failure);
@@ -77,8 +80,8 @@ export async function postCall<Method extends LinkMethod>(
     id: 1,
     // Relays merge equal reads, which must not differ by a millisecond of their timeouts.
     timeoutMilliseconds: Math.ceil(Number(options.timeoutMilliseconds.toPrecision(3))),
-  } as LinkCallFrame;
-  for (const reply of await postFrames(endpoint, [frame], options)) {
+  } as CallFrame;
+  for (const reply of await postFrames(endpoint, frame, options)) {
     if (reply.kind === "result") return reply.response as LinkResponseOf<Method>;
     if (reply.kind === "error") throw errorOf(reply.failure);
   }
@@ -122,7 +125,12 @@ export async function postedReplies(endpoint: string, response: ResponseLike): P
   throw new ResponseError(endpoint, status, body, mayHaveArrived(status) ? "unknown" : "none");
 }
 
-async function post(endpoint: Endpoint, batch: Bytes, options: PostOptions): Promise<Bytes> {
+async function post(
+  endpoint: Endpoint,
+  batch: Bytes,
+  request: LinkRequest | undefined,
+  options: PostOptions,
+): Promise<Bytes> {
   const { signal, timeoutMilliseconds, write } = options;
   const { token } = options.greeting;
   // The hello frame has the token too, but an edge authenticates by the header before it reads the
@@ -134,7 +142,7 @@ async function post(endpoint: Endpoint, batch: Bytes, options: PostOptions): Pro
     ? undefined
     : limit({ milliseconds: timeoutMilliseconds, signal }, () => aborter.abort());
   try {
-    return await aborter.race(endpoint.link(batch, { headers, aborter }));
+    return await aborter.race(endpoint.link(batch, { headers, aborter, request }));
   } catch (cause) {
     if (signal?.aborted) throw cancelledError({ write, cause: signal.reason });
     if (aborter.isAborted) throw deadlineError({ write, cause });

@@ -4,6 +4,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { timerDelay } from "../../base/timer-delay.ts";
+import type { LinkRequest } from "../../wire/link.ts";
 import type { Aborter } from "./aborter.ts";
 import { realTimer } from "./real-time.ts";
 
@@ -44,8 +45,14 @@ export type FetchLike = (
 export interface Endpoint {
   /** It tells the endpoint from the others of its ring. An endpoint at a URL has that as its name. */
   readonly name: string;
-  /** Sends a batch of frames, and returns the replies. A transport that can't abort ignores `aborter`. */
-  link(batch: Bytes, how: { headers: Record<string, string>; aborter: Aborter }): Promise<Bytes>;
+  /**
+   * Sends a batch of frames, and returns the replies. A transport that can't abort ignores `aborter`.
+   * `request` is the batch's only call, for an endpoint that routes by it.
+   */
+  link(
+    batch: Bytes,
+    how: { headers: Record<string, string>; aborter: Aborter; request?: LinkRequest | undefined },
+  ): Promise<Bytes>;
   /** Opens a WebSocket to the link. */
   dial(): SocketLike | Promise<SocketLike>;
 }

@@ -87,6 +87,7 @@ export async function proxyLink(exchange: Exchange): Promise<Response> {
     // the first and the members have forgotten the write, it starts a new one.
     write: hasWrite,
     isIdempotent,
+    soleRequest: batch.soleCall?.request,
   });
   const isShort = Number(response.headers.get("content-length") ?? Infinity) <= REFUSAL_BYTES_MAX;
   const isUnchanged = replies.length + runs.length === 0 && review === undefined;

@@ -64,14 +64,16 @@ export class CallForwarder {
       memberOver(
         member.name,
         (path, init) => member.fetch(path, init),
-        mayMerge ? (batch) => this.#enqueue(member, batch, this.#shareOf(connection)) : undefined,
+        mayMerge
+          ? ({ batch }) => this.#enqueue(member, batch, this.#shareOf(connection))
+          : undefined,
       );
     const attempt = { timeoutMilliseconds, requireLeader, traceparent, identity, heard, via };
     return upstream.attempt(request, attempt) as Promise<LinkResponse>;
   }
 
   #enqueue(member: Member, batch: Bytes, tenant: number): Promise<Bytes | undefined> {
-    const send = async (): Promise<Bytes | undefined> => member.rpc?.(batch, tenant);
+    const send = async (): Promise<Bytes | undefined> => member.rpc?.({ batch, tenant });
     if (batch.length > GROUPED_CALL_BYTES_MAX) return send();
     return new Promise((resolve, reject) => {
       const call = { key: mergeKeyOf({ batch, tenant }), tenant, bytes: batch.length, send };

@@ -93,7 +93,9 @@ test("reads that share a call wait for a silent replica as long as the setting s
   const followed = new FollowedRanges(["a/"], { ...HOW, waitMilliseconds: 10_000, stubOf });
   const replica = followed.replicaFor(prefixSpan("a/"));
   const replies = [utf8("one"), utf8("two")];
-  const reads = Promise.all(replies.map(async () => replica?.rpc?.(EMPTY))).catch(String);
+  const reads = Promise.all(
+    replies.map(async () => replica?.rpc?.({ batch: EMPTY, tenant: 0 })),
+  ).catch(String);
   await vi.advanceTimersByTimeAsync(9999);
   part.resolve({ outcomes: packOutcomes([...replies.entries()]) });
   expect(await reads).toEqual(replies);
