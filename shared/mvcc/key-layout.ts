@@ -41,7 +41,7 @@
  * unpublished, the current one is the one before it.
  */
 import { assert } from "../base/assert.ts";
-import { type Bytes, EMPTY, ofHalves, utf8 } from "../base/bytes.ts";
+import { type Bytes, EMPTY, ofHalves, readUint32, utf8, writeUint32 } from "../base/bytes.ts";
 import type { KeyRange } from "../base/key-value.ts";
 import type { Slab } from "../base/slab.ts";
 import type { BackendReader } from "../backend/backend.ts";
@@ -129,23 +129,6 @@ export function keyOfRow(row: Bytes): Bytes {
     assert(escaped[offset] === 0xff, "a zero byte of a key is escaped");
   }
   return key.subarray(0, length);
-}
-
-function writeUint32(target: Bytes, offset: number, value: number): void {
-  target[offset] = value >>> 24;
-  target[offset + 1] = value >>> 16;
-  target[offset + 2] = value >>> 8;
-  target[offset + 3] = value;
-}
-
-function readUint32(source: Bytes, offset: number): number {
-  return (
-    (((source[offset] as number) << 24) |
-      ((source[offset + 1] as number) << 16) |
-      ((source[offset + 2] as number) << 8) |
-      (source[offset + 3] as number)) >>>
-    0
-  );
 }
 
 function writeMain(target: Bytes, offset: number, main: number): void {

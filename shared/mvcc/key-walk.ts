@@ -36,67 +36,96 @@ export interface KeyWalkOptions {
   readonly live?: LiveKeys | undefined;
 }
 
-export class KeyWalk {
-  readonly #reader: BackendReader;
-  readonly #end: Bytes | undefined;
-  readonly #revision: number;
-  readonly #lent: boolean;
+/** What the scans in both directions share. */
+export abstract class BaseKeyWalk {
+  protected readonly reader: BackendReader;
+  protected readonly revision: number;
   readonly #live: LiveKeys | undefined;
-  #start: Bytes;
-  #finished = false;
+  /** The bounds of the remaining rows. */
+  protected start: Bytes;
+  protected end: Bytes | undefined;
+  protected finished: boolean;
   /** The rows that were read since the last existing key or skip. */
-  #passed = 0;
+  protected passed = 0;
   /**
    * If false, the values that `visit` gets are unspecified. It may be set within `visit`, and
    * applies from the next key on.
    */
   wantsValues: boolean;
 
-  constructor(reader: BackendReader, options: KeyWalkOptions, wantsValues: boolean) {
-    this.#reader = reader;
-    this.#revision = options.revision;
-    this.#lent = options.lent === true;
+  constructor(reader: BackendReader, options: Omit<KeyWalkOptions, "lent">, wantsValues: boolean) {
+    this.reader = reader;
+    this.revision = options.revision;
     this.#live = options.live;
-    ({ start: this.#start, end: this.#end } = rowsOfRange(options));
-    if (this.#end !== undefined && compareBytes(this.#start, this.#end) >= 0) this.#finished = true;
+    ({ start: this.start, end: this.end } = rowsOfRange(options));
+    this.finished = this.end !== undefined && compareBytes(this.start, this.end) >= 0;
     this.wantsValues = wantsValues;
-  }
-
-  /** The key at which the scan continues, after `advance` has returned false. */
-  get nextKey(): Bytes {
-    return keyOfRow(this.#start);
-  }
-
-  /** Ends the scan at the current key. It is called within `visit`. */
-  stop(): void {
-    this.#finished = true;
   }
 
   /**
    * Calls `visit` with the row of each existing key until the budget is used up. Returns true at
    * the end of the range.
    */
+  abstract advance(budget: StepBudget, visit: (row: Bytes, value: Bytes) => void): boolean;
+
+  /** Ends the scan at the current key. It is called within `visit`. */
+  stop(): void {
+    this.finished = true;
+  }
+
+  protected get shouldSkip(): boolean {
+    return this.passed >= LIMITS.deletedRowsMax && this.#live !== undefined;
+  }
+
+  /** Moves the bound `from` past deleted keys. Returns the rows that it has spent. */
+  protected skip(from: Bytes, rowsMax: number, direction: "forward" | "reverse"): number {
+    const reverse = direction === "reverse";
+    const to = reverse ? this.start : this.end;
+    const skipped = this.#live?.skip({ from, to, reverse, revision: this.revision, rowsMax });
+    if (skipped?.isCut !== true) this.passed = 0;
+    if (skipped === undefined) return 0;
+    if (skipped.bound === undefined) this.finished = true;
+    else if (reverse) this.end = skipped.bound;
+    else this.start = skipped.bound;
+    return skipped.rows;
+  }
+}
+
+export class KeyWalk extends BaseKeyWalk {
+  readonly #lent: boolean;
+
+  constructor(reader: BackendReader, options: KeyWalkOptions, wantsValues: boolean) {
+    super(reader, options, wantsValues);
+    this.#lent = options.lent === true;
+  }
+
+  /** The key at which the scan continues, after `advance` has returned false. */
+  get nextKey(): Bytes {
+    return keyOfRow(this.start);
+  }
+
   advance(budget: StepBudget, visit: (row: Bytes, value: Bytes) => void): boolean {
     let { rows, bytes } = budget;
     const lent = this.#lent;
     let current: Bytes | undefined;
     let isDecided = false;
-    while (!this.#finished) {
+    while (!this.finished) {
       const withValues = this.wantsValues;
       let idle = 0;
       let next: Bytes | undefined;
       let paused = false;
-      let skipFrom: Bytes | undefined;
-      const options = { start: this.#start, end: this.#end, keysOnly: !withValues, lent };
-      this.#reader.scan("key", options, (row, value) => {
+      let skips = false;
+      const options = { start: this.start, end: this.end, keysOnly: !withValues, lent };
+      this.reader.scan("key", options, (row, value) => {
         if (current === undefined || !isSameKey(row, current)) {
           if (rows <= 0 || bytes <= 0) {
             paused = true;
             next = lent ? row.slice() : row;
             return false;
           }
-          if (this.#passed >= LIMITS.deletedRowsMax && this.#live !== undefined) {
-            skipFrom = next = beforeRowsOf(row);
+          if (this.shouldSkip) {
+            skips = true;
+            next = beforeRowsOf(row);
             return false;
           }
           current = lent ? copyInto(current, row) : row;
@@ -104,40 +133,29 @@ export class KeyWalk {
           idle = 0;
         }
         rows -= 1;
-        this.#passed += 1;
-        if (isDecided || mainOfKeyRow(row) > this.#revision) {
+        this.passed += 1;
+        if (isDecided || mainOfKeyRow(row) > this.revision) {
           idle += 1;
           if (idle < IDLE_ROWS_MAX) return true;
-          next = isDecided ? pastRowsOf(row) : keyRowsAtMost(keyOfRow(row), this.#revision);
+          next = isDecided ? pastRowsOf(row) : keyRowsAtMost(keyOfRow(row), this.revision);
           return false;
         }
         isDecided = true;
         if (isTombstoneRow(row)) return true;
         bytes -= row.length + (withValues ? value.length : 0);
-        this.#passed = 0;
+        this.passed = 0;
         visit(row, value);
-        if (this.#finished) return false;
+        if (this.finished) return false;
         if (this.wantsValues === withValues) return true;
         next = pastRowsOf(row);
         return false;
       });
-      if (next === undefined) this.#finished = true;
-      else this.#start = next;
+      if (next === undefined) this.finished = true;
+      else this.start = next;
       if (paused) return false;
-      if (skipFrom !== undefined) rows -= this.#skip(skipFrom, rows);
+      if (skips) rows -= this.skip(this.start, rows, "forward");
     }
     return true;
-  }
-
-  /** Returns the rows that it has spent. */
-  #skip(from: Bytes, rowsMax: number): number {
-    const skip = { from, to: this.#end, reverse: false, revision: this.#revision, rowsMax };
-    const skipped = this.#live?.skip(skip);
-    if (skipped?.isCut !== true) this.#passed = 0;
-    if (skipped === undefined) return 0;
-    if (skipped.bound === undefined) this.#finished = true;
-    else this.#start = skipped.bound;
-    return skipped.rows;
   }
 }
 

@@ -5,9 +5,7 @@
  * A key with many versions must not cost a row for each. After `IDLE_ROWS_MAX` of its rows, its
  * state is looked up directly, and the scan continues before the key's first row.
  */
-import { type Bytes, compareBytes } from "../base/bytes.ts";
-import { LIMITS } from "../base/limits.ts";
-import type { BackendReader } from "../backend/backend.ts";
+import type { Bytes } from "../base/bytes.ts";
 import {
   escapeKey,
   findRow,
@@ -17,60 +15,25 @@ import {
   keyOfRow,
   mainOfKeyRow,
   pastRowsOf,
-  rowsOfRange,
 } from "./key-layout.ts";
 import type { FoundRow } from "./key-layout.ts";
-import type { KeyWalkOptions } from "./key-walk.ts";
-import type { LiveKeys } from "./live-keys.ts";
+import { BaseKeyWalk } from "./key-walk.ts";
 import type { StepBudget } from "./store.ts";
 
-export class ReverseKeyWalk {
-  readonly #reader: BackendReader;
-  readonly #start: Bytes;
-  readonly #revision: number;
-  readonly #live: LiveKeys | undefined;
-  /**
-   * The remaining rows lie before this; undefined: the range is unbounded and the scan hasn't
-   * begun.
-   */
-  #end: Bytes | undefined;
-  #finished: boolean;
-  /** The rows that were read since the last existing key or skip. */
-  #passed = 0;
-  /** As in `KeyWalk`. */
-  wantsValues: boolean;
-
-  constructor(reader: BackendReader, options: Omit<KeyWalkOptions, "lent">, wantsValues: boolean) {
-    this.#reader = reader;
-    this.#revision = options.revision;
-    this.#live = options.live;
-    ({ start: this.#start, end: this.#end } = rowsOfRange(options));
-    this.#finished = this.#end !== undefined && compareBytes(this.#start, this.#end) >= 0;
-    this.wantsValues = wantsValues;
-  }
-
-  /** Ends the scan at the current key. It is called within `visit`. */
-  stop(): void {
-    this.#finished = true;
-  }
-
-  /**
-   * Calls `visit` with the row of each existing key until the budget is used up. Returns true at
-   * the end of the range.
-   */
+export class ReverseKeyWalk extends BaseKeyWalk {
   advance(budget: StepBudget, visit: (row: Bytes, value: Bytes) => void): boolean {
     let { rows, bytes } = budget;
-    while (!this.#finished) {
+    while (!this.finished) {
       if (rows <= 0 || bytes <= 0) return false;
-      if (this.#shouldSkip && this.#end !== undefined) {
-        rows -= this.#skip(this.#end, rows);
+      if (this.shouldSkip && this.end !== undefined) {
+        rows -= this.skip(this.end, rows, "reverse");
         continue;
       }
       const withValues = this.wantsValues;
       const tell = (decisive: FoundRow | undefined): void => {
         if (decisive === undefined || isTombstoneRow(decisive.row)) return;
         bytes -= decisive.row.length + (withValues ? decisive.value.length : 0);
-        this.#passed = 0;
+        this.passed = 0;
         visit(decisive.row, decisive.value);
       };
       // These track the current key: its last row read, its rows seen, and its newest row at the
@@ -79,14 +42,14 @@ export class ReverseKeyWalk {
       let seen = 0;
       let decisive: FoundRow | undefined;
       let next: Bytes | undefined;
-      const options = { start: this.#start, end: this.#end, reverse: true, keysOnly: !withValues };
-      this.#reader.scan("key", options, (row, value) => {
+      const options = { start: this.start, end: this.end, reverse: true, keysOnly: !withValues };
+      this.reader.scan("key", options, (row, value) => {
         if (current !== undefined && !isSameKey(row, current)) {
           tell(decisive);
           decisive = undefined;
           seen = 0;
           const isSpent = rows <= 0 || bytes <= 0;
-          if (this.#finished || isSpent || this.#shouldSkip || this.wantsValues !== withValues) {
+          if (this.finished || isSpent || this.shouldSkip || this.wantsValues !== withValues) {
             current = undefined;
             next = pastRowsOf(row);
             return false;
@@ -95,37 +58,22 @@ export class ReverseKeyWalk {
         current = row;
         rows -= 1;
         seen += 1;
-        this.#passed += 1;
-        if (mainOfKeyRow(row) <= this.#revision) decisive = { row, value };
+        this.passed += 1;
+        if (mainOfKeyRow(row) <= this.revision) decisive = { row, value };
         return seen < IDLE_ROWS_MAX;
       });
       if (current !== undefined) {
         // The scan left a key after many rows, or this is the range's first key.
         const key = keyOfRow(current);
         if (seen === IDLE_ROWS_MAX) {
-          decisive = findRow(this.#reader, key, this.#revision);
+          decisive = findRow(this.reader, key, this.revision);
           next = escapeKey(key);
         }
         tell(decisive);
       }
-      if (next === undefined) this.#finished = true;
-      else this.#end = next;
+      if (next === undefined) this.finished = true;
+      else this.end = next;
     }
     return true;
-  }
-
-  get #shouldSkip(): boolean {
-    return this.#passed >= LIMITS.deletedRowsMax && this.#live !== undefined;
-  }
-
-  /** Returns the rows that it has spent. */
-  #skip(from: Bytes, rowsMax: number): number {
-    const skip = { from, to: this.#start, reverse: true, revision: this.#revision, rowsMax };
-    const skipped = this.#live?.skip(skip);
-    if (skipped?.isCut !== true) this.#passed = 0;
-    if (skipped === undefined) return 0;
-    if (skipped.bound === undefined) this.#finished = true;
-    else this.#end = skipped.bound;
-    return skipped.rows;
   }
 }
