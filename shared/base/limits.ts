@@ -169,14 +169,6 @@ export const LIMITS = {
    */
   sharedLeaseKeysMax: 100,
 
-  /**
-   * Keys per counted block: fewer shorten the scans at a count's two ends, but cost more memory.
-   * And the changes, and bytes of their keys, that are kept so that a count at an earlier revision
-   * needs no scan.
-   */
-  countedBlockKeys: 128,
-  countedChangesMax: 10_000,
-  countedChangeBytesMax: 4 * MIB,
   /** A range that has read this many rows without finding a key tries to skip the deleted ones. */
   deletedRowsMax: 32,
 
@@ -209,23 +201,6 @@ export const LIMITS = {
 
   /** The longest deadline for a response that a caller of the edge may ask for. */
   edgeTimeoutMillisecondsMax: 60_000,
-  /**
-   * Hedged reads: the default minimum delay before a second member is asked; the delay while there
-   * are too few samples; hedges per read (at most a tenth more load); their burst; and hedges per
-   * request, whose subrequests are limited (50 on the smallest plan).
-   */
-  hedgeFloorMilliseconds: 30,
-  hedgeUnknownMilliseconds: 500,
-  hedgeShare: 0.1,
-  hedgeBurst: 10,
-  hedgesPerRequestMax: 4,
-  /**
-   * The latency samples that determine the hedging delay, its quantile, and the reads between two
-   * updates.
-   */
-  hedgeSamples: 64,
-  hedgeQuantile: 0.95,
-  hedgeLearnEvery: 16,
   /** Consecutive hedges that a member may lose before other members are asked first. */
   hedgeLossesMax: 3,
   /** The size of a bearer token, and the prefixes that it may name per permission. */
@@ -262,13 +237,6 @@ export const LIMITS = {
   idleLeasesMax: 20_000,
   /** How long the edge skips a replica that did not respond in time. */
   replicaRestMilliseconds: 1000,
-  /**
-   * A replica's rounds: reads that arrive within this time share one, and this many may be in
-   * flight. Together they cover a round trip of 320 ms, across the Earth, without a read having to
-   * wait for an earlier round.
-   */
-  replicaGatherMilliseconds: 5,
-  replicaRoundsMax: 64,
 
   /**
    * The bytes of one chunk of a snapshot stream, and the chunks in flight that the receiver hasn't

@@ -18,7 +18,6 @@
  */
 import { assert } from "../base/assert.ts";
 import { type Bytes, compareBytes, EMPTY } from "../base/bytes.ts";
-import { LIMITS } from "../base/limits.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import { isOpenEnd, keyOfRow } from "./key-layout.ts";
 import { KeyWalk } from "./key-walk.ts";
@@ -27,6 +26,8 @@ import { type Change, RecentChanges } from "./recent-changes.ts";
 import type { StepBudget } from "./store.ts";
 import { OPEN_END } from "./types.ts";
 
+/** Keys per counted block: fewer shorten the scans at a count's two ends, but cost more memory. */
+export const BLOCK_KEYS = 128;
 /** The count of a block that hasn't been counted. */
 const UNKNOWN = -1;
 /** The most blocks in a chunk. Chunks keep both searches and insertions short. */
@@ -190,11 +191,11 @@ export class KeyCounts {
     assert(count + difference >= 0, "a block's count is not negative");
     chunk.known += difference;
     chunk.counts[place.block] = count + difference;
-    if (count + difference > 2 * LIMITS.countedBlockKeys) {
+    if (count + difference > 2 * BLOCK_KEYS) {
       chunk.known -= count + difference;
       chunk.unknown += 1;
       chunk.counts[place.block] = UNKNOWN;
-    } else if (difference < 0 && count <= LIMITS.countedBlockKeys / 4) this.#merge(place);
+    } else if (difference < 0 && count <= BLOCK_KEYS / 4) this.#merge(place);
   }
 
   /**
@@ -205,7 +206,7 @@ export class KeyCounts {
     const { starts, counts } = this.#chunkAt(position);
     for (const first of [block, block - 1]) {
       const [left = UNKNOWN, right = UNKNOWN] = [counts[first], counts[first + 1]];
-      if (left === UNKNOWN || right === UNKNOWN || left + right > LIMITS.countedBlockKeys) continue;
+      if (left === UNKNOWN || right === UNKNOWN || left + right > BLOCK_KEYS) continue;
       counts.splice(first, 2, left + right);
       starts.splice(first + 1, 1);
       break;
@@ -320,7 +321,7 @@ export class CountWork {
     const blocks: Block[] = [];
     const isDone = this.#walk.advance(budget, (row) => {
       this.#count += 1;
-      if (this.#filling.count === LIMITS.countedBlockKeys && gap.learns) {
+      if (this.#filling.count === BLOCK_KEYS && gap.learns) {
         blocks.push(this.#filling);
         this.#filling = { start: keyOfRow(row).slice(), count: 0 };
       }

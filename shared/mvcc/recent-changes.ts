@@ -3,7 +3,10 @@
  * buffer: an object for each would survive the young generation, which slows every put by a tenth.
  */
 import { type Bytes, EMPTY } from "../base/bytes.ts";
-import { LIMITS } from "../base/limits.ts";
+
+/** The changes, and bytes of their keys, that are kept so that a count at an earlier revision needs no scan. */
+export const CHANGES_MAX = 10_000;
+export const CHANGE_BYTES_MAX = 4 * 1024 * 1024;
 
 /** A key that was created (1) or deleted (-1). */
 export interface Change {
@@ -37,8 +40,7 @@ export class RecentChanges {
     this.#ends.push(end);
     this.#revisions.push(revision);
     this.#differences.push(difference);
-    const isFull =
-      this.#ends.length >= 2 * LIMITS.countedChangesMax || end > LIMITS.countedChangeBytesMax;
+    const isFull = this.#ends.length >= 2 * CHANGES_MAX || end > CHANGE_BYTES_MAX;
     if (isFull) this.#forget(Math.ceil(this.#ends.length / 2));
   }
 

@@ -14,12 +14,17 @@
  * began. The replica's age counts from then, by its own clock. A clock that steps back voids the
  * proof.
  */
-import { LIMITS } from "../base/limits.ts";
 import { monotonicNow } from "../base/monotonic-now.ts";
 import { ReadIndexRounds } from "../peer/consensus/read-index.ts";
 import type { ConfirmationOwner } from "../peer/consensus/read-index.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 
+/**
+ * Reads that arrive within this time share a round, and this many rounds may be in flight. Together they
+ * cover a round trip of 320 ms, across the Earth, without a read having to wait for an earlier round.
+ */
+export const GATHER_MILLISECONDS = 5;
+export const ROUNDS_MAX = 64;
 /** The interval at which waiting reads are checked for deadlines and for unanswered rounds. */
 const SWEEP_MILLISECONDS = 100;
 /** The deadline of a freshness proof: longer than any read waits. */
@@ -106,7 +111,7 @@ export class ReadPoints {
       this.#flushing = false;
       this.#flush();
     };
-    const wait = LIMITS.replicaGatherMilliseconds - (this.#now() - this.#begunAt);
+    const wait = GATHER_MILLISECONDS - (this.#now() - this.#begunAt);
     if (wait <= 0) this.#host.defer(flush);
     else this.#host.schedule(wait, flush);
   }
@@ -131,7 +136,7 @@ export class ReadPoints {
 
   #flush(): void {
     const { hasJoining, roundCount } = this.#confirmations;
-    if (!hasJoining || roundCount >= LIMITS.replicaRoundsMax) return;
+    if (!hasJoining || roundCount >= ROUNDS_MAX) return;
     const now = this.#now();
     this.#begunAt = now;
     const clock = this.#clock;

@@ -11,6 +11,7 @@ import type { LinkListener } from "../../node-runner/listeners/link-listener.ts"
 import { utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { OWN_CALL } from "../../shared/peer/services.ts";
+import { HEDGE_BURST, HEDGE_SHARE } from "../../worker/upstream/hedge.ts";
 import { MemoryServices } from "../support/peers/memory-services.ts";
 import { startOnNode, startWorkerd } from "./edge.ts";
 import type { Edge, EdgeVariables, StartEdge } from "./edge.ts";
@@ -152,7 +153,7 @@ describe.each<[string, StartEdge, boolean]>([
     near.hold();
     far.hold();
     const count = 40;
-    const most = count + LIMITS.hedgeBurst + LIMITS.hedgeShare * count;
+    const most = count + HEDGE_BURST + HEDGE_SHARE * count;
     const asked = (): number => near.asked("range") + far.asked("range");
     const reads = Array.from({ length: count }, async () => {
       return (await edge.fetch("/kv/who", long())).text();

@@ -111,7 +111,7 @@ const MEMBERS = {
   },
   hedgeMilliseconds: {
     name: "QUORATE_HEDGE_MS",
-    usual: LIMITS.hedgeFloorMilliseconds,
+    usual: 30,
     parse: (text: string, name: string) => (text === "off" ? undefined : milliseconds(text, name)),
     help: "the minimum delay before a slow read is also sent to a second member; `off` disables hedging",
   },

@@ -14,6 +14,16 @@ import { Aborter } from "../../shared/sdk/client/aborter.ts";
 import { timer } from "../../shared/sdk/client/platform.ts";
 import type { After } from "../cluster/timers.ts";
 
+/** The delay before a hedge while there are too few samples. */
+export const HEDGE_UNKNOWN_MILLISECONDS = 500;
+/** Hedges per read, and their burst. */
+export const HEDGE_SHARE = 0.1;
+export const HEDGE_BURST = 10;
+/** The latency samples that determine the delay, its quantile, and the reads between two updates. */
+export const HEDGE_SAMPLES = 64;
+const QUANTILE = 0.95;
+const LEARN_EVERY = 16;
+
 export interface HedgeOptions {
   /** The minimum delay before a hedge. */
   readonly floorMilliseconds: number;
@@ -49,12 +59,12 @@ export class Hedges {
   readonly #recent: number[] = [];
   #position = 0;
   #late: number;
-  #tokens: number = LIMITS.hedgeBurst;
+  #tokens = HEDGE_BURST;
   #losses = 0;
 
   constructor(options: HedgeOptions) {
     this.#options = { after: timer, ...options };
-    this.#late = Math.max(options.floorMilliseconds, LIMITS.hedgeUnknownMilliseconds);
+    this.#late = Math.max(options.floorMilliseconds, HEDGE_UNKNOWN_MILLISECONDS);
   }
 
   /** The hedging delay: the 95th percentile of recent reads, but at least the floor. */
@@ -66,7 +76,7 @@ export class Hedges {
   async read<Reply>(asks: Asks<Reply>): Promise<Hedged<Reply>> {
     const { first, milliseconds, second, signal } = asks;
     const { now, after } = this.#options;
-    this.#tokens = Math.min(LIMITS.hedgeBurst, this.#tokens + LIMITS.hedgeShare);
+    this.#tokens = Math.min(HEDGE_BURST, this.#tokens + HEDGE_SHARE);
     const began = now();
     const firstAborter = new Aborter();
     const unfollow = follow(signal, firstAborter);
@@ -116,14 +126,14 @@ export class Hedges {
   }
 
   #learn(milliseconds: number): void {
-    this.#recent[this.#position % LIMITS.hedgeSamples] = Math.max(0, milliseconds);
+    this.#recent[this.#position % HEDGE_SAMPLES] = Math.max(0, milliseconds);
     this.#position += 1;
     // Sorting is too expensive to do for every read, and the percentile is unreliable until the
     // buffer is full.
-    if (this.#position % LIMITS.hedgeLearnEvery !== 0) return;
-    if (this.#recent.length < LIMITS.hedgeSamples) return;
+    if (this.#position % LEARN_EVERY !== 0) return;
+    if (this.#recent.length < HEDGE_SAMPLES) return;
     const sorted = [...this.#recent].sort((a, b) => a - b);
-    const late = sorted[Math.floor(LIMITS.hedgeSamples * LIMITS.hedgeQuantile)];
+    const late = sorted[Math.floor(HEDGE_SAMPLES * QUANTILE)];
     assert(late !== undefined, "the quantile is one of the samples");
     this.#late = Math.max(this.#options.floorMilliseconds, late);
   }

@@ -60,6 +60,8 @@ import { membersAs, type Member, type Members } from "./members.ts";
  */
 export const EDGE_DIALS_MAX = 40;
 const EDGE_DIALS_APART_MILLISECONDS = 10_000;
+/** The hedges of one request, which count as subrequests too. */
+const HEDGES_MAX = 4;
 
 /** What the edge knows of where a request comes from. */
 export interface RequestOrigin {
@@ -83,7 +85,7 @@ export class Upstream implements Caller {
   served: Served | undefined;
   #welcome: LinkWelcome | undefined;
   #demandedCluster: bigint | undefined;
-  #hedgesLeft: number = LIMITS.hedgesPerRequestMax;
+  #hedgesLeft = HEDGES_MAX;
   readonly #replicas: ReplicaRouter | undefined;
   /** The number of dials in quick succession, and the time of the last one. */
   #dialsInARow = 0;

@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { Prng } from "../../../shared/base/prng.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
+import { BLOCK_KEYS } from "../../../shared/mvcc/key-counts.ts";
 import {
   deleteAll,
   rangeIn,
@@ -54,7 +54,7 @@ test("a page of a range that was counted before reads no more rows than its bloc
     expect(count).toBe(19_999 - before);
   }
   // Two versions a key, and a block at either end.
-  expect(backend.rows).toBeLessThan(4 * 2 * 2 * 2 * LIMITS.countedBlockKeys);
+  expect(backend.rows).toBeLessThan(4 * 2 * 2 * 2 * BLOCK_KEYS);
 });
 
 test("pages downwards read no more rows than pages upwards", () => {

@@ -5,8 +5,8 @@
  */
 import { expect, test } from "vitest";
 import { textOf } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { KvService, Services } from "../../../shared/peer/services.ts";
+import { GATHER_MILLISECONDS } from "../../../shared/replica/read-points.ts";
 import { DistantLink } from "../../support/peers/distant-link.ts";
 import { put, startDriven } from "../peer/driven-cluster.ts";
 import { LINEARIZABLE, point, read, startReplica } from "./driven-replica.ts";
@@ -105,7 +105,7 @@ test.each(PACES)(
     expect(stale).toEqual([]);
     const oneTrip = 2 * ONE_WAY + AMONG_PEERS;
     expect(waits[0]).toBeGreaterThanOrEqual(oneTrip);
-    expect(waits.at(-1)).toBeLessThanOrEqual(oneTrip + LIMITS.replicaGatherMilliseconds + SLACK);
+    expect(waits.at(-1)).toBeLessThanOrEqual(oneTrip + GATHER_MILLISECONDS + SLACK);
   },
 );
 

@@ -3,10 +3,10 @@
  * The tests count what the extra level costs and saves.
  */
 import { expect, test } from "vitest";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Caller } from "../../../shared/sdk/client/caller.ts";
 import type { Services } from "../../../shared/peer/services.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
+import { GATHER_MILLISECONDS } from "../../../shared/replica/read-points.ts";
 import { DistantLink } from "../../support/peers/distant-link.ts";
 import { put, startDriven } from "../peer/driven-cluster.ts";
 import {
@@ -94,7 +94,7 @@ test("cascaded replicas: each event once and in order, no stale read, and one mo
   expect(atMembers.confirmations).toBeLessThanOrEqual(3 * WRITES);
   expect(atReplica).toMatchObject({ events: FED * WRITES, confirmations: FED * WRITES });
   const trip = 2 * ONE_WAY;
-  const rest = LIMITS.replicaGatherMilliseconds + SLACK;
+  const rest = GATHER_MILLISECONDS + SLACK;
   expect(Math.min(...nearTimes)).toBeGreaterThanOrEqual(trip);
   expect(Math.max(...nearTimes)).toBeLessThanOrEqual(trip + rest);
   expect(Math.min(...farTimes)).toBeGreaterThanOrEqual(2 * trip);

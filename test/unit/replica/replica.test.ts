@@ -4,8 +4,8 @@
 import { describe, expect, test } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
+import { GATHER_MILLISECONDS, ROUNDS_MAX } from "../../../shared/replica/read-points.ts";
 import { ManualClock } from "../../support/peers/clocks.ts";
 import { ScriptedCluster } from "../../support/peers/scripted-cluster.ts";
 import {
@@ -155,7 +155,7 @@ describe("consistency levels", () => {
     await replica.clock.advance(1000);
     await ask(20);
     expect(cluster.confirmations - before).toBe(1);
-    await replica.clock.advance(LIMITS.replicaGatherMilliseconds);
+    await replica.clock.advance(GATHER_MILLISECONDS);
     expect(cluster.confirmations - before).toBe(2);
     await replica.clock.advance(50);
     await ask(1);
@@ -172,14 +172,14 @@ describe("consistency levels", () => {
     const before = cluster.confirmations;
     const reads: Promise<unknown>[] = [];
     // This is shorter than the retry delay of an unanswered round.
-    for (let turn = 0; turn < 2 * LIMITS.replicaRoundsMax; turn += 1) {
+    for (let turn = 0; turn < 2 * ROUNDS_MAX; turn += 1) {
       reads.push(read(replica, {}, LINEARIZABLE));
       await replica.clock.advance(3);
     }
-    expect(cluster.confirmations - before).toBe(LIMITS.replicaRoundsMax);
+    expect(cluster.confirmations - before).toBe(ROUNDS_MAX);
     gate.resolve();
     await driven(replica.clock, Promise.all(reads));
-    expect(cluster.confirmations - before).toBeLessThanOrEqual(LIMITS.replicaRoundsMax + 2);
+    expect(cluster.confirmations - before).toBeLessThanOrEqual(ROUNDS_MAX + 2);
   });
 
   test("linearizable: without a member it fails at its deadline", async () => {

@@ -1,8 +1,13 @@
 /** worker/upstream/hedge: when and how often reads are hedged, and which response wins. */
 import { array, assert, asyncProperty, nat } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { LIMITS } from "../../../../shared/base/limits.ts";
-import { Hedges } from "../../../../worker/upstream/hedge.ts";
+import {
+  HEDGE_BURST,
+  HEDGE_SAMPLES,
+  HEDGE_SHARE,
+  HEDGE_UNKNOWN_MILLISECONDS,
+  Hedges,
+} from "../../../../worker/upstream/hedge.ts";
 import type { Hedged } from "../../../../worker/upstream/hedge.ts";
 
 /** A manual clock with timers. */
@@ -62,7 +67,7 @@ class Peer {
 }
 
 const FLOOR = 30;
-const LATE = LIMITS.hedgeUnknownMilliseconds;
+const LATE = HEDGE_UNKNOWN_MILLISECONDS;
 /** The timeout of the first attempt. */
 const TIME = 100 * LATE;
 
@@ -134,7 +139,7 @@ describe("a hedged read", () => {
   test("late follows what recent reads took, down to the floor and up with a slow cluster", async () => {
     const { clock, hedges, near, read } = start();
     const reads = async (milliseconds: number): Promise<void> => {
-      for (let each = 0; each < LIMITS.hedgeSamples; each += 1) {
+      for (let each = 0; each < HEDGE_SAMPLES; each += 1) {
         const reading = read();
         await clock.advance(milliseconds);
         near.answer("near");
@@ -198,7 +203,7 @@ test("however slow the members, hedges stay within a tenth of the reads plus the
       near.answer("near");
       await Promise.all(readings);
       expect(near.asked).toBe(fates.length);
-      expect(far.asked).toBeLessThanOrEqual(LIMITS.hedgeBurst + LIMITS.hedgeShare * fates.length);
+      expect(far.asked).toBeLessThanOrEqual(HEDGE_BURST + HEDGE_SHARE * fates.length);
     }),
     { numRuns: 30 },
   );
