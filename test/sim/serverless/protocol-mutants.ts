@@ -36,12 +36,12 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     find: "if (held.clusterId !== roster.clusterId) return this.#yieldTo(held);",
     replace: "",
   }),
-  rosters("founderSkipsWitness", 7, "a founder serves before all witnesses have its roster", {
+  rosters("founderSkipsWitness", 11, "a founder serves before all witnesses have its roster", {
     file: VOTER,
     find: "failures = failuresOf(results);",
     replace: "",
   }),
-  rosters("stepWithoutWitnesses", 47, "a change goes on before the witnesses have its last step", {
+  rosters("stepWithoutWitnesses", 64, "a change goes on before the witnesses have its last step", {
     file: CHANGE,
     find: "if (failures.length > WITNESSES.length / 2) {",
     replace: "if (false) {",
@@ -56,12 +56,12 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     find: "keep: isWitness(this.#address) ? roster : undefined",
     replace: "keep: undefined",
   }),
-  rosters("emptyObjectTakesSeat", 122, "an object that lost its storage becomes a voter again", {
+  rosters("emptyObjectTakesSeat", 313, "an object that lost its storage becomes a voter again", {
     file: VOTER,
     find: "else if (enlist && isSeated) {",
     replace: "else if (isSeated) {",
   }),
-  rosters("voterNumberReused", 5, "a new voter gets the number of a removed one", {
+  rosters("voterNumberReused", 7, "a new voter gets the number of a removed one", {
     file: PLAN,
     find: "Math.max(roster.nextNumber, WITNESSES.length)",
     replace: "Math.max(...seats.map((seat) => seat.number + 1), WITNESSES.length)",
@@ -72,7 +72,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     replace: "{ erase: false, keep: isWitness(",
   }),
 
-  controller("changeWithoutAlarm", 1, "a controller stores a change without an alarm", {
+  controller("changeWithoutAlarm", 4, "a controller stores a change without an alarm", {
     file: CONTROLLER,
     find: "void this.#options.storage.setAlarm(Date.now() + GUARD_MILLISECONDS);",
     replace: "",
@@ -108,7 +108,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     replace: "",
   }),
 
-  restore("commitWithoutPrepare", 30, "the coordinator commits although a voter has not prepared", {
+  restore("commitWithoutPrepare", 41, "the coordinator commits although a voter has not prepared", {
     file: COORDINATOR,
     find: '{ kind: "prepare", session, point }, rows);',
     replace: '{ kind: "prepare", session, point }, rows).catch(() => undefined);',
@@ -118,17 +118,17 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     find: "if (this.#commit?.session === session) await this.#commit.done.catch(() => undefined);",
     replace: "",
   }),
-  restore("preparedNeverUndone", 3, "a voter keeps the rows of a restore that failed", {
+  restore("preparedNeverUndone", 5, "a voter keeps the rows of a restore that failed", {
     file: PARTICIPANT,
     find: "if (await this.#isCommitted(session)) clearRestore(sql);",
     replace: "if ((await this.#isCommitted(session)) || true) clearRestore(sql);",
   }),
-  restore("restartForgetsDoubt", 2, "a prepared voter serves after a restart", {
+  restore("restartForgetsDoubt", 5, "a prepared voter serves after a restart", {
     file: PARTICIPANT,
     find: 'if (record?.state !== "prepared") return false;',
     replace: "if (true) return false;",
   }),
-  restore("restoreOverwrites", 23, "a voter switches although a client has written meanwhile", {
+  restore("restoreOverwrites", 33, "a voter switches although a client has written meanwhile", {
     file: PARTICIPANT,
     find: "  assertEmpty(backend);\n",
     replace: "",
@@ -143,7 +143,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     find: "await this.#commit(NOTHING);",
     replace: "",
   }),
-  functions("jobTimeNotStored", 3, "a voter keeps a new job's time only in memory", {
+  functions("jobTimeNotStored", 4, "a voter keeps a new job's time only in memory", {
     file: JOB_ALARM,
     find: "if (isLowered) this.#save();",
     replace: "if (isLowered) this.#arm();",
@@ -165,7 +165,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
   ),
   relays(
     "relayJoinsReadInFlight",
-    3,
+    4,
     "a read joins an equal one that has already left",
     {
       file: RELAY_CORE,
