@@ -11,7 +11,7 @@ import {
 import { runCommand } from "../../node-runner/cli/commands/commands.ts";
 import { RpcError } from "../../shared/api/errors.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
-import { connect, get, remove } from "../../shared/sdk/client/index.ts";
+import { JobQueue, Mutex, connect, get, remove } from "../../shared/sdk/client/index.ts";
 import { startQuorate, type Cluster } from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -123,6 +123,30 @@ test("idempotency records that fill the quota are trimmed without an operator", 
   const usedBytes = async () => Number((await etcd.status()).dbSizeInUse);
   await expect.poll(usedBytes, { timeout: 30_000 }).toBeLessThan(quotaBytes / 2);
   await store.put("next", "v");
+});
+
+test("a queue that fills the quota at once leaves the reserve for locks and jobs", async () => {
+  const own = await startQuorate({ flags: ["--quota-backend-bytes=12000000"] });
+  const etcd = new EtcdClient(new GrpcChannel(own.addresses[0] ?? ""));
+  onTestFinished(async () => {
+    etcd.close();
+    await own.stop();
+  });
+  const endpoints = [`http://${own.addresses[0]}`];
+  await using store = connect({ endpoints, timeoutMilliseconds: 30_000 });
+  const queue = new JobQueue(store, "q");
+  // Each of these values takes a whole page of 4 KiB once it is flushed.
+  const add = () =>
+    store.txn({ do: Array.from({ length: 100 }, () => queue.job("j".repeat(2100))) });
+  const fillUp = async (): Promise<void> => {
+    for (let round = 0; round < 1000; round += 1) await add();
+  };
+  await expect(fillUp()).rejects.toMatchObject({ code: "noSpace" });
+  await etcd.channel.unary(Maintenance.method.defragment, {});
+  await new Mutex(store, "lock").run(() => undefined);
+  let ran = 0;
+  await using _worker = queue.work(() => void (ran += 1));
+  await expect.poll(() => ran, { timeout: 30_000 }).toBeGreaterThan(10);
 });
 
 test("a member's quota covers writes made through others (2 members, one with a small quota)", async () => {

@@ -1,5 +1,6 @@
 /** What still works under a full quota: a serverless store's, a prefix's and a Node member's. */
 import { describe, expect, test, vi } from "vitest";
+import { reserveBytes } from "../../../shared/peer/service/kv/reserve.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { JobQueue, Mutex, Quotas, key, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
@@ -61,6 +62,14 @@ describe("a serverless store", () => {
     await settled(queue.add("there is room again"));
   });
 
+  test("that is full still serves locks after a checkpoint has laid out its last writes", async () => {
+    const stored = await new StoredVoters(1).start({ quotaBytes: 2_000_000 });
+    const store = stored.connect();
+    const queue = new JobQueue(store, "q");
+    await untilRefused("noSpace", () => settled(queue.add("j".repeat(2000))));
+    for (let count = 0; count < 150; count += 1) await lockOnce(store, "nightly");
+  });
+
   test("that is full accepts overwrites that don't grow, and stays near its quota", async () => {
     const stored = await new StoredVoters(1).start(SMALL);
     await stored.put("large", 300_000);
@@ -87,7 +96,9 @@ describe("a serverless store", () => {
     const lease = await settled(store.lease(3600));
     const leased = (count: number) => settled(store.put(`${count}`, "v".repeat(250), { lease }));
     expect(await untilRefused("noSpace", leased)).toBeGreaterThan(50);
-    expect((await stored.status()).dbSizeInUse).toBeLessThan(1.2 * SMALL.quotaBytes);
+    expect((await stored.status()).dbSizeInUse).toBeLessThan(
+      1.07 * SMALL.quotaBytes + reserveBytes(SMALL.quotaBytes),
+    );
     await settled(lease.revoke());
     const alarm = { action: "activate", member: 7n, alarm: "nospace" } as const;
     await settled(stored.services.maintenance.alarm(alarm, OWN_CALL));

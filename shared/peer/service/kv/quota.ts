@@ -17,6 +17,9 @@ import type { ServiceContext } from "../context.ts";
 import { dedupTrim } from "./dedup-trim.ts";
 import { reserveBytes, reserveClaim } from "./reserve.ts";
 
+/** The part of the reserve that the unflushed puts of a nearly full store may reach. */
+const UNFLUSHED_SHARE = 1 / 4;
+
 export interface Quota {
   /** The quota in bytes; 0 means none. */
   readonly limitBytes: number;
@@ -44,6 +47,8 @@ export class AlarmQuota implements Quota, Duty {
   /** The number of applied writes at the last comparison with the quota. */
   #reviewedWrites = 0;
   #reviewedIndex = 0;
+  /** The bytes of all puts at the last early flush. */
+  #flushedBytes = 0;
   #isRaising = false;
   #isTrimming = false;
   #hasWarned = false;
@@ -106,6 +111,7 @@ export class AlarmQuota implements Quota, Duty {
 
   applied(): void {
     this.#review();
+    this.#flushEarly();
   }
 
   ticked(): void {
@@ -130,6 +136,16 @@ export class AlarmQuota implements Quota, Duty {
     this.#reviewedWrites = writes;
     if (this.#usedBytes >= limit) this.#raiseAlarm();
     else if (this.#usedBytes >= limit / 2) this.#warnOfHistory();
+  }
+
+  /** Unflushed rows may take twice their estimate. Near the quota, that must leave the reserve free. */
+  #flushEarly(): void {
+    const limit = this.limitBytes;
+    if (limit === 0 || this.#usedBytes < limit / 2) return;
+    const { backend, counts } = this.#context.state;
+    if (counts.putBytes - this.#flushedBytes < reserveBytes(limit) * UNFLUSHED_SHARE) return;
+    this.#flushedBytes = counts.putBytes;
+    backend.flush();
   }
 
   /** Without compaction, the default, even a few keys fill any quota in the end. */

@@ -17,15 +17,22 @@ import type { StateMachine } from "../../state/state-machine.ts";
 import { LEASE_COST_BYTES, PUT_OVERHEAD_BYTES } from "./request-size.ts";
 
 const RESERVE_SHARE = 1 / 32;
-const RESERVE_BYTES_MIN = 64 * 1024;
+const RESERVE_BYTES_MIN = 128 * 1024;
 const RESERVE_BYTES_MAX = 64 * 1024 * 1024;
+/**
+ * A backend can only estimate the rows that aren't in its pages yet, so a full store may still grow
+ * without a write. In a small store that would take all of the usual share.
+ */
+const SMALL_STORE = { share: 1 / 3, bytesMax: 2 * 1024 * 1024 };
 /** A write is examined in one step. One that needs more counts as growing. */
 const EXAMINED = { rows: 1000, bytes: LIMITS.stepBytesMax };
 
 const UNKNOWN: Growth = { ...NO_GROWTH, bytes: Infinity, keys: Infinity };
 
 export function reserveBytes(quotaBytes: number): number {
-  return Math.min(Math.max(quotaBytes * RESERVE_SHARE, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX);
+  const ifSmall = Math.min(quotaBytes * SMALL_STORE.share, SMALL_STORE.bytesMax);
+  const bytes = Math.max(quotaBytes * RESERVE_SHARE, ifSmall, RESERVE_BYTES_MIN);
+  return Math.min(bytes, RESERVE_BYTES_MAX);
 }
 
 /** Returns the bytes by which a command grows the live data, or undefined if the reserve isn't for it. */
