@@ -43,6 +43,8 @@ export type VoterStatus = { readonly roster: Roster | undefined } & (
       readonly revision: number;
       readonly raftTerm: number;
       readonly alarms: readonly string[];
+      /** Whether its storage still has the layout of an earlier release. */
+      readonly hasOlderLayout?: boolean | undefined;
       /** See `SqlBackend.migratesAtBytes`. */
       readonly migratesAtBytes?: number | undefined;
       /** Undefined if no quorum confirmed the read in time. */

@@ -143,8 +143,13 @@ function storeFlag(cluster: string): string {
 }
 
 function layoutNotes(cluster: string, { number, status }: SurveyedSeat): string[] {
-  if (status.state !== "up" || status.migratesAtBytes === undefined) return [];
+  if (status.state !== "up" || status.hasOlderLayout !== true) return [];
   const name = voterLabel(cluster, number);
+  if (status.migratesAtBytes === undefined) {
+    return [
+      `voter ${name} is migrating to a storage layout that costs fewer rows: each write copies up to 1 MiB, and reads copy nothing`,
+    ];
+  }
   const megabytes = Math.floor(status.migratesAtBytes / 1e6);
   return [
     `voter ${name} keeps an older storage layout, which costs more rows, because it has no room to migrate: shrink the store to ${megabytes} MB, or run "quorate voters replace ${name}${storeFlag(cluster)}"`,

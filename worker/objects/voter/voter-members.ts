@@ -31,6 +31,8 @@ export async function statusOf(
     revision: header.revision,
     raftTerm: header.raftTerm,
     alarms: [...new Set(alarms.map(({ alarm }) => alarm))],
+    // Only pages have a key index.
+    hasOlderLayout: backend.keyIndex === undefined,
     migratesAtBytes: backend.migratesAtBytes,
     confirmed,
   };

@@ -6,6 +6,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { afterEach, describe, expect, test } from "vitest";
+import { OWN_CALL } from "../../../../../shared/peer/services.ts";
+import { SqlBackend } from "../../../../../worker/sql/sql-backend.ts";
 import { startPeerNode, type PeerNode } from "../../../../../worker/host/peer-node.ts";
 import type { EdgeEnv, VoterStub } from "../../../../../worker/upstream/bindings.ts";
 import { StoreObjects } from "../../../../../worker/upstream/store-objects.ts";
@@ -19,6 +21,7 @@ import { unpackFolder } from "../../../../released/files.ts";
 import { voterStateOf } from "../../../../released/voters.ts";
 import { NodeSql } from "../../../../support/disks/node-sql.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+import { putOp } from "../../../peer/driven-cluster.ts";
 import { layoutOf } from "../../sql/support.ts";
 
 const RELEASE = join(import.meta.dirname, "../../../../released/40f91d5");
@@ -184,6 +187,23 @@ describe("a store of three voters from before rosters", () => {
     expect(reportOf(ring.objects, await survey(ring)).notes).toEqual([
       expect.stringMatching(/^voter released\/1 keeps an older storage layout.* 360 MB/),
     ]);
+  });
+
+  test("names a voter for as long as it migrates", async () => {
+    const platform = releasedStore();
+    const old = new SqlBackend(platform.sql("released/1"), { capacityBytes: 1 });
+    old.apply(old.visibleIndex, (to) => {
+      for (let row = 0; row < 20; row += 1)
+        to.put("meta", Uint8Array.of(row), new Uint8Array(2 ** 20));
+    });
+    const env = platform.env({});
+    const ring = ringOf(env);
+    const notes = async () => reportOf(ring.objects, await survey(ring)).notes;
+    await expect.poll(() => statesOf(ring), POLL).toEqual(["up", "up", "up", "available"]);
+    expect(await notes()).toEqual([expect.stringMatching(/^voter released\/1 is migrating/)]);
+    const { kv } = (await platform.voter("released/1", env).serving()).peer.services;
+    for (let write = 0; write < 20; write += 1) await kv.put(putOp("new", ""), OWN_CALL);
+    expect(await notes()).toEqual([]);
   });
 
   test("doesn't look empty under a jurisdiction", async () => {
