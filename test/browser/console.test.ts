@@ -400,6 +400,8 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
       await use(page, `location.hash = "#/keys/config/json"; await see(".json-editor");`);
       client.close();
       expect(await use(page, overview("Writes", "Reads"))).toContain("All 3 members are up");
+      const billed = `return (await see(".figures div", "Billed rows written")).textContent;`;
+      expect(await use(page, billed)).toMatch(/written[1-9].* in \d/);
       const roles = (await use<string[][]>(page, MEMBERS)).map(([, role]) => role ?? "");
       expect(roles.toSorted()).toEqual(["follower", "follower", "leader"]);
       await fetch(`${url}/fault/wipe/quorate/2`, { method: "POST" });

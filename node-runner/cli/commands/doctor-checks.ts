@@ -5,7 +5,7 @@ import type { MemberMetrics } from "../client/member-metrics.ts";
 import { ALARMS } from "../client/messages.ts";
 import type { ReplyOf } from "../client/messages.ts";
 import type { ListedQuota } from "../client/quota-usage.ts";
-import { quote } from "./go-text.ts";
+import { durationText, quote } from "./go-text.ts";
 import { sizeText } from "./show.ts";
 
 export interface Finding {
@@ -521,10 +521,10 @@ function billedRows(cluster: ClusterReport): Finding[] {
     if (seconds === undefined) return [];
     const read = metrics?.sum("quorate_sql_rows_read_total") ?? 0;
     const written = metrics?.sum("quorate_sql_rows_written_total") ?? 0;
-    const text = `${endpoint} has read ${read} rows and written ${written} in the last ${Math.ceil(seconds)} s`;
+    const text = `billed rows of ${endpoint} in the last ${durationText(1000 * Math.ceil(seconds))}: ${read} read, ${written} written`;
     if (seconds < RATE_SECONDS_MIN) return [ok(text)];
     const daily = (rows: number): number => Math.round((rows * DAY_MILLISECONDS) / 1000 / seconds);
-    return [ok(`${text}: ${daily(read)} and ${daily(written)} a day at that rate`)];
+    return [ok(`${text}; at that rate ${daily(read)} read and ${daily(written)} written a day`)];
   });
 }
 

@@ -121,7 +121,7 @@ function Figures({ cluster, where }: FiguresProps): JSX.Element {
       </Figure>
       {rows.length > 0 &&
         (["read", "written"] as const).map((kind) => (
-          <Figure key={kind} label={`Rows ${kind}`}>
+          <Figure key={kind} label={`Billed rows ${kind}`}>
             {formatCount(rows.reduce((sum, each) => sum + each[kind], 0))}{" "}
             <small>in {counted}</small>
           </Figure>

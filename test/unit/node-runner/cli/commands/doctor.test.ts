@@ -149,8 +149,8 @@ test("a voter's billed rows get a daily rate once they have been counted for a w
     now: new Date(),
   } as const;
   expect(findingsOf(cluster).flatMap(({ text }) => (text.includes(" rows ") ? text : []))).toEqual([
-    "m0 has read 500 rows and written 20 in the last 30 s",
-    "m1 has read 500 rows and written 20 in the last 3600 s: 12000 and 480 a day at that rate",
+    "billed rows of m0 in the last 30s: 500 read, 20 written",
+    "billed rows of m1 in the last 1h0m0s: 500 read, 20 written; at that rate 12000 read and 480 written a day",
   ]);
 });
 
