@@ -8,7 +8,7 @@ import type { PutOptions, Store } from "../../shared/sdk/client/index.ts";
 import { QUOTAS } from "../../shared/wire/quota-keys.ts";
 import { PATIENT, type StrictEdge, startServerless, untilHealthy } from "../edge/edge.ts";
 import { localBucket } from "../support/backup/commands.ts";
-import type { bank } from "../support/bank-functions.ts";
+import type { Note, bank } from "../support/bank-functions.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import type { Bill } from "../worker/platform/rules.ts";
 
@@ -19,6 +19,8 @@ const CLIENTS_PER_CONNECTION = 250;
 /** A store whose bill stands still for this long is asleep: an awake one ticks more often. */
 const QUIET_MILLISECONDS = 400;
 const POLLS_MAX = 2000;
+/** Requests that follow each other faster get relays, whose calls are billed too. */
+const PACE_MILLISECONDS = 3;
 
 const DAY_SECONDS = 86_400;
 /** This is longer than the time before a deadline for which a store stays awake. */
@@ -98,7 +100,12 @@ export class MeteredStore implements AsyncDisposable {
 
   private constructor(edge: StrictEdge, voters: number, dataDir: string) {
     this.edge = edge;
-    this.store = connect({ edge: edge.url, transport: "post", timeoutMilliseconds: 60_000 });
+    this.store = connect({
+      edge: edge.url,
+      transport: "post",
+      timeoutMilliseconds: 60_000,
+      platform: { fetch: pacedFetch() },
+    });
     this.#voters = voters;
     this.#dataDir = dataDir;
   }
@@ -128,17 +135,20 @@ export class MeteredStore implements AsyncDisposable {
     progress("live keys");
     await this.#load(count, liveKey, VALUE);
     this.#liveKeys = count;
-    for (const [prefix, name] of [
-      ["lock/", randomName],
-      ["notes/ready/", job],
-      ["notes/held/", (at: number) => `${randomName()}/${job(at)}`],
-      ["notes/workers/", randomName],
-      ["notes/alive/", randomName],
+    const note = JSON.stringify({ id: "past" } satisfies Note);
+    // Ready jobs come last, because they start the store's worker, which runs some of them.
+    for (const [prefix, name, value] of [
+      ["lock/", randomName, ""],
+      ["notes/held/", (at: number) => `${randomName()}/${job(at)}`, note],
+      ["notes/workers/", randomName, ""],
+      ["notes/alive/", randomName, ""],
+      ["notes/ready/", job, note],
     ] as const) {
       progress(`past keys below ${prefix}`);
-      await this.#load(count, (at) => prefix + name(at), "");
+      await this.#load(count, (at) => prefix + name(at), value);
       await this.store.delete({ prefix });
     }
+    await until(async () => (await this.store.count({ prefix: "notes/" })) === 0);
     progress("expired keys");
     await this.#load(count, () => `expired/${randomName()}`, "", { ttl: 1 });
     await until(async () => (await this.store.count({ prefix: "expired/" })) === 0);
@@ -154,6 +164,12 @@ export class MeteredStore implements AsyncDisposable {
       await Promise.all(Array.from({ length }, () => client.delete("missing")));
       client.close();
     }
+    await until(async () => {
+      await this.edge.platform.clear();
+      await this.store.get("missing");
+      const { attempts } = await this.edge.platform.report();
+      return !Object.keys(attempts).some((name) => name.startsWith("relay:"));
+    });
   }
 
   /**
@@ -234,6 +250,16 @@ export class MeteredStore implements AsyncDisposable {
       });
     }
   }
+}
+
+function pacedFetch(): typeof fetch {
+  let nextAt = 0;
+  return async (...request) => {
+    const wait = nextAt - performance.now();
+    nextAt = Math.max(nextAt, performance.now()) + PACE_MILLISECONDS;
+    if (wait > 0) await sleep(wait);
+    return fetch(...request);
+  };
 }
 
 async function until(isDone: () => Promise<boolean>): Promise<void> {
