@@ -11,6 +11,7 @@ import { localBucket } from "../support/backup/commands.ts";
 import type { Note, bank } from "../support/bank-functions.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import type { Bill } from "../worker/platform/rules.ts";
+import { pacedFetch } from "./paced-fetch.ts";
 
 const VALUE = "v".repeat(100);
 const PUTS_PER_TXN = 2000;
@@ -19,8 +20,6 @@ const CLIENTS_PER_CONNECTION = 250;
 /** A store whose bill stands still for this long is asleep: an awake one ticks more often. */
 const QUIET_MILLISECONDS = 400;
 const POLLS_MAX = 2000;
-/** Requests that follow each other faster get relays, whose calls are billed too. */
-const PACE_MILLISECONDS = 3;
 
 const DAY_SECONDS = 86_400;
 /** This is longer than the time before a deadline for which a store stays awake. */
@@ -250,16 +249,6 @@ export class MeteredStore implements AsyncDisposable {
       });
     }
   }
-}
-
-function pacedFetch(): typeof fetch {
-  let nextAt = 0;
-  return async (...request) => {
-    const wait = nextAt - performance.now();
-    nextAt = Math.max(nextAt, performance.now()) + PACE_MILLISECONDS;
-    if (wait > 0) await sleep(wait);
-    return fetch(...request);
-  };
 }
 
 async function until(isDone: () => Promise<boolean>): Promise<void> {
