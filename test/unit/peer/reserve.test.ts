@@ -1,6 +1,5 @@
 /** What still works under a full quota: a serverless store's, a prefix's and a Node member's. */
 import { describe, expect, test, vi } from "vitest";
-import { reserveBytes } from "../../../shared/peer/service/kv/reserve.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { JobQueue, Mutex, Quotas, key, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
@@ -96,9 +95,7 @@ describe("a serverless store", () => {
     const lease = await settled(store.lease(3600));
     const leased = (count: number) => settled(store.put(`${count}`, "v".repeat(250), { lease }));
     expect(await untilRefused("noSpace", leased)).toBeGreaterThan(50);
-    expect((await stored.status()).dbSizeInUse).toBeLessThan(
-      1.07 * SMALL.quotaBytes + reserveBytes(SMALL.quotaBytes),
-    );
+    expect((await stored.status()).dbSizeInUse).toBeLessThan(1.4 * SMALL.quotaBytes);
     await settled(lease.revoke());
     const alarm = { action: "activate", member: 7n, alarm: "nospace" } as const;
     await settled(stored.services.maintenance.alarm(alarm, OWN_CALL));
