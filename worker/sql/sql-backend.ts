@@ -113,6 +113,10 @@ export class SqlBackend implements Backend {
     return this.#tables.keyIndex;
   }
 
+  get hasOlderLayout(): boolean {
+    return this.#tables instanceof RowLayout;
+  }
+
   /** Defined if the store keeps an older layout for lack of room: the size at which it migrates. */
   get migratesAtBytes(): number | undefined {
     return this.#tables instanceof RowLayout ? this.#tables.migratesAtBytes : undefined;

@@ -31,8 +31,7 @@ export async function statusOf(
     revision: header.revision,
     raftTerm: header.raftTerm,
     alarms: [...new Set(alarms.map(({ alarm }) => alarm))],
-    // Only pages have a key index.
-    hasOlderLayout: backend.keyIndex === undefined,
+    hasOlderLayout: backend.hasOlderLayout,
     migratesAtBytes: backend.migratesAtBytes,
     confirmed,
   };
