@@ -212,9 +212,10 @@ class NamedStores {
     object.crash();
     storage.rollBack();
     const record = storedController(object);
+    const state = record?.entry.state;
     run.check(
-      record?.pendingSince === undefined && !record?.entry.state.endsWith("ing"),
-      () => `${name} has not finished its work, and is ${record?.entry.state}`,
+      record?.pendingSince === undefined && state !== "creating" && state !== "deleting",
+      () => `${name} has not finished its work, and is ${state}`,
     );
     const cluster = name.replace(/\/\d+$/, "");
     const store = parseStoreCluster(cluster);
