@@ -1,7 +1,7 @@
 /** Reads and changes the membership through a running voter. */
 import { RpcError } from "../../../shared/api/errors.ts";
-import type { Peer } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
+import { MemberTable } from "../../../shared/peer/state/member-table.ts";
 import { voterName, type Roster, type Seat } from "../../cluster/roster.ts";
 import type { Confirmed, ControlCall, VoterStatus } from "../../cluster/voter-control.ts";
 import { peerUrlOf, seatAt, voterId } from "../../cluster/voter-ids.ts";
@@ -9,12 +9,12 @@ import type { PeerNode } from "../../host/peer-node.ts";
 
 /** How long a voter waits for a quorum. It is shorter than the deadline of a control call. */
 const CONFIRM_MILLISECONDS = 2000;
+/** Each further round needs another removal during a read, and operators remove one member at a time. */
+const CONFIRM_ROUNDS_MAX = 4;
 
-export async function statusOf(
-  { peer, backend }: PeerNode,
-  roster: Roster | undefined,
-): Promise<VoterStatus> {
-  const confirmed = await confirmMembers(peer).catch((error: unknown) => {
+export async function statusOf(node: PeerNode, roster: Roster | undefined): Promise<VoterStatus> {
+  const { peer, backend } = node;
+  const confirmed = await confirmMembers(node).catch((error: unknown) => {
     if (error instanceof RpcError) return undefined;
     throw error;
   });
@@ -39,31 +39,44 @@ export async function statusOf(
 
 /**
  * Reads members that a quorum has recorded. A voter erases itself when a roster made of them lacks it,
- * so a change that was applied here only during the read needs another round.
+ * so a removal that was applied here only during the read needs another round.
+ *
+ * The list in the read's response is not used, because it may be older than the applied index:
+ * 1. The read is confirmed, and its response is made.
+ * 2. In the same turn, the member applies a change.
+ * 3. This function continues, and would give the old members the index of the new ones.
  */
-async function confirmMembers(peer: Peer): Promise<Confirmed> {
-  const { services } = peer;
+async function confirmMembers(node: PeerNode): Promise<Confirmed> {
   const call = { ...OWN_CALL, timeoutMilliseconds: CONFIRM_MILLISECONDS };
-  const before = peer.raftStatus().membership.voters;
-  const { members } = await services.cluster.memberList({ linearizable: true }, call);
-  if (before.some((voter) => !members.some(({ id }) => String(id) === voter))) {
-    return confirmMembers(peer);
+  for (let round = 0; round < CONFIRM_ROUNDS_MAX; round += 1) {
+    const before = appliedMembers(node);
+    await node.peer.services.cluster.memberList({ linearizable: true }, call);
+    const after = appliedMembers(node);
+    const remaining = new Set(after.seats.map(({ number }) => number));
+    if (before.seats.every(({ number }) => remaining.has(number))) return after;
   }
-  const seats = members.map(({ peerUrls: [url = ""], isLearner, name }) => ({
+  throw new RpcError("unavailable", "the members keep changing: try again");
+}
+
+/** Reads the members and their index at one moment. */
+function appliedMembers({ backend }: PeerNode): Confirmed {
+  const table = new MemberTable(backend);
+  const seats = table.members.map(({ peerUrls: [url = ""], isLearner, name }) => ({
     ...seatAt(url),
     isLearner,
     hasStarted: name !== "",
   }));
-  return { index: services.appliedIndex, seats: seats.toSorted((a, b) => a.number - b.number) };
+  return { index: backend.visibleIndex, seats: seats.toSorted((a, b) => a.number - b.number) };
 }
 
 /** The caller runs one change at a time, so that none is based on an outdated membership. */
 export async function changeMembers(
-  peer: Peer,
+  node: PeerNode,
   cluster: string,
   { change, expected }: ControlCall<"change">,
 ): Promise<void> {
-  const { seats } = await confirmMembers(peer);
+  const { peer } = node;
+  const { seats } = await confirmMembers(node);
   if (peer.raftStatus().role !== "leader") throw new Error("it is no longer the leader");
   if (fingerprint(seats) !== fingerprint(expected)) throw new Error("the members have changed");
   const { cluster: members, maintenance } = peer.services;

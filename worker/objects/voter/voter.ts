@@ -174,8 +174,8 @@ export class Voter {
       case "status":
         return this.#status();
       case "change": {
-        const { peer } = await this.serving();
-        const change = this.#queue.then(() => changeMembers(peer, this.#address.cluster, call));
+        const node = await this.serving();
+        const change = this.#queue.then(() => changeMembers(node, this.#address.cluster, call));
         this.#queue = change.catch(() => undefined);
         return change;
       }

@@ -5,8 +5,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { afterEach, describe, expect, test } from "vitest";
-import { OWN_CALL } from "../../../../../shared/peer/services.ts";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { OWN_CALL, type ClusterService } from "../../../../../shared/peer/services.ts";
 import { SqlBackend } from "../../../../../worker/sql/sql-backend.ts";
 import { startPeerNode, type PeerNode } from "../../../../../worker/host/peer-node.ts";
 import type { EdgeEnv, VoterStub } from "../../../../../worker/upstream/bindings.ts";
@@ -14,6 +14,7 @@ import { StoreObjects } from "../../../../../worker/upstream/store-objects.ts";
 import { Voter } from "../../../../../worker/objects/voter/voter.ts";
 import { votersOf } from "../../../../support/fixed-voters.ts";
 import type { ObjectNamespace } from "../../../../../worker/cluster/stubs.ts";
+import { peerUrlOf, voterId } from "../../../../../worker/cluster/voter-ids.ts";
 import { changeVoters } from "../../../../../worker/api/voters/change.ts";
 import { reportOf, survey } from "../../../../../worker/api/voters/survey.ts";
 import { VoterRing } from "../../../../../worker/upstream/voter-ring.ts";
@@ -303,4 +304,43 @@ test("a voter that hangs is reported as unreachable when the survey's time is up
     reportOf(ring.objects, await survey(ring, 300)).voters.map(({ reason }) => reason);
   const late = expect.stringMatching(/no response within \d{1,3} ms/);
   await expect.poll(reasons, POLL).toEqual([undefined, undefined, late]);
+});
+
+describe("a roster describes one moment of the log", () => {
+  const FIRST = { number: 0 };
+  const LEARNER = { number: 3, isLearner: true };
+
+  async function loneVoter() {
+    const platform = new Platform();
+    const env = platform.env({ QUORATE_VOTERS: "1" });
+    const voter = platform.voter("released/0", env);
+    const { peer } = await voter.serving();
+    await peer.ready();
+    return { voter, ring: ringOf(env), cluster: peer.services.cluster };
+  }
+
+  /** Adds the learner after the next read of the members is made, and before its caller continues. */
+  function addDuringRead(cluster: ClusterService): void {
+    const memberList = cluster.memberList.bind(cluster);
+    vi.spyOn(cluster, "memberList").mockImplementationOnce(async (...args) => {
+      const response = await memberList(...args);
+      const peerUrls = [peerUrlOf("released", LEARNER)];
+      await cluster.memberAdd({ peerUrls, isLearner: true, id: voterId("released/3") }, OWN_CALL);
+      return response;
+    });
+  }
+
+  test("its index and its members agree when a change is applied during the read", async () => {
+    const { ring, cluster } = await loneVoter();
+    addDuringRead(cluster);
+    expect((await survey(ring)).roster.seats).toMatchObject([FIRST, LEARNER]);
+  });
+
+  test("a step is refused when a change is applied during its read", async () => {
+    const { voter, cluster } = await loneVoter();
+    addDuringRead(cluster);
+    const change = { kind: "add", seat: { number: 4 } } as const;
+    const step = voter.control({ kind: "change", change, expected: [FIRST] });
+    await expect(step).rejects.toThrow("the members have changed");
+  });
 });
