@@ -9,8 +9,10 @@
  *   continuous/      a continuous backup (`backup.ts`)
  *   voters/N.sqlite  storage of voters in Durable Objects
  *   replica.sqlite   storage of a replica of p/
+ *   app/             all Durable Objects of an app, with collections, jobs and a schedule (`app.ts`)
  *   state.json       what clients saw of all these
  *   programs.txt     the names that programs rely on
+ *   types.json.gz    the types of the package's entries
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,10 +27,12 @@ import { NodeSql } from "../support/disks/node-sql.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { caughtUp, read, shown, startReplica } from "../unit/replica/driven-replica.ts";
+import { recordApp } from "./app.ts";
 import { recordBackup } from "./backup.ts";
 import { releasedMembers, stateOf } from "./cluster.ts";
 import { keepFolder } from "./files.ts";
 import { offeredNames } from "./programs.ts";
+import { recordTypes } from "./types.ts";
 import { VOTERS, startVoters, voterStateOf } from "./voters.ts";
 
 const MONTHS_SECONDS = 100_000_000n;
@@ -143,6 +147,8 @@ try {
     `${JSON.stringify({ members, voters, replica }, undefined, 2)}\n`,
   );
   writeFileSync(join(folder, "programs.txt"), `${offeredNames().join("\n")}\n`);
+  recordTypes(folder);
+  await recordApp(join(folder, "app"));
 } finally {
   removeTempDir(work);
 }
