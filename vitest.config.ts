@@ -3,7 +3,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 import { LongFilesFirst } from "./test/runner/long-files-first.ts";
-import { SAFETY_TAG, allFiles, startsProcesses, suiteName } from "./test/runner/plan.ts";
+import { RETRY_TAGS, allFiles, startsProcesses, suiteName } from "./test/runner/plan.ts";
 import { ResultsReporter } from "./test/runner/results-reporter.ts";
 import { PACKAGE_SOURCES } from "./test/support/package-sources.ts";
 
@@ -35,7 +35,7 @@ function project(name: string) {
       include: [`test/${name}/**/*.test.ts`],
       environment: "node" as const,
       env,
-      tags: [{ name: SAFETY_TAG, description: "a failure is never repeated" }],
+      tags: [...RETRY_TAGS, { name: "safety" }],
       setupFiles: [
         "test/support/fast-equality.ts",
         "test/support/no-cloud.ts",

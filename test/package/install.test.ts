@@ -1,6 +1,8 @@
 /**
  * Follows the README from an empty folder, with the tarball and with a git URL: real installs from
  * the registry, on the machine's own Node.
+ *
+ * @module-tag retry-registry
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";

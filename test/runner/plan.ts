@@ -23,6 +23,7 @@ export const QUICK_FILES: readonly string[] = [
 
 /** The unit tests that `npm test` leaves out. Each takes several seconds, and faster ones cover the same part. */
 export const SLOW_UNIT_FILES: readonly string[] = [
+  "test/unit/released-types.test.ts",
   "test/unit/peer/tenants.test.ts",
   "test/unit/peer/reserve.test.ts",
   "test/unit/worker/api/workers-kv/store-storage.test.ts",
@@ -98,10 +99,12 @@ export const LONG_FILES: readonly string[] = [
 ];
 
 /**
- * The vitest tag of a test that checks linearizability or lost data, or whose input is random. Its failure
- * may be a rare bug that a second run hides, so its file is never repeated.
+ * The vitest tags that allow a failed test a second run. Each names a cause outside this project. Any
+ * other failure may be a rare bug, which a second run would hide.
  */
-export const SAFETY_TAG = "safety";
+export const RETRY_TAGS: readonly { name: string; description: string }[] = [
+  { name: "retry-registry", description: "it installs from npm's registry, which can be down" },
+];
 
 export function allFiles(): string[] {
   const found = globSync("test/**/*.test.ts", { cwd: ROOT });

@@ -5,7 +5,7 @@
 import { writeFileSync } from "node:fs";
 import { relative } from "node:path";
 import type { Reporter, SerializedError, TestCase, TestModule } from "vitest/node";
-import { ROOT, SAFETY_TAG } from "./plan.ts";
+import { RETRY_TAGS, ROOT } from "./plan.ts";
 import { NO_FILE, failedResult } from "./results.ts";
 import type { FileResult } from "./results.ts";
 
@@ -47,9 +47,10 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     const [error] = test.result().errors ?? [];
     return error === undefined ? [] : [[test.fullName, firstLine(error)] as const];
   });
-  const isSafety = (test: TestCase): boolean => test.tags.includes(SAFETY_TAG);
   const all = [...module.children.allTests()];
   const failed = all.filter((test) => ["failed", "pending"].includes(test.result().state));
+  // An error outside the tests, as in a hook, could be the fault of any of them.
+  const suspects = failures.length > failed.length ? all : failed;
   const { collectDuration, duration } = module.diagnostic();
   return {
     file: relative(ROOT, module.moduleId).replaceAll("\\", "/"),
@@ -57,10 +58,13 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     passed: tests("passed").length,
     skipped: tests("skipped").length,
     failures,
-    // An error in a hook belongs to no test, and counts if the whole file has the tag.
-    hasFailedSafety: failed.some(isSafety) || (failures.length > 0 && all.every(isSafety)),
+    mayRepeat: suspects.length > 0 && suspects.every(hasRetryTag),
     reasons: Object.fromEntries(reasons),
   };
+}
+
+function hasRetryTag(test: TestCase): boolean {
+  return RETRY_TAGS.some(({ name }) => test.tags.includes(name));
 }
 
 function firstLine(error: SerializedError): string {

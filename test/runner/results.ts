@@ -1,5 +1,4 @@
 /** The results of a test run: repeating failed files once, and the summary that ends the output. */
-import { startsProcesses, suiteName } from "./plan.ts";
 
 export interface FileResult {
   readonly file: string;
@@ -10,8 +9,8 @@ export interface FileResult {
   readonly failures: readonly string[];
   /** The first line of each failed test's error, by title. It may name the seed of a random test. */
   readonly reasons?: Readonly<Record<string, string>>;
-  /** Whether a failed test has the plan's `SAFETY_TAG`. */
-  readonly hasFailedSafety?: boolean;
+  /** Whether every failure belongs to a test with one of the plan's `RETRY_TAGS`. */
+  readonly mayRepeat?: boolean;
   /** The failures of the first run, if the file passed its second. */
   readonly flaky?: readonly string[];
 }
@@ -20,9 +19,6 @@ export interface FileResult {
 export const NO_FILE = "vitest";
 
 const SLOWEST_COUNT = 15;
-
-/** More failed files than this are no bad luck, and repeating them would only delay the report. */
-export const REPEATED_FILES_MAX = 5;
 
 export function failedResult(file: string, reason: string): FileResult {
   return { file, seconds: 0, passed: 0, skipped: 0, failures: [reason] };
@@ -41,20 +37,15 @@ export function checkedResults(
   return results;
 }
 
-/** Runs each failed file again that the plan allows, once and alone. A file that fails twice keeps its first result. */
+/** Runs each failed file again whose tags allow it, once and alone. A file that fails twice keeps its first result. */
 export async function repeatFailures(
   results: readonly FileResult[],
   runAlone: (file: string) => Promise<readonly FileResult[]>,
 ): Promise<FileResult[]> {
-  if (results.filter(hasFailed).length > REPEATED_FILES_MAX) return [...results];
   const final: FileResult[] = [];
   for (const first of results) {
     const { file } = first;
-    const isRepeated =
-      hasFailed(first) &&
-      file !== NO_FILE &&
-      startsProcesses(suiteName(file)) &&
-      first.hasFailedSafety !== true;
+    const isRepeated = hasFailed(first) && first.mayRepeat === true;
     const again = isRepeated ? await runAlone(file) : [];
     const second = again.some(hasFailed) ? undefined : again.find((each) => each.file === file);
     final.push(second === undefined ? first : { ...second, flaky: describeFailures(first) });

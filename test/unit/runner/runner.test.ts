@@ -6,17 +6,15 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import {
   LONG_FILES,
   QUICK_FILES,
+  RETRY_TAGS,
   ROOT,
-  SAFETY_TAG,
   allFiles,
   selectFiles,
   startRank,
-  startsProcesses,
   suiteName,
 } from "../../runner/plan.ts";
 import {
   NO_FILE,
-  REPEATED_FILES_MAX,
   checkedResults,
   failedResult,
   hasPassed,
@@ -68,14 +66,6 @@ describe("the plan", () => {
     expect(QUICK_FILES.filter((file) => /WithTools\(/.test(readSource(file)))).toEqual([]);
   });
 
-  test("has the safety tag on every file that runs the linearizability checker", () => {
-    const untagged = files
-      .filter((file) => startsProcesses(suiteName(file)))
-      .filter((file) => readSource(file).includes("checkLinearizable"))
-      .filter((file) => !readSource(file).includes(`@module-tag ${SAFETY_TAG}`));
-    expect(untagged).toEqual([]);
-  });
-
   test("starts long files before others", () => {
     expect(startRank("test/process/crash-cluster.test.ts")).toBeLessThan(
       startRank("test/api/new.test.ts"),
@@ -84,7 +74,8 @@ describe("the plan", () => {
 });
 
 describe("a failed file", () => {
-  const FILE = "test/process/flags.test.ts";
+  const FILE = "test/package/install.test.ts";
+  const tagged = (title: string): FileResult => ({ ...failedResult(FILE, title), mayRepeat: true });
 
   async function repeat(first: readonly FileResult[], second: readonly FileResult[]) {
     const repeated: string[] = [];
@@ -96,7 +87,7 @@ describe("a failed file", () => {
   }
 
   test("that passes alone is counted once and printed as flaky", async () => {
-    const first = [passing("test/api/a.test.ts"), failedResult(FILE, "binds its port")];
+    const first = [passing("test/api/a.test.ts"), tagged("binds its port")];
     const { repeated, results } = await repeat(first, [passing(FILE)]);
     expect(repeated).toEqual([FILE]);
     expect(hasPassed(results)).toBe(true);
@@ -107,7 +98,7 @@ describe("a failed file", () => {
   });
 
   test("is printed with its error, which may have the only record of a seed", async () => {
-    const first = [{ ...failedResult(FILE, "works"), reasons: { works: "seed 7 fails" } }];
+    const first = [{ ...tagged("works"), reasons: { works: "seed 7 fails" } }];
     const line = `${FILE}: works: seed 7 fails\n`;
     expect(summary(first)).toContain(`FAILED ${line}`);
     expect(summary((await repeat(first, [passing(FILE)])).results)).toContain(`FLAKY ${line}`);
@@ -117,7 +108,7 @@ describe("a failed file", () => {
     ["fails again", [failedResult(FILE, "another test")]],
     ["passes while vitest fails", [passing(FILE), failedResult(NO_FILE, "exited with code 1")]],
   ])("that %s stays failed, and gets no third run", async (_, second) => {
-    const { repeated, results } = await repeat([failedResult(FILE, "binds its port")], second);
+    const { repeated, results } = await repeat([tagged("binds its port")], second);
     expect(repeated).toEqual([FILE]);
     expect(summary(results).split("\n").slice(-2)).toEqual([
       `FAILED ${FILE}: binds its port`,
@@ -125,28 +116,10 @@ describe("a failed file", () => {
     ]);
   });
 
-  test("is repeated whatever its name and its titles say", async () => {
-    const file = "test/process/crash.test.ts";
-    expect((await repeat([failedResult(file, "no write is lost")], [])).repeated).toEqual([file]);
-  });
-
-  test.each([
-    ["a unit test", "test/unit/a.test.ts", false],
-    ["the simulator", "test/sim/a.test.ts", false],
-    ["a test with the safety tag", FILE, true],
-    ["an error outside any file", NO_FILE, false],
-  ])("is never repeated if it is %s", async (_, file, hasFailedSafety) => {
-    const first = { ...failedResult(file, "works"), hasFailedSafety };
-    const { repeated, results } = await repeat([first], [passing(file)]);
+  test("is not repeated without a tag", async () => {
+    const { repeated, results } = await repeat([failedResult(FILE, "works")], [passing(FILE)]);
     expect(repeated).toEqual([]);
     expect(hasPassed(results)).toBe(false);
-  });
-
-  test("is not repeated when many have failed", async () => {
-    const first = Array.from({ length: REPEATED_FILES_MAX + 1 }, (_, n) =>
-      failedResult(`test/edge/${n}.test.ts`, "works"),
-    );
-    expect((await repeat(first, [])).repeated).toEqual([]);
   });
 });
 
@@ -165,14 +138,19 @@ test("the summary lists the slowest file first", () => {
   expect(lines.slice(1, 3)).toEqual(["    61 s  slow", "     1 s  fast"]);
 });
 
-test("the reporter finds the safety tag of a failed test, of its suite and of its file", () => {
+test("the reporter allows a second run only if every failure of a file has a tag", () => {
   const folder = makeTempDir("runner");
   onTestFinished(() => removeTempDir(folder));
-  const [fails, tag] = ['() => { throw new Error("no"); }', `{ tags: "${SAFETY_TAG}" }`];
+  const fails = '() => { throw new Error("no"); }';
+  const tagName = RETRY_TAGS[0]?.name;
+  const tag = `{ tags: "${tagName}" }`;
   const sources = {
     test: `test("a", ${tag}, ${fails}); test("b", () => {});`,
     suite: `describe("a", ${tag}, () => test("a", ${fails})); test("b", () => {});`,
-    hook: `// @module-tag ${SAFETY_TAG}\nafterAll(${fails}); test("a", () => {});`,
+    hook: `// @module-tag ${tagName}\nafterAll(${fails}); test("a", () => {});`,
+    mixed: `test("a", ${tag}, ${fails}); test("b", ${fails});`,
+    sharedHook: `afterAll(${fails}); test("a", ${tag}, ${fails}); test("b", () => {});`,
+    unloadable: "noSuchName();",
     untagged: `test("a", ${tag}, () => {}); test("b", ${fails});`,
   };
   for (const [name, source] of Object.entries(sources)) {
@@ -182,21 +160,21 @@ test("the reporter finds the safety tag of a failed test, of its suite and of it
   writeFileSync(
     join(folder, "vitest.config.mjs"),
     `import { ResultsReporter } from ${reporter};
-    const [tags, reporters] = [[{ name: "${SAFETY_TAG}" }], [new ResultsReporter("results.json")]];
+    const [tags, reporters] = [[{ name: "${tagName}" }], [new ResultsReporter("results.json")]];
     export default { test: { globals: true, isolate: false, maxWorkers: 1, tags, reporters } };`,
   );
   spawnSync(process.execPath, [join(ROOT, "node_modules/vitest/vitest.mjs"), "run"], {
     cwd: folder,
   });
   const results = JSON.parse(readFileSync(join(folder, "results.json"), "utf8")) as FileResult[];
-  const found = results.map(({ file, hasFailedSafety }) => [
-    basename(file, ".test.js"),
-    hasFailedSafety,
-  ]);
+  const found = results.map(({ file, mayRepeat }) => [basename(file, ".test.js"), mayRepeat]);
   expect(Object.fromEntries(found)).toEqual({
     test: true,
     suite: true,
     hook: true,
+    mixed: false,
+    sharedHook: false,
+    unloadable: false,
     untagged: false,
   });
 }, 120_000);
