@@ -1,5 +1,5 @@
 /**
- * The limits per caller at the edge: requests and written bytes per second, and open watches. They
+ * The limits per caller at the edge: requests and written bytes per second, open watches and presence. They
  * are counted in the isolate's memory. Like Cloudflare's rate limiter, which the edge also uses if it
  * is bound, this sheds load and is not exact: isolates share no counts.
  *
@@ -11,6 +11,7 @@ import { writesTooFast, writtenBytes } from "../../shared/peer/service/auth/name
 import type { CallerLimitsConfig } from "../../shared/peer/service/auth/named-limits.ts";
 import type { LinkRequest } from "../../shared/wire/link.ts";
 import type { Grant } from "./grant.ts";
+import { PresenceCounts } from "./presence-limits.ts";
 import { WatchCounts } from "./watch-counts.ts";
 import type { WatchHold } from "./watch-counts.ts";
 
@@ -38,6 +39,7 @@ export class CallerCounts {
   readonly upkeep: TokenBuckets | undefined;
   readonly writes: TokenBuckets | undefined;
   readonly watches: WatchCounts | undefined;
+  readonly presence = new PresenceCounts();
 
   /** `requestsPerSecond` is 0 for no limit. */
   constructor(requestsPerSecond: number, config: CallerLimitsConfig) {
@@ -105,6 +107,12 @@ export class CallerMeter {
     if (bytes > 0 && writes?.take(this.#key, Date.now(), bytes) === false) {
       throw writesTooFast(limit);
     }
+  }
+
+  /** Counts what an authorized request stores by the permission `presence`. */
+  presence(grant: Grant, request: LinkRequest): void {
+    if (this.#isAdmin || !grant.presence?.length) return;
+    this.#limits.presence.charge(this.#key, grant, request, Date.now());
   }
 
   /** Begins to count the watches of one request or socket, which must release them. */

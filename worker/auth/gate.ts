@@ -58,8 +58,10 @@ export class Gate {
 
   /** Admits a call whose response the edge passes on unread. What would need a review is denied. */
   admitUnreviewed(request: LinkRequest, scoped?: WriteIdentity): LinkRequest {
-    const authorized = authorize(this.validGrant(), request, scoped);
+    const grant = this.validGrant();
+    const authorized = authorize(grant, request, scoped);
     this.meter.write(authorized);
+    this.meter.presence(grant, authorized);
     return authorized;
   }
 
