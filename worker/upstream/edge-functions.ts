@@ -58,7 +58,7 @@ export class EdgeFunctions {
 
   constructor({ members, lanes, platform, settings }: EdgeConfig, functions: Functions) {
     this.#service = functions.serve({
-      onError: (name, error) => console.warn(`the function ${name} failed:`, error),
+      onError: (summary, error) => console.warn(`${summary}:`, error),
     });
     const { credentials: token, timeoutMilliseconds } = settings;
     const endpoints = new Endpoints(members);

@@ -12,11 +12,14 @@ export function invalid(text: string): RpcError {
   return new RpcError("invalidArgument", text);
 }
 
+/** An error whose message quotes the rejected value. */
+export class ArgumentError extends RpcError {}
+
 /** Throws "`name` must be `takes`, not `value`". An object is described by its kind. */
 export function refuse(name: string, takes: string, value: unknown): never {
   const plain = typeof value === "string" ? JSON.stringify(value) : String(value);
   const given = Object(value) === value ? kindOf(value) : plain;
-  throw invalid(`${name} must be ${takes}, not ${given}`);
+  throw new ArgumentError("invalidArgument", `${name} must be ${takes}, not ${given}`);
 }
 
 /**

@@ -61,9 +61,9 @@ function voterApp(
     functions: functions.serve({
       storeName: parseStoreCluster(cluster)?.name,
       queues: new Map(),
-      onError: (name, error) => {
+      onError: (summary, error) => {
         const stack = error instanceof Error ? error.stack : undefined;
-        report("warn", `the function ${name} failed: ${messageOf(error)}`, { stack });
+        report("warn", `${summary}: ${messageOf(error)}`, { stack });
       },
     }),
     changed: (events) => jobs.changed(events),

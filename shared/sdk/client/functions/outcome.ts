@@ -9,7 +9,8 @@ import type { ErrorCode, StatusName } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { encodeValue, json } from "../values.ts";
+import { ArgumentError, kindOf } from "../arguments.ts";
+import { ValueError, encodeValue, json } from "../values.ts";
 
 interface Failure {
   readonly status: StatusName;
@@ -26,7 +27,8 @@ interface Outcome {
 const MESSAGE_CHARACTERS_MAX = 600;
 
 /**
- * A function has failed, and has written nothing. The message is that of the error that it threw.
+ * A function has failed, and has written nothing. The message is that of the error that it threw,
+ * except that a token's holder gets only an id for an accident, such as a `TypeError`.
  * The status is `unknown`, unless that was an `RpcError`.
  */
 export class FunctionError extends RpcError {
@@ -40,10 +42,26 @@ export function encodeResult(value: unknown): Bytes {
   return encodeValue(json<Outcome>(), { value });
 }
 
-/** The stack and the cause stay on the server. */
-export function encodeError(error: unknown): Bytes {
+/**
+ * Whether the error is the runtime's, a codec's, a schema's or an argument check's. Their messages
+ * quote the data that they failed on, which the caller may have no permission to read.
+ */
+export function isAccident(error: unknown): boolean {
+  if (error instanceof RpcError)
+    return error instanceof ValueError || error instanceof ArgumentError;
+  if (kindOf(error) === "DOMException") return true;
+  // Names also match the errors of another realm. Schema libraries list their `issues`.
+  const { name, issues } = Object(error) as { name?: unknown; issues?: unknown };
+  return (
+    /^(Aggregate|Eval|Range|Reference|Syntax|Type|URI)Error$/.test(String(name)) ||
+    Array.isArray(issues)
+  );
+}
+
+/** The stack and the cause stay on the server. So does the message, if a `substitute` is given. */
+export function encodeError(error: unknown, substitute?: string): Bytes {
   const { status = "unknown", code } = error instanceof RpcError ? error : {};
-  const text = error instanceof LimitError ? error.fullMessage : messageOf(error);
+  const text = substitute ?? (error instanceof LimitError ? error.fullMessage : messageOf(error));
   const message = text.slice(0, MESSAGE_CHARACTERS_MAX);
   return json<Outcome>().encode({ error: { status, message, code } });
 }

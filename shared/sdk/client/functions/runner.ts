@@ -31,7 +31,7 @@ import type { RunQueues } from "../recipes/stm-retry.ts";
 import { Store } from "../store.ts";
 import { issueText, json, text } from "../values.ts";
 import type { FunctionDefinition, FunctionTx, JobDefinition } from "./definitions.ts";
-import { encodeError, encodeResult } from "./outcome.ts";
+import { encodeError, encodeResult, isAccident } from "./outcome.ts";
 
 /** How one call of a function reaches the store. */
 export interface RunPort {
@@ -45,8 +45,8 @@ export interface RunnerOptions {
   readonly storeName?: string | undefined;
   /** Where conflicting runs wait for each other. Without them they do what `atomically` does. */
   readonly queues?: RunQueues | undefined;
-  /** Receives each error that a function throws, with its stack, which the caller doesn't get. */
-  readonly onError?: ((name: string, error: unknown) => void) | undefined;
+  /** Receives each error that a function throws. `summary` names the function, and any id that its caller got. */
+  readonly onError?: ((summary: string, error: unknown) => void) | undefined;
 }
 
 export interface Declared {
@@ -103,6 +103,12 @@ export class FunctionRunner {
   }
 }
 
+interface FailedRun {
+  readonly error: unknown;
+  readonly summary: string;
+  readonly outcome: Bytes;
+}
+
 /** One copy of a call, with all its runs. */
 class Call {
   readonly #request: LinkRequestOf<"run">;
@@ -139,13 +145,13 @@ class Call {
   }
 
   async perform(): Promise<LinkResponseOf<"run">> {
-    let failure: { readonly error: unknown } | undefined;
+    let failure: FailedRun | undefined;
     try {
       await this.#runUntilCommitted();
     } catch (error) {
       if (this.#outage !== undefined) throw this.#outage;
-      failure = { error };
-      this.#result = encodeError(error);
+      failure = describeFailure(this.#request, error);
+      this.#result = failure.outcome;
     } finally {
       this.#isOver = true;
     }
@@ -155,7 +161,7 @@ class Call {
     const outcome = this.#receipt ?? this.#result;
     // The error of a retry is void if an earlier copy of the call has committed.
     if (failure !== undefined && equalBytes(outcome, this.#result)) {
-      this.#options.onError?.(this.#request.name, failure.error);
+      this.#options.onError?.(failure.summary, failure.error);
     }
     return { method: "run", header: this.#header, outcome };
   }
@@ -288,6 +294,18 @@ class Call {
   }
 }
 
+/** A caller that may not read every key gets an accident's id in place of its message. */
+function describeFailure({ name, caller }: LinkRequestOf<"run">, error: unknown): FailedRun {
+  const failed = `the function ${name} failed`;
+  const isRestricted = caller !== undefined && !caller.isAdmin;
+  if (!isRestricted || !isAccident(error)) {
+    return { error, summary: failed, outcome: encodeError(error) };
+  }
+  const id = Math.random().toString(16).slice(2, 12);
+  const summary = `${failed} (error ${id})`;
+  return { error, summary, outcome: encodeError(error, `${summary}: see the server's log`) };
+}
+
 /** Whether the store has rejected a request for good, so that this is the function's outcome. */
 function isRejection(error: unknown): error is RpcError {
   if (!(error instanceof RpcError) || error.outcome !== "none") return false;
@@ -301,7 +319,12 @@ async function argumentsOf(
   { name, args }: LinkRequestOf<"run">,
   { args: schemas }: FunctionDefinition<never, unknown>,
 ): Promise<unknown[]> {
-  const given = json().decode(args);
+  let given: unknown;
+  try {
+    given = json().decode(args);
+  } catch {
+    throw invalid(`the arguments of ${name} are not valid JSON`);
+  }
   if (!Array.isArray(given)) throw invalid(`the arguments of ${name} must be a JSON array`);
   if (schemas === undefined) return given;
   if (given.length > schemas.length) {
