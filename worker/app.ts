@@ -14,9 +14,10 @@ import type { Grant } from "./auth/grant.ts";
 import { configOf, jurisdictionOf, regionOf } from "./upstream/edge-config.ts";
 import { ownRegion } from "./upstream/own-region.ts";
 import { corsHeaders, preflightResponse } from "./http/cors.ts";
-import type { EdgeConfig } from "./upstream/edge-config.ts";
+import type { EdgeConfig, TokenHooks } from "./upstream/edge-config.ts";
 import type { EdgeEnv } from "./upstream/bindings.ts";
 import type { Exchange } from "./api/exchange.ts";
+import { isKvConnectPath, kvConnectError } from "./api/deno-kv/kv-connect.ts";
 import { getBasePath, parseBasePath, setBasePath, withoutBasePath } from "./http/base-path.ts";
 import { Params } from "./http/params.ts";
 import { CONSOLE_PATH } from "../shared/console/built-page.ts";
@@ -130,9 +131,18 @@ export interface AppOptions {
    * ```
    */
   readonly permissions?: PermissionsHook | undefined;
+  /**
+   * Gets the request for `QUORATE_JWKS_URL` in place of `fetch`, for keys that this Worker publishes
+   * itself, or one behind a service binding.
+   */
+  readonly fetchKeys?: ((request: Request) => Response | Promise<Response>) | undefined;
 }
 
-export function createApp(options: AppOptions = {}): Hono<AppTypes> {
+export function createApp(
+  options: AppOptions = {},
+  waitUntil?: TokenHooks["waitUntil"],
+): Hono<AppTypes> {
+  const hooks = { permissions: options.permissions, fetchKeys: options.fetchKeys, waitUntil };
   checkFunctions(options.functions);
   const basePath = parseBasePath(options.basePath);
   // `strict: false` ignores a trailing slash. Keys keep theirs, since they come from the raw URL.
@@ -164,12 +174,12 @@ export function createApp(options: AppOptions = {}): Hono<AppTypes> {
     context.set("config", config);
     const origin = context.req.raw.headers.get("origin");
     if (origin === null || !isListed(origin, config)) {
-      await authenticate(context, options.permissions);
+      await authenticate(context, hooks);
       return next();
     }
     if (context.req.method === "OPTIONS") return preflightResponse(context.req.raw, origin);
     try {
-      await authenticate(context, options.permissions);
+      await authenticate(context, hooks);
       await next();
     } catch (error) {
       // The error is handled here so that it gets CORS headers, and pages can read it.
@@ -210,8 +220,8 @@ function beginsRoute(basePath: string): boolean {
   return [...paths, CONSOLE_PATH, PEER_PATH].some((path) => path.split("/")[1] === first);
 }
 
-async function authenticate(context: EdgeContext, hook?: PermissionsHook): Promise<void> {
-  const config = storeConfig(context.env, requestedStore(context.req.raw), { hook });
+async function authenticate(context: EdgeContext, hooks: TokenHooks): Promise<void> {
+  const config = storeConfig(context.env, requestedStore(context.req.raw), { hooks });
   context.set("config", config);
   const grant = await grantOf(context.req.raw, config);
   await checkRate(context, grant, config);
@@ -224,6 +234,7 @@ async function refusal(error: unknown, context: EdgeContext): Promise<Response> 
   if (!known) console.error(error);
   const request = context.req.raw;
   await paceError(error, request);
+  if (isKvConnectPath(context.req.path)) return kvConnectError(error, { mayHaveWritten: false });
   if (/^\/link\/?$/.test(context.req.path)) {
     return refusedLink(request, error) ?? problemResponse(error);
   }

@@ -10,9 +10,15 @@
  * - To deploy the standard edge, use a configuration like this project's `wrangler.toml` with the entry point
  *   `export { default, KVEntrypoint, LeaseHub, PeerObject, Replica, StoreEntrypoint } from "quorate/edge"`.
  */
-import { createApp } from "./app.ts";
+import * as workers from "cloudflare:workers";
+import { type AppOptions, createApp as createPortableApp } from "./app.ts";
 
-export { createApp };
+/** Creates the edge as a Hono app. */
+export function createApp(options?: AppOptions): ReturnType<typeof createPortableApp> {
+  // Apps call `fetch` without their context. A local workerd from before August 2025 lacks this export.
+  return createPortableApp(options, workers.waitUntil);
+}
+
 export type { AppOptions } from "./app.ts";
 export { signToken } from "./auth/sign-token.ts";
 export type { TokenOptions } from "./auth/sign-token.ts";

@@ -14,6 +14,7 @@ import { encodeBase64 } from "../../shared/base/base64.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { checkStore, EVERYTHING } from "./grant.ts";
 import type { Grant } from "./grant.ts";
+import type { KeySource } from "./jwks.ts";
 import { JwtSettingsError } from "./jwt-keys.ts";
 import type { JwtVerifier } from "./jwt.ts";
 import { sameSecret } from "./same-secret.ts";
@@ -30,6 +31,7 @@ export interface AccessConfig {
   /** The named store. Absent for the default store. */
   readonly store?: { readonly name: string; actAs(grant: Grant): void };
   readonly tokens: JwtVerifier | undefined;
+  readonly keySource?: KeySource | undefined;
   /** Undefined if the edge requires no token, and therefore no ticket. */
   readonly tickets: WatchTickets | undefined;
   readonly limits: CallerCounts;
@@ -52,7 +54,7 @@ export async function grantOf(request: Request, config: AccessConfig): Promise<G
   }
   const ticketed = await config.tickets?.grantOf(request, Date.now());
   if (ticketed !== undefined) return ticketed;
-  const token = presentedToken(request);
+  const token = presentedToken(request) || proxyToken(request, config.settings);
   if (token === "" && /^\/link\/?$/.test(new URL(request.url).pathname)) return undefined;
   // The routes that manage stores check the token's stores themselves.
   const isManaging = config.store === undefined && managesStores(request);
@@ -74,7 +76,7 @@ export async function grantOfToken(token: string, config: AccessConfig): Promise
 async function identify(token: string, config: AccessConfig): Promise<Grant> {
   const { settings, tokens } = config;
   if (isOpen(config) || isSecret(token, settings)) return EVERYTHING;
-  if (tokens !== undefined && token !== "") return verify(tokens, token);
+  if (tokens !== undefined && token !== "") return verify(tokens, token, config.keySource);
   const what = tokens === undefined ? "the edge's secret" : "a token";
   const how = "Authorization: Bearer <...>, or connect({ token }) in the TypeScript client";
   throw new HttpError(401, `present ${what}: ${how}`, { "www-authenticate": "Bearer" });
@@ -85,9 +87,9 @@ function isSecret(token: string, { secret, secretAlso = secret }: Settings): boo
   return sameSecret(token, secret) || sameSecret(token, secretAlso);
 }
 
-async function verify(tokens: JwtVerifier, token: string): Promise<Grant> {
+async function verify(tokens: JwtVerifier, token: string, source?: KeySource): Promise<Grant> {
   try {
-    return await tokens.verify(token, Date.now());
+    return await tokens.verify(token, Date.now(), source);
   } catch (error) {
     if (!(error instanceof JwtSettingsError)) throw error;
     throw misconfigured(`QUORATE_JWT_KEYS: ${error.message}`);
@@ -98,6 +100,11 @@ function presentedToken(request: Request): string {
   const own = request.headers.get("x-quorate-secret") ?? socketToken(request);
   if (own !== undefined) return own;
   return (request.headers.get("authorization") ?? "").replace(/^Bearer +/i, "");
+}
+
+/** Returns the token that an authenticating proxy, such as Cloudflare Access, has added. */
+function proxyToken({ headers }: Request, { jwtHeader }: Settings): string {
+  return jwtHeader === undefined ? "" : (headers.get(jwtHeader) ?? "");
 }
 
 let latest = { origin: "", isLoopback: false };

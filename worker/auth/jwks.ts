@@ -1,7 +1,7 @@
 /**
- * The keys that an identity provider publishes at `QUORATE_JWKS_URL`. They are fetched when a token
- * needs them, again when they are old or don't verify a token, and never more often than a cooldown
- * allows, whatever callers send.
+ * The keys that an identity provider publishes at `QUORATE_JWKS_URL`. **A token whose key is here
+ * never waits for the provider**: old keys are refreshed in the background. Only a token that no key
+ * verifies waits for a fetch. Whatever callers send, at most one fetch starts in a second.
  *
  * `jose`'s own remote key set isn't used: it drops its keys while the provider is down, and then
  * fetches for every request.
@@ -10,83 +10,131 @@ import { RpcError } from "../../shared/api/errors.ts";
 import { textOf } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { pause } from "../../shared/sdk/client/platform.ts";
+import { pause, within } from "../../shared/sdk/client/platform.ts";
 import { readBody } from "../http/body.ts";
 import { importKeys } from "./jwt-keys.ts";
 import type { VerifyingKey } from "./jwt-keys.ts";
 
 /** How long keys outlast an outage of the provider, which by then has issued no token for as long. */
 const STALE_MILLISECONDS_MAX = 3_600_000;
-/** The timeout of a fetch, and the least time from its start to the next. */
+const TIMEOUT_MILLISECONDS = 5000;
+/** How long a fetch's result counts as the provider's current state. */
 const COOLDOWN_MILLISECONDS = 5000;
+/** A fetch that takes longer may have been stopped with its request, so a waiter starts another. */
+const HEDGE_MILLISECONDS = 1000;
+const TIMED_OUT = "it timed out";
 const POLL_MILLISECONDS = 20;
 /** Providers publish a few keys of about 2 KiB each. */
 const BYTES_MAX = 256 * 1024;
 
+/** How one app gets the keys. */
+export interface KeySource {
+  /** Replaces the global `fetch`. */
+  readonly fetchKeys?: ((request: Request) => Response | Promise<Response>) | undefined;
+  /** Keeps a fetch running after its request has ended, where the runtime would cancel it. */
+  readonly waitUntil?: ((work: Promise<void>) => void) | undefined;
+}
+
+/**
+ * Each time is the start of a fetch, and `#published.at <= #finished.at <= #startedAt`. No field
+ * holds a promise: in a Worker, one request's may never settle for another.
+ */
 export class RemoteKeys {
+  /** Rises when the provider has changed its keys. */
+  version = 0;
   readonly #url: string;
-  #keys: readonly VerifyingKey[] = [];
-  #fetchedAt = -Infinity;
-  /** The latest fetch. It holds no promise: in a Worker, one request's may never settle for another. */
-  #attempt: { readonly at: number; isDone: boolean; failure?: string } = {
+  #published: { at: number; text?: string; keys: readonly VerifyingKey[] } = {
     at: -Infinity,
-    isDone: true,
+    keys: [],
   };
+  #finished: { at: number; failure?: string | undefined } = { at: -Infinity };
+  #startedAt = -Infinity;
 
   constructor(url: string) {
     this.#url = url;
   }
 
   /**
-   * Yields the keys to try: the cached ones while they are fresh, and then the provider's current
-   * ones. Throws `unavailable` if the provider can't be asked, since it may have the right key.
+   * Yields the keys to try: the cached ones, and then the provider's current ones. Throws
+   * `unavailable` if the provider can't be asked, since it may have the right key.
    */
-  async *candidates(now: number): AsyncGenerator<VerifyingKey, void, void> {
-    yield* this.#keysWithin(LIMITS.jwtRecheckMilliseconds, now);
-    await this.#refresh(now);
-    yield* this.#keysWithin(STALE_MILLISECONDS_MAX, now);
-    const { isDone, failure = isDone ? undefined : "it timed out" } = this.#attempt;
+  async *candidates(now: number, source: KeySource): AsyncGenerator<VerifyingKey, void, void> {
+    const isOld = now - this.#published.at >= LIMITS.jwtRecheckMilliseconds;
+    if (isOld && now - this.#startedAt >= COOLDOWN_MILLISECONDS) this.#start(now, source);
+    const cached = this.#usableKeys(now);
+    yield* cached;
+    const failure = await this.#awaitFetch(now, source);
+    const current = this.#usableKeys(now);
+    if (current !== cached) yield* current;
     if (failure === undefined) return;
     throw new RpcError("unavailable", `the keys at QUORATE_JWKS_URL can't be read: ${failure}`);
   }
 
-  #keysWithin(milliseconds: number, now: number): readonly VerifyingKey[] {
-    return now - this.#fetchedAt < milliseconds ? this.#keys : [];
+  #usableKeys(now: number): readonly VerifyingKey[] {
+    return now - this.#published.at < STALE_MILLISECONDS_MAX ? this.#published.keys : [];
   }
 
-  async #refresh(now: number): Promise<void> {
-    const previous = this.#attempt;
-    const rest = previous.at + COOLDOWN_MILLISECONDS - now;
-    if (rest > 0) {
-      for (let waited = 0; !previous.isDone && waited < rest; waited += POLL_MILLISECONDS) {
-        await pause(POLL_MILLISECONDS);
-      }
-      return;
+  /** Waits for the end of a recent fetch, and returns why it failed, if it did. */
+  async #awaitFetch(now: number, source: KeySource): Promise<string | undefined> {
+    for (let time = now; time < now + TIMEOUT_MILLISECONDS; time += POLL_MILLISECONDS) {
+      if (now - this.#finished.at < COOLDOWN_MILLISECONDS) return this.#finished.failure;
+      if (time - this.#startedAt >= HEDGE_MILLISECONDS) this.#start(time, source);
+      await pause(POLL_MILLISECONDS);
     }
-    this.#attempt = { at: now, isDone: false };
-    const attempt = this.#attempt;
+    return TIMED_OUT;
+  }
+
+  #start(at: number, source: KeySource): void {
+    this.#startedAt = at;
+    const refreshing = this.#refresh(at, source);
+    source.waitUntil?.(refreshing);
+  }
+
+  /** Never rejects. Fetches may end in any order, and the one that started last counts. */
+  async #refresh(at: number, source: KeySource): Promise<void> {
+    let failure: string | undefined;
     try {
-      this.#keys = await this.#fetch();
-      this.#fetchedAt = now;
+      // An app's `fetchKeys` may ignore the request's signal.
+      const bounds = { milliseconds: TIMEOUT_MILLISECONDS };
+      const text = await within(this.#fetch(source), bounds, () => new Error(TIMED_OUT));
+      const keys = await importKeys(text, { isPublished: true });
+      if (at < this.#published.at) return;
+      if (text !== (this.#published.text ?? text)) this.version += 1;
+      this.#published = { at, text, keys };
     } catch (error) {
-      attempt.failure = messageOf(error);
-      console.warn(`QUORATE_JWKS_URL: ${attempt.failure}`);
+      failure = messageOf(error);
+      console.warn(`QUORATE_JWKS_URL: ${failure}`);
     }
-    attempt.isDone = true;
+    if (at > this.#finished.at) this.#finished = { at, failure };
   }
 
-  async #fetch(): Promise<readonly VerifyingKey[]> {
-    const response = await fetch(this.#url, {
+  async #fetch({ fetchKeys }: KeySource): Promise<string> {
+    const init = {
       headers: { accept: "application/json, application/jwk-set+json" },
       // A redirect could lead to plain HTTP.
       redirect: "manual",
-      signal: AbortSignal.timeout(COOLDOWN_MILLISECONDS),
-    });
+      signal: AbortSignal.timeout(TIMEOUT_MILLISECONDS),
+    } as const;
+    const response = await (fetchKeys === undefined
+      ? fetch(this.#url, init)
+      : askApp(fetchKeys, new Request(this.#url, init)));
     if (response.status !== 200) {
       await response.body?.cancel();
       throw new Error(`it responded with ${response.status} in place of 200 and a JWK set`);
     }
-    const text = textOf(await readBody(response, BYTES_MAX));
-    return importKeys(text, { isPublished: true });
+    return textOf(await readBody(response, BYTES_MAX));
+  }
+}
+
+/** Callers are told why a fetch failed, so the app's own error goes only to the log. */
+async function askApp(
+  fetchKeys: NonNullable<KeySource["fetchKeys"]>,
+  request: Request,
+): Promise<Response> {
+  try {
+    return await fetchKeys(request);
+  } catch (cause) {
+    console.error("the hook fetchKeys failed:", cause);
+    throw new Error("the app's hook fetchKeys failed: see the edge's log", { cause });
   }
 }

@@ -31,7 +31,7 @@ import { misconfigured } from "../settings/parsers.ts";
 import { parseStorePatterns, PATTERNS_EXPECTED } from "./store-patterns.ts";
 import { checkExpiry, expiredToken, invalidToken } from "./grant.ts";
 import type { Grant } from "./grant.ts";
-import { RemoteKeys } from "./jwks.ts";
+import { type KeySource, RemoteKeys } from "./jwks.ts";
 import { importKeys } from "./jwt-keys.ts";
 import type { VerifyingKey } from "./jwt-keys.ts";
 import { PERMISSIONS } from "./permissions.ts";
@@ -62,6 +62,13 @@ const CLAIM_FAILURES: Readonly<Record<string, string>> = {
   aud: WRONG_AUDIENCE,
 };
 
+interface CachedGrant {
+  readonly grant: Grant;
+  readonly until: number;
+  /** The version of the provider's keys before the token was verified. */
+  readonly keysVersion: number | undefined;
+}
+
 export class JwtVerifier {
   readonly #settings: JwtSettings;
   /** The keys and not a promise of them: in a Worker, one request's promise may never settle for another. */
@@ -70,7 +77,7 @@ export class JwtVerifier {
    * The grants of verified tokens, oldest first, since most requests repeat a token. Other settings get a new
    * verifier, so removing a key also drops its tokens.
    */
-  readonly #cache = new Map<string, { readonly grant: Grant; readonly until: number }>();
+  readonly #cache = new Map<string, CachedGrant>();
   readonly #remote: RemoteKeys | undefined;
   readonly #hook: PermissionsHook | undefined;
   readonly #hooked = new WeakMap<PermissionsHook, JwtVerifier>();
@@ -89,13 +96,16 @@ export class JwtVerifier {
   }
 
   /** Returns what the token allows at this time. Throws a 401, an `RpcError`, or `JwtSettingsError`. */
-  async verify(token: string, nowMilliseconds: number): Promise<Grant> {
+  async verify(token: string, nowMilliseconds: number, source: KeySource = {}): Promise<Grant> {
+    const keysVersion = this.#remote?.version;
     const cached = this.#cache.get(token);
     if (cached !== undefined) {
-      if (nowMilliseconds < cached.until) return cached.grant;
+      if (nowMilliseconds < cached.until && cached.keysVersion === keysVersion) return cached.grant;
       this.#cache.delete(token);
     }
-    const claims = await this.#verifiedClaims(token, nowMilliseconds);
+    const claims = await this.#verifiedClaims(token, nowMilliseconds, source);
+    // Clerk signs such a token for a user who must still set up MFA or replace a leaked password.
+    if (claims["sts"] === "pending") throw invalidToken("the token's session is pending (sts)");
     // RFC 7519 (4.1.3): a token that names an audience is not for a service that has none.
     const hasAudience = this.#settings.audience !== undefined;
     if (!hasAudience && claims.aud !== undefined) throw invalidToken(WRONG_AUDIENCE);
@@ -108,11 +118,15 @@ export class JwtVerifier {
       this.#cache.delete(oldest);
     }
     const until = Math.min(grant.expiresAt, nowMilliseconds + LIMITS.jwtRecheckMilliseconds);
-    this.#cache.set(token, { grant, until });
+    this.#cache.set(token, { grant, until, keysVersion });
     return grant;
   }
 
-  async #verifiedClaims(token: string, nowMilliseconds: number): Promise<JWTPayload> {
+  async #verifiedClaims(
+    token: string,
+    nowMilliseconds: number,
+    source: KeySource,
+  ): Promise<JWTPayload> {
     const { keys: keysJson, issuer, audience } = this.#settings;
     this.#keys ??= keysJson === undefined ? [] : await importKeys(keysJson);
     const { alg = "", kid } = parseHeader(token);
@@ -123,7 +137,7 @@ export class JwtVerifier {
       ...(issuer === undefined ? {} : { issuer }),
       ...(audience === undefined ? {} : { audience }),
     };
-    for await (const { algorithms, id, key } of this.#candidates(alg, nowMilliseconds)) {
+    for await (const { algorithms, id, key } of this.#candidates(alg, nowMilliseconds, source)) {
       const hasOtherId = id !== undefined && kid !== undefined && id !== kid;
       if (hasOtherId || !algorithms.includes(alg)) continue;
       try {
@@ -135,10 +149,15 @@ export class JwtVerifier {
     throw invalidToken("the token's signature matches none of the keys");
   }
 
-  async *#candidates(algorithm: string, now: number): AsyncGenerator<VerifyingKey, void, void> {
+  async *#candidates(
+    algorithm: string,
+    now: number,
+    source: KeySource,
+  ): AsyncGenerator<VerifyingKey, void, void> {
     yield* this.#keys ?? [];
     // No provider publishes an HMAC secret.
-    if (this.#remote !== undefined && algorithm !== "HS256") yield* this.#remote.candidates(now);
+    if (this.#remote === undefined || algorithm === "HS256") return;
+    yield* this.#remote.candidates(now, source);
   }
 }
 

@@ -7,7 +7,7 @@ import { Hono } from "hono";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { createApp } from "../app.ts";
 import type { AppOptions } from "../app.ts";
-import { configOf, withHook } from "../upstream/edge-config.ts";
+import { configOf, withHooks } from "../upstream/edge-config.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
 import { parseBasePath, setBasePath, withoutBasePath } from "../http/base-path.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
@@ -23,7 +23,7 @@ export type { PermissionsHook, TokenClaims, TokenPermissions } from "../auth/per
 /** The edge's variables, such as `QUORATE_PEERS` and `QUORATE_SECRET`. Other names are ignored. */
 export type ProxySettings = Readonly<Record<string, string | undefined>>;
 
-export interface ProxyOptions extends Pick<AppOptions, "permissions" | "functions"> {
+export interface ProxyOptions extends Pick<AppOptions, "permissions" | "fetchKeys" | "functions"> {
   /** The path below which the routes are served, such as "/store". */
   readonly basePath?: string | undefined;
   /**
@@ -48,7 +48,8 @@ export type EdgeProxy = Hono & { readonly websocket: typeof BUN_HANDLERS };
 export function createProxy(settings: ProxySettings, options: ProxyOptions = {}): EdgeProxy {
   const basePath = parseBasePath(options.basePath);
   const env = edgeEnv(settings, options);
-  const edge = createApp({ permissions: options.permissions, functions: options.functions });
+  const { permissions, fetchKeys, functions } = options;
+  const edge = createApp({ permissions, fetchKeys, functions });
   const proxy = new Hono().all("*", async (context) => {
     const original = context.req.raw;
     const url = withoutBasePath(original.url, basePath);
@@ -77,7 +78,7 @@ export function createProxy(settings: ProxySettings, options: ProxyOptions = {})
 
 /** Throws if a setting is invalid. Otherwise each request would fail with that error. */
 export function checkSettings(settings: ProxySettings, options: ProxyOptions = {}): void {
-  withHook(configOf(edgeEnv(settings, options)), options.permissions);
+  withHooks(configOf(edgeEnv(settings, options)), options);
 }
 
 /** Takes only the edge's variables, because a process's environment may have any name, such as PEER. */

@@ -43,6 +43,11 @@ export function duration(bounds: { max?: number; expected: string }): Parser<num
   };
 }
 
+export function headerName(text: string, name: string): string {
+  if (/^[\w-]+$/.test(text)) return text;
+  throw misconfigured(`${name} must be the name of a header, such as Cf-Access-Jwt-Assertion`);
+}
+
 export function onOrOff(text: string, name: string): boolean {
   if (text !== "on" && text !== "off") throw misconfigured(`${name} must be on or off`);
   return text === "on";

@@ -177,6 +177,7 @@ function checkTogether(settings: Settings, env: Variables): void {
   if ((user === undefined) !== (password === undefined)) {
     throw misconfigured("QUORATE_USER and QUORATE_PASSWORD must be set together");
   }
+  if (settings.jwtHeader !== undefined) checkJwtHeader(settings);
   const unreplicated = readLeases.find((name) => !replicas.includes(name));
   if (unreplicated !== undefined) {
     const text = `QUORATE_READ_LEASES names ${JSON.stringify(unreplicated)}`;
@@ -188,6 +189,16 @@ function checkTogether(settings: Settings, env: Variables): void {
     throw misconfigured(
       "QUORATE_LEASE_READS is not supported, because a leader lease needs a monotonic clock, which Durable Objects lack: remove it",
     );
+  }
+}
+
+function checkJwtHeader({ jwksUrl, jwtKeys, origins }: Settings): void {
+  if (jwksUrl === undefined && jwtKeys === undefined) {
+    throw misconfigured("QUORATE_JWT_HEADER needs QUORATE_JWKS_URL or QUORATE_JWT_KEYS");
+  }
+  if (origins.includes("*")) {
+    const text = "with QUORATE_JWT_HEADER, QUORATE_ORIGINS=* would let any site act as your users";
+    throw misconfigured(`${text}: list the origins`);
   }
 }
 

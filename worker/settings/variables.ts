@@ -9,7 +9,7 @@ import { DEFAULT_RETENTION, RETENTION_EXPECTED } from "../../shared/peer/backup/
 import { CALLER_DEFAULTS } from "../../shared/peer/service/auth/named-limits.ts";
 import { parseHostedMembers } from "./hosted-members.ts";
 import { JURISDICTION_NAMES } from "./location.ts";
-import { anyText, duration, integer, list, misconfigured } from "./parsers.ts";
+import { anyText, duration, headerName, integer, list, misconfigured } from "./parsers.ts";
 import { onOrOff, optional, origins, secureUrl, type Parser } from "./parsers.ts";
 
 export interface Variable {
@@ -65,7 +65,7 @@ const ACCESS = {
   jwksUrl: {
     name: "QUORATE_JWKS_URL",
     parse: optional(secureUrl),
-    help: "where an [identity provider](tokens.md#tokens-of-an-identity-provider) publishes the keys that verify its tokens. It can be set beside `QUORATE_JWT_KEYS`",
+    help: "where an [identity provider](../edge/identity-providers.md) publishes the keys that verify its tokens. It can be set beside `QUORATE_JWT_KEYS`",
   },
   jwtIssuer: {
     name: "QUORATE_JWT_ISSUER",
@@ -76,6 +76,11 @@ const ACCESS = {
     name: "QUORATE_JWT_AUDIENCE",
     parse: anyText,
     help: "the audience that tokens must name",
+  },
+  jwtHeader: {
+    name: "QUORATE_JWT_HEADER",
+    parse: optional(headerName),
+    help: "the header in which a proxy such as [Cloudflare Access](../edge/identity-providers.md#cloudflare-access) adds the caller's token",
   },
   origins: {
     name: "QUORATE_ORIGINS",

@@ -8,6 +8,7 @@ import { defaultPlatform, type ClientPlatform } from "../../shared/sdk/client/pl
 import { WriteLanes } from "../../shared/sdk/client/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
 import { CallerCounts } from "../auth/caller-limits.ts";
+import type { KeySource } from "../auth/jwks.ts";
 import { JwtVerifier } from "../auth/jwt.ts";
 import type { PermissionsHook } from "../auth/permissions.ts";
 import { WatchTickets } from "../auth/watch-ticket.ts";
@@ -101,11 +102,23 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
   };
 }
 
-/** Returns a configuration whose tokens get their permissions from an app's hook, if there is one. */
-export function withHook(config: EdgeConfig, hook: PermissionsHook | undefined): EdgeConfig {
-  if (hook === undefined) return config;
-  if (config.tokens !== undefined) return { ...config, tokens: config.tokens.withHook(hook) };
-  throw misconfigured("the hook permissions needs QUORATE_JWKS_URL or QUORATE_JWT_KEYS");
+/** What an app adds to the verification of tokens. */
+export interface TokenHooks extends KeySource {
+  readonly permissions?: PermissionsHook | undefined;
+}
+
+/** Returns a configuration that verifies tokens with an app's hooks. */
+export function withHooks(config: EdgeConfig, hooks: TokenHooks): EdgeConfig {
+  const { permissions, fetchKeys } = hooks;
+  const hasProvider = config.settings.jwksUrl !== undefined;
+  if (fetchKeys !== undefined && !hasProvider) {
+    throw misconfigured("the hook fetchKeys needs QUORATE_JWKS_URL");
+  }
+  if (permissions === undefined) return hasProvider ? { ...config, keySource: hooks } : config;
+  if (config.tokens === undefined) {
+    throw misconfigured("the hook permissions needs QUORATE_JWKS_URL or QUORATE_JWT_KEYS");
+  }
+  return { ...config, keySource: hooks, tokens: config.tokens.withHook(permissions) };
 }
 
 /** Throws if a setting needs a binding that is missing, or a binding is of the wrong kind. */

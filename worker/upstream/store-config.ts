@@ -5,10 +5,9 @@
 import { RpcError } from "../../shared/api/errors.ts";
 import { parseStoreCluster, storeCluster, storeNameFault } from "../../shared/api/stores.ts";
 import type { Grant } from "../auth/grant.ts";
-import type { PermissionsHook } from "../auth/permissions.ts";
 import { WatchTickets } from "../auth/watch-ticket.ts";
-import { configOf, createHedges, withHook } from "./edge-config.ts";
-import type { EdgeConfig } from "./edge-config.ts";
+import { configOf, createHedges, withHooks } from "./edge-config.ts";
+import type { EdgeConfig, TokenHooks } from "./edge-config.ts";
 import type { EdgeEnv } from "./bindings.ts";
 import { StoreObjects } from "./store-objects.ts";
 import { namedClusterId } from "../cluster/voter-ids.ts";
@@ -111,10 +110,10 @@ class CallerAccess implements StoreAccess, StoreCaller {
 export function storeConfig(
   env: EdgeEnv,
   name: string | undefined,
-  { isPinned = true, hook }: { isPinned?: boolean; hook?: PermissionsHook | undefined } = {},
+  { isPinned = true, hooks = {} }: { isPinned?: boolean; hooks?: TokenHooks } = {},
 ): EdgeConfig {
   const shared = configOf(env);
-  const base = withHook(shared, hook);
+  const base = withHooks(shared, hooks);
   if (name === undefined) return base;
   const { store, hedges } = cachedStore(shared, env, name);
   const access = new CallerAccess(store, { isPinned });

@@ -37,6 +37,10 @@ const METADATA_MILLISECONDS = 3_600_000;
 const BODY_BYTES_MAX = 1024 * 1024;
 const ITEMS_MAX = 20_000;
 
+export function isKvConnectPath(path: string): boolean {
+  return ROUTE.test(path);
+}
+
 export async function serveKvConnect(exchange: Exchange): Promise<Response> {
   const { request, upstream } = exchange;
   const [path, database, method, slash] = ROUTE.exec(new URL(request.url).pathname) ?? [];
@@ -54,7 +58,8 @@ export async function serveKvConnect(exchange: Exchange): Promise<Response> {
     const folder = database === undefined ? (slash ? "." : "./deno-kv") : slash ? ".." : ".";
     return await exchangeMetadata(exchange, name, `${folder}/${name}`);
   } catch (error) {
-    return refusal(error, method === "atomic_write");
+    if (!(error instanceof RpcError || error instanceof HttpError)) console.error(error);
+    return kvConnectError(error, { mayHaveWritten: method === "atomic_write" });
   } finally {
     if (method !== "watch") upstream.close();
   }
@@ -143,13 +148,15 @@ function respond(
   return new Response(body, { status, headers });
 }
 
-/** Clients show the text to their user. */
-function refusal(error: unknown, isWrite: boolean): Response {
-  if (!(error instanceof RpcError || error instanceof HttpError)) console.error(error);
+/** Returns any error of these routes, also one of authentication or of a rate limit. Clients show its text. */
+export function kvConnectError(
+  error: unknown,
+  { mayHaveWritten }: { mayHaveWritten: boolean },
+): Response {
   const { status, title, outcome } = problemOf(error);
   const plain = (code: number, text: string): Response =>
     respond(text, "text/plain; charset=utf-8", code);
-  if (isWrite && outcome !== "none") {
+  if (mayHaveWritten && outcome !== "none") {
     return plain(
       409,
       `the write may or may not have been applied; read its keys to find out: ${String(title)}`,
@@ -157,5 +164,8 @@ function refusal(error: unknown, isWrite: boolean): Response {
   }
   // 410 is a compaction between the pages of a read.
   if ([410, 429, 503, 504].includes(status)) return plain(503, String(title));
-  return plain(status < 500 ? status : 400, String(title));
+  const response = plain(status < 500 ? status : 400, String(title));
+  const headers = error instanceof HttpError ? error.headers : {};
+  for (const [name, value] of Object.entries(headers)) response.headers.set(name, value);
+  return response;
 }
