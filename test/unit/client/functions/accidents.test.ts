@@ -1,5 +1,5 @@
 /** A page gets the errors that a function throws on purpose. For any other it gets an id in the log. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
@@ -59,6 +59,6 @@ test.each([
   new Error("sold out"),
   new SoldOut("sold out"),
   new RpcError("invalidArgument", "sold out"),
-])("a deliberate error keeps its message (%#)", async (error) => {
-  expect((await call(() => Promise.reject(error), "", PAGE)).shown).toContain('"sold out"');
+])("a deliberate error keeps its message (%#)", async (thrown) => {
+  expect((await call(() => Promise.reject(thrown), "", PAGE)).shown).toContain('"sold out"');
 });

@@ -1,5 +1,5 @@
 /** A provider that hangs or fails, in virtual time: who waits for it, and how often it is asked. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RemoteKeys } from "../../../../worker/auth/jwks.ts";
 

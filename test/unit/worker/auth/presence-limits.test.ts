@@ -1,5 +1,5 @@
 /** What the permission `presence` lets a caller store is small and short-lived, and enough for real use. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, expect, test, vi } from "vitest";
 import { utf8 } from "../../../../shared/base/bytes.ts";
 import type { Op, TxnOp } from "../../../../shared/wire/command.ts";
