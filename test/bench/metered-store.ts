@@ -11,7 +11,6 @@ import { localBucket } from "../support/backup/commands.ts";
 import type { Note, bank } from "../support/bank-functions.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import type { Bill } from "../worker/platform/rules.ts";
-import { pacedFetch } from "./paced-fetch.ts";
 
 const VALUE = "v".repeat(100);
 const PUTS_PER_TXN = 2000;
@@ -103,7 +102,6 @@ export class MeteredStore implements AsyncDisposable {
       edge: edge.url,
       transport: "post",
       timeoutMilliseconds: 60_000,
-      platform: { fetch: pacedFetch() },
     });
     this.#voters = voters;
     this.#dataDir = dataDir;

@@ -10,7 +10,6 @@ import { Prng } from "../../shared/base/prng.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { readOrExit } from "../support/usage.ts";
 import { median } from "./compare.ts";
-import { pacedFetch } from "./paced-fetch.ts";
 import { machineLine } from "./report.ts";
 import { BenchWorker, VALUE_BYTES } from "./serverless-worker.ts";
 
@@ -29,7 +28,6 @@ const BATCH = 100;
 const VALUE = "v".repeat(VALUE_BYTES);
 
 const prng = new Prng(1);
-const paced = pacedFetch();
 const keyOf = (number: number): string => `k/${String(number).padStart(6, "0")}`;
 const randomKey = (): string => keyOf(prng.below(KEYS));
 const randomKeys = (): string[] => [...new Set(Array.from({ length: BATCH }, randomKey))];
@@ -43,7 +41,7 @@ interface Subject {
 }
 
 async function send({ worker }: Subject, init: RequestInit = {}): Promise<void> {
-  const response = await paced(`${worker.url}/kv/${randomKey()}`, init);
+  const response = await fetch(`${worker.url}/kv/${randomKey()}`, init);
   const text = await response.text();
   if (!response.ok) throw new Error(`HTTP ${response.status}: ${text}`);
 }

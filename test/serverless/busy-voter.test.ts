@@ -5,22 +5,19 @@ import { connect } from "../../shared/sdk/client/index.ts";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../edge/edge.ts";
 import { edits } from "../edge/strict-platform.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+import { treeAfter } from "./tree-edits.ts";
 
 const ENTRY = join(import.meta.dirname, "..", "worker", "near-app.ts");
 const PATIENCE = { timeout: 60_000, interval: 50 };
 
 /** An object is busy after a number of calls, and not at a rate, which depends on the machine. */
 const BY_COUNT = [
-  ...edits("worker/objects/relay/tree-sizer.ts", {
-    "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e15",
-    "DIRECT_CALLS_MAX = 400": "DIRECT_CALLS_MAX = 50",
-    "LEAF_CALLS = 500": "LEAF_CALLS = 50",
-  }),
+  ...treeAfter(50, 50),
   ...edits("worker/host/occupancy.ts", {
     "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e15",
     "FULL_CALLS = 400": "FULL_CALLS = 100",
     "OVERLOAD_CALLS = 800": "OVERLOAD_CALLS = -1",
-    "KEPT_SOCKETS = 16": "KEPT_SOCKETS = 2",
+    "KEPT_SOCKETS = 250": "KEPT_SOCKETS = 2",
   }),
 ];
 

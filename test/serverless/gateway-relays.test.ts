@@ -3,17 +3,16 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../edge/edge.ts";
 import type { Fault } from "../worker/platform/rules.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+import { treeAfter } from "./tree-edits.ts";
 
-const SIZER = "worker/objects/relay/tree-sizer.ts";
 const CORE = "worker/objects/relay/relay-core.ts";
 const DIRECT_CALLS = 60;
 const CROWD = 40;
 
 /** The tree grows with the number of calls, and a batch gathers for long: neither depends on the machine. */
 const EDITS = [
-  { file: SIZER, find: "WINDOW_MILLISECONDS = 1000", replace: "WINDOW_MILLISECONDS = 1e9" },
-  { file: SIZER, find: "DIRECT_CALLS_MAX = 400", replace: `DIRECT_CALLS_MAX = ${DIRECT_CALLS}` },
-  { file: SIZER, find: "LEAF_CALLS = 500", replace: "LEAF_CALLS = 1e9" },
+  ...treeAfter(DIRECT_CALLS, 1e9),
+  { file: CORE, find: "isPaced: false", replace: "isPaced: true" },
   { file: CORE, find: "intervalMilliseconds: 20", replace: "intervalMilliseconds: 100" },
 ];
 

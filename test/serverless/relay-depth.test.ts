@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { answered, jsonOf, PATIENT, startServerless } from "../edge/edge.ts";
 import { edits } from "../edge/strict-platform.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+import { treeAfter } from "./tree-edits.ts";
 import { DEFAULT_RULES } from "../worker/platform/rules.ts";
 
 const ENTRY = join(import.meta.dirname, "..", "worker", "crowd-app.ts");
@@ -13,11 +14,7 @@ const ROUNDS_MAX = 20;
 /** Each relay has two children, and the tree gains a leaf with every ten calls until it is widest. */
 const NARROW = [
   ...edits("worker/cluster/relay-tree.ts", { "FAN_OUT = 13": "FAN_OUT = 2" }),
-  ...edits("worker/objects/relay/tree-sizer.ts", {
-    "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e9",
-    "DIRECT_CALLS_MAX = 400": "DIRECT_CALLS_MAX = 10",
-    "LEAF_CALLS = 500": "LEAF_CALLS = 10",
-  }),
+  ...treeAfter(10, 10),
 ];
 
 test.for([

@@ -3,21 +3,28 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../edge/edge.ts";
-import type { Edit } from "../sim/mutants.ts";
+import { edits } from "../edge/strict-platform.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
 const ENTRY = join(import.meta.dirname, "..", "worker", "crowd-app.ts");
-const SIZER = "worker/objects/relay/tree-sizer.ts";
-const CALLERS = 200;
-const BURST_CALLS = 100;
-const INTERVAL_MILLISECONDS = 20;
+const CROWD = 200;
 
-/** The tree grows with the number of calls, and not with their rate, which depends on the machine. */
-const BY_COUNT: readonly Edit[] = [
-  { file: SIZER, find: "WINDOW_MILLISECONDS = 1000", replace: "WINDOW_MILLISECONDS = 1e9" },
-  { file: SIZER, find: "BURST_MILLISECONDS = 200", replace: "BURST_MILLISECONDS = 1e9" },
-  { file: SIZER, find: "BURST_IN_FLIGHT = 32", replace: "BURST_IN_FLIGHT = 1" },
-  { file: SIZER, find: "LEAF_CALLS = 500", replace: "LEAF_CALLS = 2000" },
+/**
+ * A crowd is smaller than in production, and no window or interval ends. So the tree and its batches depend
+ * on the calls that wait together, and not on the machine's speed.
+ */
+const BY_COUNT = [
+  ...edits("worker/upstream/caller-count.ts", {
+    "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e9",
+  }),
+  ...edits("worker/objects/relay/tree-sizer.ts", {
+    "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e9",
+    "DIRECT_CALLS_MAX = 400": "DIRECT_CALLS_MAX = 50",
+    "LEAF_CALLS = 500": "LEAF_CALLS = 2000",
+  }),
+  ...edits("worker/objects/relay/relay-core.ts", {
+    "intervalMilliseconds: 20": "intervalMilliseconds: 1e9",
+  }),
 ];
 
 const dataDir = makeTempDir("relays");
@@ -51,27 +58,25 @@ async function eventsOf(work: () => Promise<unknown>): Promise<{ voter: number; 
   return { voter: sum("quorate/0@eu "), relays: sum("relay:quorate/0@eu:") };
 }
 
-test("a quiet store's calls pass no relay", async () => {
-  expect(await eventsOf(() => increments(8, 10))).toEqual({ voter: 80, relays: 0 });
+test("a few callers pass no relay, however many calls they make", async () => {
+  expect(await eventsOf(() => increments(20, 25))).toEqual({ voter: 500, relays: 0 });
+  const range = { method: "POST", body: JSON.stringify({ key: btoa("counter") }) };
+  const ranges = async (): Promise<void> => {
+    for (let done = 0; done < 80; done += 1) await jsonOf(await edge.fetch("/v3/kv/range", range));
+  };
+  expect(await eventsOf(ranges)).toEqual({ voter: 80, relays: 0 });
 });
 
-test.for([
-  // Each caller has a call in flight when the first response tells of the tree.
-  { store: "a quiet store", directMax: CALLERS + BURST_CALLS - 80 },
-  { store: "a store with a tree", directMax: 0 },
-])(
-  "3000 calls of 200 callers reach the voter of $store in batches",
+test(
+  "a crowd gets a tree, and its calls then reach the voter in batches",
   { timeout: 180_000 },
-  async ({ directMax }) => {
-    const [before, began] = [await counter(), performance.now()];
-    const events = await eventsOf(() => increments(CALLERS, 15));
-    const intervals = (performance.now() - began) / INTERVAL_MILLISECONDS;
-    const direct = (await edge.platform.report()).attempts["quorate/0@eu link"] ?? 0;
-    expect(await counter()).toBe(before + 3000);
-    expect(direct).toBeLessThanOrEqual(directMax);
-    expect(events.relays).toBeGreaterThanOrEqual(3000 - direct);
-    // One batch leaves in each interval, so a slow machine fills it less.
-    expect(events.voter - direct).toBeLessThanOrEqual(1 + intervals);
+  async () => {
+    const before = await counter();
+    await increments(CROWD, 15);
+    const events = await eventsOf(() => increments(CROWD, 15));
+    expect(await counter()).toBe(before + 6000);
+    expect(events.relays).toBeGreaterThanOrEqual(3000);
+    expect(events.voter).toBeLessThanOrEqual(3000 / 10);
   },
 );
 

@@ -15,6 +15,7 @@ import { messageOf } from "../../shared/base/message-of.ts";
 import { decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
 import type { HttpKind } from "./http-call.ts";
 import type { RegionalLoad } from "./regional-tiers.ts";
+import type { RelayRange } from "./relay-tree.ts";
 
 /** The limits of a group. Its calls take a voter a few tens of milliseconds. */
 export const GROUP_CALLS_MAX = 512;
@@ -35,10 +36,14 @@ export interface CallGroup {
   readonly calls: Bytes;
   /** The number of the edge's RPCs that it stands for. */
   readonly origins: number;
+  /** How many of those came from new callers (`upstream/caller-count.ts`). By default all did. */
+  readonly callers?: number | undefined;
   /** The width of the tree that they have entered (`relay-tree.ts`), or 0. */
   readonly width: number;
   /** The first part is due within this time, even if it is empty. */
   readonly withinMilliseconds?: number | undefined;
+  /** In a group without calls: the relays that the receiving relay should create. */
+  readonly place?: RelayRange | undefined;
 }
 
 /** A call without a reply. Unless a relay's `queue` has refused it, it may have arrived. */
@@ -69,6 +74,8 @@ export interface VoterNews {
 
 export interface GroupPart extends VoterNews {
   readonly outcomes: Bytes;
+  /** Confirms the group's `place`, which a relay of release 0.2 ignores. */
+  readonly hasPlaced?: boolean;
   /** Fetches the next part. Absent in the last one. */
   readonly rest?: () => Promise<GroupPart>;
 }

@@ -16,6 +16,8 @@ export type HttpKind = "read" | "write";
 
 /** The response to such a call on the direct route has the width of the voter's tree in this header. */
 export const WIDTH_HEADER = "x-quorate-width";
+/** The request has `CallGroup.callers` in this header. */
+export const CALLERS_HEADER = "x-quorate-callers";
 
 /** The edge probes a voter at `/version` before each write. */
 const READS = /^\/(version|v3\/(kv\/range|(kv\/)?lease\/timetolive))$/;

@@ -10,7 +10,7 @@
  */
 import { addressOf, objectNameAt, type VoterAddress } from "./roster.ts";
 
-/** A relay sends 50 groups a second, so this many children are 650 events a second for their parent. */
+/** A relay sends a slow parent 50 groups a second, so this many children are 650 events a second for it. */
 const FAN_OUT = 13;
 
 /**
@@ -19,12 +19,21 @@ const FAN_OUT = 13;
  */
 export const WIDTH_MAX = { alone: FAN_OUT ** 3, several: FAN_OUT ** 2 };
 
+/** The tree that a caller enters untold, once the platform has refused its call of the voter as overloaded. */
+export const OVERLOAD_WIDTH = FAN_OUT;
+
+/** The relays with the numbers [first, end), as `placeAt` counts them. */
+export interface RelayRange {
+  readonly first: number;
+  readonly end: number;
+}
+
 export interface RelayPlace {
   readonly level: number;
   readonly index: number;
 }
 
-/** Whether a voter with such a tree is busy. A short burst gets a single relay, and doesn't count. */
+/** Whether a voter with such a tree is busy. A load that a single relay takes doesn't count. */
 export function isBusyAt(width: number | undefined): boolean {
   return width !== undefined && width > 1;
 }
@@ -48,7 +57,8 @@ export function parentOf({ level, index }: RelayPlace): RelayPlace | undefined {
 
 /** Returns the relay with this number, counted level by level from 0 at the top. */
 export function placeAt(number: number): RelayPlace {
-  let [level, index] = [0, number];
+  let level = 0;
+  let index = number;
   for (; index >= FAN_OUT ** level; level += 1) index -= FAN_OUT ** level;
   return { level, index };
 }

@@ -97,8 +97,9 @@ export interface ControlStub {
    * Serves a hello and at most one call, like `POST /link` but for less CPU. Returns undefined if
    * the object is not a running voter or the batch is malformed. The call has then had no effect,
    * and the same POST finds the voters, creates the store or says what is wrong.
+   * `callers` is as in `CallGroup`.
    */
-  link(batch: Bytes): Promise<LinkResult | undefined>;
+  link(batch: Bytes, callers?: number): Promise<LinkResult | undefined>;
   /** Serves several such batches in one event, at a voter or a relay. Returns undefined if it declines them all. */
   linkGroup(group: CallGroup): Promise<GroupPart | undefined>;
   control(call: ControlCall): Promise<unknown>;

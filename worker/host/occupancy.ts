@@ -15,8 +15,8 @@ const QUIET_CALLS = 50;
 const FULL_CALLS = 400;
 const OVERLOAD_CALLS = 800;
 const WINDOW_MILLISECONDS = 1000;
-/** So few sockets batch their calls themselves, and would gain nothing elsewhere. */
-const KEPT_SOCKETS = 16;
+/** So few sockets stay at any rate. Each batches its own calls, and a relay would add a hop to all of them. */
+const KEPT_SOCKETS = 250;
 /** The share of its sockets that an object sheds in a second. */
 const SHED_SHARE = 0.25;
 
@@ -39,7 +39,8 @@ export class Occupancy {
   }
 
   get isFull(): boolean {
-    return this.#room.size >= this.#socketsMax || this.load === "full";
+    const { size } = this.#room;
+    return size >= this.#socketsMax || (size >= KEPT_SOCKETS && this.load === "full");
   }
 
   /** Counts an event with calls, and says whether to shed the socket that it came from. */

@@ -58,8 +58,8 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
   #role = this.#start();
 
   /** See `ControlStub.link`. */
-  async link(batch: Bytes): Promise<LinkResult | undefined> {
-    return this.#enter().link(batch);
+  async link(batch: Bytes, callers?: number): Promise<LinkResult | undefined> {
+    return this.#enter().link(batch, callers);
   }
 
   /** See `ControlStub.linkGroup`. */

@@ -75,7 +75,7 @@ export abstract class Role {
   }
 
   /** See `ControlStub.link`. */
-  link(_batch: Bytes): Promise<LinkResult | undefined> | undefined {
+  link(_batch: Bytes, _callers?: number): Promise<LinkResult | undefined> | undefined {
     return undefined;
   }
 

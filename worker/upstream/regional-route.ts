@@ -1,14 +1,16 @@
 /**
  * An isolate's route to the regional relays of one store (`cluster/regional-tiers.ts`). A socket goes to
- * the lowest tier that has room. Gets that may be stale go to a relay while the voter is busy, and for as
- * long as they keep that relay busy.
+ * the lowest tier that has room; an overloaded object has none. Gets that may be stale go to a relay while
+ * the voter is busy, and for as long as they keep that relay busy.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { isCacheable } from "../../shared/replica/window-replica.ts";
+import { isOverloaded } from "../../shared/sdk/client/caller.ts";
 import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import { objectUrl, WATCH_ROUTE } from "../cluster/object-url.ts";
 import {
   FULL,
+  fullResponse,
   relayInTier,
   relaysInTier,
   TIER_MAX,
@@ -71,18 +73,27 @@ export class RegionalRoute {
     if (tier === 0) {
       const headers = new Headers(init.headers);
       headers.set(TIERS_HEADER, "1");
-      const response = await toVoter({ ...init, headers });
+      const response = await toVoter({ ...init, headers }).catch(fullIfOverloaded);
       if (response.status !== FULL) return response;
-      this.#sockets.use((tier = 1));
+      tier = 1;
+      this.#sockets.use(tier);
     }
     for (let failures = 0; failures < FAILURES_MAX && tier <= TIER_MAX;) {
       const relay = await this.#relayIn(tier);
-      const response = await relay.fetch(objectUrl(path), init).catch(() => undefined);
+      const response = await relay
+        .fetch(objectUrl(path), init)
+        .catch(fullIfOverloaded)
+        .catch(() => undefined);
       if (response !== undefined && ![FULL, 503].includes(response.status)) return response;
       init.signal?.throwIfAborted();
       await response?.body?.cancel();
-      if (response?.status === FULL) this.#sockets.use((tier += 1));
-      else [failures, tier] = [failures + 1, Math.max(tier, SPARE_TIER)];
+      if (response?.status === FULL) {
+        tier += 1;
+        this.#sockets.use(tier);
+      } else {
+        failures += 1;
+        tier = Math.max(tier, SPARE_TIER);
+      }
     }
     // However many relays have failed, the voter gets only a few relays' callers.
     const { current } = this.#sockets;
@@ -104,6 +115,9 @@ export class RegionalRoute {
     const { load } = await sendReads(calls, (group) => {
       const response = relay.linkGroup({ ...group, withinMilliseconds: RESPONSE_MILLISECONDS });
       return withDeadline(response, 2 * RESPONSE_MILLISECONDS);
+    }).catch((error: unknown) => {
+      if (isOverloaded(error)) this.#reads.use(tier + 1);
+      throw error;
     });
     if (load === undefined) this.#failedAt = Date.now();
     else if (load !== "quiet") this.#reads.use(load === "full" ? tier + 1 : tier);
@@ -113,6 +127,12 @@ export class RegionalRoute {
     const objects = this.#objects();
     return objects.stubInRegion(relayInTier(await objects.ownRegion(), tier, Math.random()));
   }
+}
+
+/** The platform refuses calls of an overloaded object, which thus can't say that it is full. */
+function fullIfOverloaded(error: unknown): Response {
+  if (isOverloaded(error)) return fullResponse();
+  throw error;
 }
 
 /** Only a voter knows the permissions of etcd's users. */

@@ -1,16 +1,20 @@
 /**
  * An isolate's route for calls to one voter. The calls that a request makes together share one RPC.
- * It goes to the voter, or to a leaf of its relays if the voter has lately asked for that.
+ * It goes to the voter, or to a leaf of its relays if the voter has lately asked for that or was overloaded.
  */
 import { rpcError } from "../../shared/api/errors.ts";
 import { linkFailure } from "../../shared/peer/link/link-calls.ts";
-import { errorOf } from "../../shared/sdk/client/caller.ts";
+import { errorOf, isOverloaded } from "../../shared/sdk/client/caller.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import type { CallFailure, GroupedCall, Outcome } from "../cluster/call-group.ts";
 import type { VoterList, VoterNews } from "../cluster/call-group.ts";
-import { httpKindOf, packRequest, unpackResponse, WIDTH_HEADER } from "../cluster/http-call.ts";
+import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../cluster/http-call.ts";
+import { packRequest, unpackResponse } from "../cluster/http-call.ts";
+import { OVERLOAD_WIDTH } from "../cluster/relay-tree.ts";
+import type { After } from "../cluster/timers.ts";
 import { realTimer } from "../../shared/sdk/client/real-time.ts";
+import { CallerCount } from "./caller-count.ts";
 import { Gatherer, type WaitingCall } from "./gatherer.ts";
 import { GroupSender, isMethodMissing } from "./group-sender.ts";
 import type { Member, MemberInit } from "./members.ts";
@@ -22,6 +26,19 @@ const WIDTH_MILLISECONDS = 60_000;
 const RESPONSE_MILLISECONDS = 1000;
 /** The attempts of an HTTP call, whose client may not retry. The third avoids a relay that keeps failing. */
 const HTTP_ATTEMPTS_MAX = 3;
+
+/** The isolate's clock, timers and randomness. A model replaces them. */
+export interface RouteRuntime {
+  readonly now: () => number;
+  readonly after: After;
+  readonly random: () => number;
+}
+
+const ISOLATE: RouteRuntime = {
+  now: () => Date.now(),
+  after: realTimer,
+  random: () => Math.random(),
+};
 
 /** A call was lost at a relay. That says nothing about the voter. */
 class RelayError extends Error {
@@ -36,18 +53,27 @@ export class VoterRoute {
   readonly objects: StoreObjects;
   readonly #number: number;
   readonly #onListed: (listed: VoterList) => void;
-  readonly #gatherer = new Gatherer((calls) => this.#sendGroup(calls));
+  readonly #runtime: RouteRuntime;
+  readonly #callers = new CallerCount(() => this.#runtime.now());
+  readonly #gatherer = new Gatherer((calls) =>
+    this.#callers.during((callers) => this.#sendGroup(calls, callers)),
+  );
   readonly #sender: GroupSender;
   #heard = { width: 0, at: 0 };
 
-  constructor(objects: StoreObjects, number: number, onListed: (listed: VoterList) => void) {
+  constructor(
+    objects: StoreObjects,
+    number: number,
+    onListed: (listed: VoterList) => void,
+    runtime: RouteRuntime = ISOLATE,
+  ) {
     this.objects = objects;
     this.#number = number;
     this.#onListed = onListed;
+    this.#runtime = runtime;
     this.#sender = new GroupSender(
       {
-        now: () => Date.now(),
-        after: realTimer,
+        ...runtime,
         stubAt: (place) => objects.stubInTree(objects.voter(number), place),
       },
       (news) => this.#learn(news),
@@ -57,13 +83,14 @@ export class VoterRoute {
   /** The width of the tree of relays that calls take; 0 if they go straight to the voter. */
   get width(): number {
     const { width, at } = this.#heard;
-    return width > 0 && Date.now() - at < WIDTH_MILLISECONDS ? width : 0;
+    return width > 0 && this.#runtime.now() - at < WIDTH_MILLISECONDS ? width : 0;
   }
 
   /** Returns undefined if the call had no effect and must be POSTed. */
   send(call: GroupedCall): Promise<Bytes | undefined> {
     const isLarge = call.batch.length > GROUPED_CALL_BYTES_MAX;
-    return isLarge ? this.#sendAlone(call.batch) : this.#gatherer.add(call);
+    // Relays don't carry a large call, so its caller is no reason for a tree.
+    return isLarge ? this.#sendAlone(call.batch, 0) : this.#gatherer.add(call);
   }
 
   /** Sends an HTTP request: through the relays if there are any, and if `http-call.ts` allows it. */
@@ -72,10 +99,24 @@ export class VoterRoute {
     const relayed = this.width > 0 ? await this.#relay(path, init) : undefined;
     if (relayed instanceof Response) return relayed;
     if (relayed !== undefined && relayed !== path) return heldResponse(voter, relayed, init);
-    const response = await voter.fetch(path, init);
-    const width = response.status === 101 ? null : response.headers.get(WIDTH_HEADER);
-    if (width !== null) this.#learn({ width: Number(width) });
-    return response;
+    if (httpKindOf(path) === undefined) return voter.fetch(path, init);
+    return this.#callers.during((callers) => {
+      const headers = new Headers(init.headers);
+      headers.set(CALLERS_HEADER, `${callers}`);
+      return this.#fetchDirect(voter, path, { ...init, headers });
+    });
+  }
+
+  async #fetchDirect(voter: Member, path: string, init: MemberInit): Promise<Response> {
+    try {
+      const response = await voter.fetch(path, init);
+      const width = response.status === 101 ? null : response.headers.get(WIDTH_HEADER);
+      if (width !== null) this.#learn({ width: Number(width) });
+      return response;
+    } catch (error) {
+      if (isOverloaded(error)) this.#turnToRelays();
+      throw error;
+    }
   }
 
   /** Returns the response or its path, or undefined if the request has had no effect. */
@@ -95,43 +136,52 @@ export class VoterRoute {
       } catch (error) {
         // A relay of an earlier release has passed nothing on.
         const isRepeatable = isRelayFailure(error) && (http === "read" || isMethodMissing(error));
-        if (!isRepeatable || attempt === HTTP_ATTEMPTS_MAX) throw error;
+        if (!isRepeatable || isOverloaded(error) || attempt === HTTP_ATTEMPTS_MAX) throw error;
       }
     }
   }
 
-  async #sendAlone(batch: Bytes): Promise<Bytes | undefined> {
+  async #sendAlone(batch: Bytes, callers: number): Promise<Bytes | undefined> {
     try {
       const voter = this.objects.stub(this.objects.voter(this.#number));
-      const [replies, listed, width] = (await voter.link(batch)) ?? [];
+      const [replies, listed, width] = (await voter.link(batch, callers)) ?? [];
       this.#learn({ listed, width });
       return replies;
     } catch (error) {
       if (isMethodMissing(error)) return undefined;
+      if (isOverloaded(error)) this.#turnToRelays();
       throw error;
     }
   }
 
-  async #sendGroup(calls: readonly WaitingCall[]): Promise<void> {
+  async #sendGroup(calls: readonly WaitingCall[], callers: number): Promise<void> {
     const { width } = this;
-    const to = this.#sender.entry(width, Math.random);
+    const to = this.#sender.entry(width, this.#runtime.random);
     const [first] = calls;
     if (to === undefined && calls.length === 1 && first !== undefined && first.http === undefined) {
-      return first.resolve(await this.#sendAlone(first.batch));
+      return first.resolve(await this.#sendAlone(first.batch, callers));
     }
     const settle = (position: number, outcome: Outcome): void => {
       // A voter that declines has no use for relays.
       if (outcome === undefined) this.#heard = { width: 0, at: 0 };
-      if (outcome === undefined || outcome instanceof Uint8Array) calls[position]?.resolve(outcome);
-      else calls[position]?.reject(errorFrom(outcome));
+      if (outcome === undefined || outcome instanceof Uint8Array) {
+        return calls[position]?.resolve(outcome);
+      }
+      if (outcome.isOverloaded) this.#turnToRelays();
+      calls[position]?.reject(errorFrom(outcome));
     };
-    const head = { origins: 1, width, withinMilliseconds: to && RESPONSE_MILLISECONDS };
+    const head = { origins: 1, callers, width, withinMilliseconds: to && RESPONSE_MILLISECONDS };
     return this.#sender.send(to, { calls, head, settle });
+  }
+
+  /** An overloaded object can't tell of the tree. The next response corrects this guess. */
+  #turnToRelays(): void {
+    this.#learn({ width: Math.max(this.width, OVERLOAD_WIDTH) });
   }
 
   #learn({ listed, width }: VoterNews): void {
     if (listed !== undefined) this.#onListed(listed);
-    if (width !== undefined) this.#heard = { width, at: Date.now() };
+    if (width !== undefined) this.#heard = { width, at: this.#runtime.now() };
   }
 }
 

@@ -12,7 +12,7 @@ import { worker, type ObjectClass } from "./worker-module.ts";
 
 /** Calls a second for trees of one, two and three levels. */
 const LOADS = [450, 1500, 7000];
-/** The tree is gone within half a minute, and then each isolate needs a call to hear of it. */
+/** The last report of load may be 25 s late. Then the tree goes, and each isolate needs a call to hear of it. */
 const SHRINK_MILLISECONDS = 35_000;
 
 export const RELAYS: Scenario = { faultMilliseconds: 12_000, play };
@@ -84,8 +84,9 @@ async function play(run: Run): Promise<void> {
     run.count(isRelay(from.name) ? "innerCalls" : "relayedCalls");
     const isOwn = voters.some((voter) => to.name.startsWith(`relay:${voter}:`));
     run.check(isOwn, () => `${to.name} is the relay of no voter`);
+    const isNear = voters.includes(from.name) || created.has(from.name);
     run.check(
-      created.has(to.name) || (from instanceof Instance && voters.includes(from.name)),
+      created.has(to.name) || (from instanceof Instance && isNear),
       () => `${from.name} creates ${to.name}, which may be far from its voter`,
     );
     created.add(to.name);

@@ -18,6 +18,8 @@ import { RelayCore, type RelayLimits, type RelayRequest } from "../relay/relay-c
 /** A unit is one lease id. */
 export const HUB_LIMITS: RelayLimits = {
   intervalMilliseconds: 75,
+  // A renewal has seconds to spare, and a hub exists to save the members messages.
+  isPaced: true,
   // This is half of the object's connections.
   inFlightMax: 3,
   unitBytes: 8,

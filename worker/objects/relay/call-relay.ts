@@ -7,13 +7,14 @@
  * Those of the JSON gateway have none, and are never merged. A relay repeats nothing: a call that is lost
  * fails. So any tree is correct, and so are two instances of one relay.
  */
-import { mergeKeyOf, unpackCalls } from "../../cluster/call-group.ts";
+import { mergeKeyOf, packOutcomes, unpackCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
-import type { RelayPlace } from "../../cluster/relay-tree.ts";
+import type { RelayPlace, RelayRange } from "../../cluster/relay-tree.ts";
 import { GroupResponse } from "../../host/group-response.ts";
 import { GroupSender, type SenderHost } from "../../upstream/group-sender.ts";
 import { RelayCore, type RelayRequest } from "./relay-core.ts";
+import { placeRange } from "./relay-placement.ts";
 
 /** The parent responds within this time, if only to say that it lives. That frees a connection. */
 const RESPONSE_MILLISECONDS = 150;
@@ -26,7 +27,7 @@ export class CallRelay {
   readonly #sender: GroupSender;
   readonly #core: RelayCore<GroupedCall & RelayRequest, Outcome>;
   /** What the groups since the last batch have reported. */
-  #load = { origins: 0, width: 0 };
+  #load = { origins: 0, callers: 0, width: 0 };
   #news: VoterNews = {};
 
   /** `parent` is undefined for the top relay. */
@@ -42,6 +43,7 @@ export class CallRelay {
   }
 
   serve(group: CallGroup): Promise<GroupPart> {
+    if (group.place !== undefined) return this.#place(group.place);
     const calls = unpackCalls(group.calls);
     // The parent has already waited for the stragglers.
     const response = new GroupResponse(calls.length, {
@@ -50,6 +52,7 @@ export class CallRelay {
       news: () => this.#news,
     });
     this.#load.origins += group.origins;
+    this.#load.callers += group.callers ?? group.origins;
     this.#load.width = Math.max(this.#load.width, group.width);
     for (const [position, call] of calls.entries()) {
       const request = { ...call, key: mergeKeyOf(call), bytes: call.batch.length };
@@ -60,13 +63,18 @@ export class CallRelay {
     return response.first(group.withinMilliseconds);
   }
 
+  async #place(range: RelayRange): Promise<GroupPart> {
+    await placeRange(this.#host, range);
+    return { outcomes: packOutcomes([]), hasPlaced: true };
+  }
+
   #forward(
     calls: readonly GroupedCall[],
     settle: (position: number, outcome: Outcome) => void,
   ): Promise<void> {
     const head = { ...this.#load, withinMilliseconds: RESPONSE_MILLISECONDS };
     // A full queue leaves in several batches, and each needs the width.
-    this.#load = { origins: 0, width: this.#core.isEmpty ? 0 : head.width };
+    this.#load = { origins: 0, callers: 0, width: this.#core.isEmpty ? 0 : head.width };
     return this.#sender.send(this.#sender.around(this.#parent), { calls, head, settle });
   }
 }

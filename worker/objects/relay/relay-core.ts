@@ -2,7 +2,8 @@
  * The queue of a relay or a lease hub: it turns many callers' requests into few batches for its parent. It
  * knows nothing of what they mean, and gets its clock and its parent from the host.
  *
- * - A batch leaves at once after a pause, and otherwise at a fixed interval or when it is full.
+ * - Batches form from waiting, as in a group commit: with nothing in flight a request leaves at once, and those
+ *   that arrive meanwhile leave with its response. They leave earlier if they fill a batch or the response is slow.
  * - Equal requests that wait together are sent once. **A request never joins one that has left**, whose
  *   result may be older than the request. So a relay only delays, merges or drops, and no clock decides a result.
  * - Tenants take turns in a batch, and each may fill only its share of the queue.
@@ -13,8 +14,10 @@ import type { After } from "../../cluster/timers.ts";
 
 /** A request weighs one unit for each `unitBytes` that it has begun, and at least one. */
 export interface RelayLimits {
-  /** The least time between two batches that are not full. */
+  /** How long a batch in flight holds back the next one, unless that is full. */
   readonly intervalMilliseconds: number;
+  /** Whether the interval also holds after the response. That trades latency for fewer batches. */
+  readonly isPaced: boolean;
   readonly inFlightMax: number;
   readonly unitBytes: number;
   /** A heavier request travels alone. */
@@ -23,8 +26,9 @@ export interface RelayLimits {
 }
 
 const TREE_LIMITS: RelayLimits = {
-  // Each level of the tree adds half of this on average.
+  // A slow call or a slow disk delays later calls by at most this at each level.
   intervalMilliseconds: 20,
+  isPaced: false,
   // An object has six connections.
   inFlightMax: 4,
   unitBytes: GROUP_BYTES_MAX / GROUP_CALLS_MAX,
@@ -85,10 +89,14 @@ export class RelayCore<Request extends RelayRequest, Result> {
   add(request: Request, waiter: (result: Result) => void): boolean {
     const { key, tenant } = request;
     const equal = this.#waiting.get(key);
-    if (equal !== undefined) return equal.waiters.push(waiter) > 0;
+    if (equal !== undefined) {
+      equal.waiters.push(waiter);
+      return true;
+    }
     const units = Math.max(1, Math.ceil(request.bytes / this.#limits.unitBytes));
     if (!this.#held.hasShare(tenant, this.#limits.waitingUnitsMax, units)) return false;
-    const [entry, queue] = [{ request, units, waiters: [waiter] }, this.#queues.get(tenant) ?? []];
+    const entry = { request, units, waiters: [waiter] };
+    const queue = this.#queues.get(tenant) ?? [];
     queue.push(entry);
     this.#queues.set(tenant, queue);
     this.#held.add(tenant, units);
@@ -98,10 +106,11 @@ export class RelayCore<Request extends RelayRequest, Result> {
 
   /** Sends what may leave now, and the rest in its time. An empty queue holds no timer. */
   flush(): void {
-    const { intervalMilliseconds, inFlightMax, batchUnitsMax } = this.#limits;
+    const { intervalMilliseconds, isPaced, inFlightMax, batchUnitsMax } = this.#limits;
     while (this.#queues.size > 0 && this.#inFlight < inFlightMax) {
       const wait = intervalMilliseconds - Math.max(0, this.#host.now() - this.#sentAt);
-      if (wait > 0 && this.#held.total < batchUnitsMax) {
+      const mayWait = isPaced || this.#inFlight > 0;
+      if (mayWait && wait > 0 && this.#held.total < batchUnitsMax) {
         this.#cancelTimer ??= this.#host.after(wait, () => {
           this.#cancelTimer = undefined;
           this.#sentAt = Number.NEGATIVE_INFINITY;

@@ -2,22 +2,28 @@
 import type { CallGroup, GroupPart } from "../../cluster/call-group.ts";
 import { parentOf, type RelayPlace } from "../../cluster/relay-tree.ts";
 import type { VoterAddress } from "../../cluster/roster.ts";
+import type { SenderHost } from "../../upstream/group-sender.ts";
 import { StoreObjects } from "../../upstream/store-objects.ts";
 import { Role, type RoleParts } from "../role.ts";
 import { CallRelay } from "./call-relay.ts";
+
+/** Returns what an object needs to call this voter and its relays. */
+export function treeHost({ env, room: { timers } }: RoleParts, voter: VoterAddress): SenderHost {
+  const objects = new StoreObjects(env, voter.cluster);
+  return {
+    now: timers.now,
+    after: (milliseconds, run) => timers.after(milliseconds, run),
+    stubAt: (place) => objects.stubInTree(voter, place),
+  };
+}
 
 export class RelayRole extends Role {
   protected readonly refusal = "the object is a relay";
   readonly #relay: CallRelay;
 
-  constructor({ env, room: { timers } }: RoleParts, voter: VoterAddress, place: RelayPlace) {
+  constructor(parts: RoleParts, voter: VoterAddress, place: RelayPlace) {
     super();
-    const objects = new StoreObjects(env, voter.cluster);
-    this.#relay = new CallRelay(parentOf(place), {
-      now: timers.now,
-      after: (milliseconds, run) => timers.after(milliseconds, run),
-      stubAt: (at) => objects.stubInTree(voter, at),
-    });
+    this.#relay = new CallRelay(parentOf(place), treeHost(parts, voter));
   }
 
   override linkGroup(group: CallGroup): Promise<GroupPart> {

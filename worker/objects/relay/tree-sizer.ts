@@ -1,55 +1,59 @@
 /**
- * A voter's decision how wide its tree of relays is (`relay-tree.ts`). It counts the edge's calls, those
- * that relays have merged too, and tells every caller the width. The tree grows at once, and shrinks after
- * half a minute at most. All of that happens during calls, so an idle voter holds no timer for it.
+ * A voter's decision whether it has a tree of relays (`relay-tree.ts`), and how wide that is. It tells every
+ * caller the width. It decides during calls, so an idle voter holds no timer for it.
  *
- * A second's count comes late in a burst, and a cold voter may serve too few calls to reach it. So a burst
- * gets one relay at once, and loses it after a second unless the load lasts.
+ * **The number of callers decides whether there is a tree** (`upstream/caller-count.ts`). A few callers that wait
+ * for their responses can't overload a voter at any rate, and relays would only add hops to each call. Load that
+ * doesn't wait comes from many isolates, or piles up in a few, and either way counts as many callers.
  *
- * Cloudflare creates an object near its first caller, and never moves it. So the voter calls each relay
- * before it tells anyone of it. Otherwise a relay could be a continent away from its voter.
+ * **The rate of calls decides its width.** That grows at once, and shrinks after half a minute at most.
  */
-import { placeAt, relaysFor, WIDTH_MAX, widthWithin } from "../../cluster/relay-tree.ts";
-import type { RelayPlace } from "../../cluster/relay-tree.ts";
+import { OVERLOAD_WIDTH, relaysFor, WIDTH_MAX, widthWithin } from "../../cluster/relay-tree.ts";
+import type { RelayRange } from "../../cluster/relay-tree.ts";
 
-/** Up to this many calls a second go straight to the voter. An object takes about 1000. */
+/** Up to this many callers a second, or calls, need no tree. An object takes about 1000 calls a second. */
 const DIRECT_CALLS_MAX = 400;
+/** A tree shortens the waits, so the same load then counts as fewer callers. It stays for more than these. */
+const FEW_CALLERS = 40;
 /** The calls a second for one leaf. */
 const LEAF_CALLS = 500;
 const WINDOW_MILLISECONDS = 1000;
-/**
- * A burst is more calls than these within so short a time, while that many are in flight. Those already wait
- * for each other for longer than a relay would delay them. A few fast callers, or many slow calls, are none.
- */
-const BURST_CALLS = 100;
-const BURST_MILLISECONDS = 200;
-const BURST_IN_FLIGHT = 32;
 /** The width follows the busiest window of this period and the last. */
 const PERIOD_MILLISECONDS = 15_000;
 /** A voter that has just started doesn't know its load yet, and must not call everyone back from the tree. */
-const STARTING_MILLISECONDS = 3000;
-/** The relays that a lone voter calls at once. Several voters need their connections for each other. */
+const STARTING_MILLISECONDS = 2000;
+/** The ranges that a lone voter places at once. Several voters need their connections for each other. */
 const PLACING_MAX = 4;
+/** One relay creates this many within its deadline, even at six at a time and 300 ms for each. */
+const RANGE_RELAYS = 48;
 
 export interface SizerHost {
   /** A monotonic clock in milliseconds. */
   now(): number;
   isAlone(): boolean;
-  /** Calls a relay. It must settle in bounded time. */
-  place(relay: RelayPlace): Promise<unknown>;
+  /** Creates relays near the voter (`relay-placement.ts`). It must settle in bounded time. */
+  place(range: RelayRange): Promise<unknown>;
+}
+
+/** What one event of the voter stands for. The fields are those of `CallGroup`. */
+export interface EdgeLoad {
+  readonly origins: number;
+  readonly callers?: number | undefined;
+  readonly width: number;
 }
 
 export class TreeSizer {
   readonly #host: SizerHost;
   #startedAt: number | undefined;
-  #window = { start: Number.NEGATIVE_INFINITY, calls: 0 };
-  #shortWindow = { start: Number.NEGATIVE_INFINITY, calls: 0 };
-  #burstAt = Number.NEGATIVE_INFINITY;
-  #inFlight = 0;
+  /** `relayed` counts those of the calls that have come through a tree. */
+  #window = { start: Number.NEGATIVE_INFINITY, calls: 0, relayed: 0, callers: 0 };
+  /** A window that needs a tree keeps it until the next one has ended. */
+  #neededUntil = Number.NEGATIVE_INFINITY;
   /** The most calls in one window. */
   #peaks = { period: 0, current: 0, last: 0 };
-  /** The widest tree that callers have used. Its relays exist. */
+  /** The widest tree that callers have used. */
   #usedWidth = 0;
+  /** The relays that exist, in the order of `placeAt`: `placed >= relaysFor(usedWidth)`. */
   #placed = 0;
   #isPlacing = false;
 
@@ -57,38 +61,22 @@ export class TreeSizer {
     this.#host = host;
   }
 
-  /** Counts calls of the edge, which have come through a tree of this width. */
-  count(calls: number, width: number): void {
+  count({ origins, callers = origins, width }: EdgeLoad): void {
     const now = this.#host.now();
     this.#startedAt ??= now;
-    if (now - this.#window.start >= WINDOW_MILLISECONDS) this.#window = { start: now, calls: 0 };
-    this.#window.calls += calls;
-    const period = Math.floor(now / PERIOD_MILLISECONDS);
-    if (period !== this.#peaks.period) {
-      const last = period === this.#peaks.period + 1 ? this.#peaks.current : 0;
-      this.#peaks = { period, current: 0, last };
+    if (now - this.#window.start >= WINDOW_MILLISECONDS) {
+      this.#window = { start: now, calls: 0, relayed: 0, callers: 0 };
     }
-    this.#peaks.current = Math.max(this.#peaks.current, this.#window.calls);
+    const window = this.#window;
+    window.calls += origins;
+    window.callers += callers;
+    if (width > 0) window.relayed += origins;
+    const callersMax = window.relayed > DIRECT_CALLS_MAX ? FEW_CALLERS : DIRECT_CALLS_MAX;
+    if (window.callers > callersMax) this.#neededUntil = window.start + 2 * WINDOW_MILLISECONDS;
+    this.#notePeak(now);
     this.#usedWidth = Math.max(this.#usedWidth, width);
     this.#placed = Math.max(this.#placed, relaysFor(width));
-    if (!this.#isPlacing && this.#missing > 0) void this.#place();
-  }
-
-  /** Counts a call that has come alone and straight from the edge, and is in flight until `served` settles. */
-  async countDirect<Result>(served: Promise<Result>): Promise<Result> {
-    const now = this.#host.now();
-    if (now - this.#shortWindow.start >= BURST_MILLISECONDS)
-      this.#shortWindow = { start: now, calls: 0 };
-    this.#shortWindow.calls += 1;
-    this.#inFlight += 1;
-    if (this.#shortWindow.calls > BURST_CALLS && this.#inFlight >= BURST_IN_FLIGHT)
-      this.#burstAt = now;
-    this.count(1, 0);
-    try {
-      return await served;
-    } finally {
-      this.#inFlight -= 1;
-    }
+    if (!this.#isPlacing && this.#relaysWanted > this.#placed) void this.#place();
   }
 
   /** The width that callers should use. Undefined if they should keep theirs. */
@@ -98,30 +86,42 @@ export class TreeSizer {
     return isStarting && width < Math.max(1, this.#usedWidth) ? undefined : width;
   }
 
+  #notePeak(now: number): void {
+    const period = Math.floor(now / PERIOD_MILLISECONDS);
+    if (period !== this.#peaks.period) {
+      const last = period === this.#peaks.period + 1 ? this.#peaks.current : 0;
+      this.#peaks = { period, current: 0, last };
+    }
+    this.#peaks.current = Math.max(this.#peaks.current, this.#window.calls);
+  }
+
   get #wanted(): number {
+    if (this.#host.now() >= this.#neededUntil) return 0;
     const calls = Math.max(this.#peaks.current, this.#peaks.last);
-    const isBurst = this.#host.now() - this.#burstAt < WINDOW_MILLISECONDS;
-    if (calls <= DIRECT_CALLS_MAX) return isBurst ? 1 : 0;
     const widest = this.#host.isAlone() ? WIDTH_MAX.alone : WIDTH_MAX.several;
     return Math.min(widest, Math.ceil(calls / LEAF_CALLS));
   }
 
-  /** The first sign of a burst creates the top relay. Later, that call would wait behind the burst. */
-  get #missing(): number {
-    const prepared = this.#inFlight >= BURST_IN_FLIGHT ? 1 : 0;
-    return Math.max(prepared, relaysFor(this.#wanted)) - this.#placed;
+  /** The first crowd also creates the relays to which callers turn if the voter is overloaded. */
+  get #relaysWanted(): number {
+    const width = this.#wanted;
+    return width === 0 ? 0 : relaysFor(Math.max(width, OVERLOAD_WIDTH));
   }
 
-  /** A relay that fails counts as placed: callers find their way around it. */
+  /**
+   * Places one round of ranges. The edge's next call starts the next round, because the chain of calls is short
+   * in its event (`host/call-depth.ts`). A relay that fails counts as placed: callers find their way around it.
+   */
   async #place(): Promise<void> {
     this.#isPlacing = true;
-    while (this.#missing > 0) {
-      const first = this.#placed;
-      const length = Math.min(this.#missing, this.#host.isAlone() ? PLACING_MAX : 1);
-      const relays = Array.from({ length }, (_, offset) => placeAt(first + offset));
-      await Promise.allSettled(relays.map((relay) => this.#host.place(relay)));
-      this.#placed = Math.max(this.#placed, first + length);
+    const rangesMax = this.#host.isAlone() ? PLACING_MAX : 1;
+    const end = Math.min(this.#relaysWanted, this.#placed + rangesMax * RANGE_RELAYS);
+    const placing: Promise<unknown>[] = [];
+    for (let first = this.#placed; first < end; first += RANGE_RELAYS) {
+      placing.push(this.#host.place({ first, end: Math.min(end, first + RANGE_RELAYS) }));
     }
+    await Promise.allSettled(placing);
+    this.#placed = Math.max(this.#placed, end);
     this.#isPlacing = false;
   }
 }

@@ -6,14 +6,12 @@
  * message or its alarm starts it again.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { packCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupPart, VoterNews } from "../../cluster/call-group.ts";
-import { httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
+import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { routeOf } from "../../cluster/object-url.ts";
 import { fullResponse, TIERS_HEADER } from "../../cluster/regional-tiers.ts";
-import { isBusyAt, levelsOf, type RelayPlace } from "../../cluster/relay-tree.ts";
+import { isBusyAt, levelsOf } from "../../cluster/relay-tree.ts";
 import { addressOf, type VoterAddress } from "../../cluster/roster.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import type { ControlCall, LinkResult } from "../../cluster/voter-control.ts";
 import { CallDepth } from "../../host/call-depth.ts";
 import { serveDurableLink } from "../../host/durable-link.ts";
@@ -27,7 +25,8 @@ import { HttpError } from "../../http/problem.ts";
 import { wantsSocket } from "../../http/upgrade.ts";
 import { readBackupSettings } from "../../settings/backup-settings.ts";
 import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
-import { CONTROL_MILLISECONDS, StoreObjects } from "../../upstream/store-objects.ts";
+import { delegateRange } from "../relay/relay-placement.ts";
+import { treeHost } from "../relay/relay-role.ts";
 import { TreeSizer } from "../relay/tree-sizer.ts";
 import { ObjectRestore } from "../restore/object-restore.ts";
 import { COMPLETING, isEmpty } from "../restore/participant.ts";
@@ -60,7 +59,8 @@ export class VoterRole extends Role {
     this.#tree = new TreeSizer({
       now: parts.room.timers.now,
       isAlone: () => this.#voter?.listed === undefined,
-      place: (relay) => placeRelay(parts, relay),
+      place: (range) =>
+        delegateRange(treeHost(parts, addressOf(name.value) as VoterAddress), range),
     });
     this.#routes = new GroupedRoutes(parts.room);
     const options = {
@@ -100,17 +100,19 @@ export class VoterRole extends Role {
     return voter.annotate(await this.#serve(node, request));
   }
 
-  override async link(batch: Bytes): Promise<LinkResult | undefined> {
+  override async link(batch: Bytes, callers?: number): Promise<LinkResult | undefined> {
     this.#depth.calledByEdge();
     const node = this.#nodeForCall();
-    const replies = node && (await this.#tree.countDirect(serveCall(node, batch)));
+    if (node === undefined) return undefined;
+    this.#tree.count({ origins: 1, callers, width: 0 });
+    const replies = await serveCall(node, batch);
     return replies && [replies, this.#voter?.listed, this.#tree.width];
   }
 
   override linkGroup(group: CallGroup): Promise<GroupPart> | undefined {
     this.#depth.calledByEdge(levelsOf(group.width));
     const node = this.#nodeForCall();
-    if (node !== undefined) this.#tree.count(group.origins, group.width);
+    if (node !== undefined) this.#tree.count(group);
     const news = (): VoterNews => ({ listed: this.#voter?.listed, width: this.#tree.width });
     const { timers } = this.#parts.room;
     return node && serveGroup(node, group, timers, news, (call) => this.#routes.serve(node, call));
@@ -162,7 +164,9 @@ export class VoterRole extends Role {
   async #serveRoute(node: PeerNode, request: Request, route: string): Promise<Response> {
     const served = serveObjectRoute(node, request, route, this.#parts.room);
     if (httpKindOf(route) === undefined || wantsSocket(request)) return served;
-    const response = await this.#tree.countDirect(served);
+    const callers = request.headers.get(CALLERS_HEADER) === "0" ? 0 : 1;
+    this.#tree.count({ origins: 1, callers, width: 0 });
+    const response = await served;
     const { width } = this.#tree;
     if (width !== undefined) response.headers.set(WIDTH_HEADER, `${width}`);
     return response;
@@ -173,14 +177,6 @@ export class VoterRole extends Role {
     if (this.#voter === undefined || !this.#restore.isServing) throw new HttpError(503, COMPLETING);
     return this.#voter;
   }
-}
-
-/** Calls one of the voter's relays with an empty group. If it is new, that creates it nearby. */
-async function placeRelay({ name, env, room }: RoleParts, relay: RelayPlace): Promise<void> {
-  const voter = addressOf(name.value) as VoterAddress;
-  const stub = new StoreObjects(env, voter.cluster).stubInTree(voter, relay);
-  const response = stub.linkGroup({ calls: packCalls([]), origins: 0, width: 0 });
-  await withDeadline(response, CONTROL_MILLISECONDS, (delay, run) => room.timers.after(delay, run));
 }
 
 /** The object's context, with the name that the platform may not have told. */

@@ -35,7 +35,7 @@ test.for([
 ] as const)(
   "%i calls in a second are %s, until a second without any has passed",
   ([calls, load]) => {
-    const { occupancy, second } = roomOf(100);
+    const { occupancy, second } = roomOf(250);
     const states = [calls, 0, 0].map(
       (count) => (second(count), [occupancy.load, occupancy.isFull]),
     );
@@ -50,8 +50,13 @@ test("only an overload that lasts sheds sockets, about a fifth in each second", 
   expect(calls.map(second)).toEqual([0, 0, 0, 0, 0, 0, 0, 200, 160]);
 });
 
-test("the last 16 sockets are never shed", () => {
-  const { room, second } = roomOf(40);
+test("the last 250 sockets are never shed", () => {
+  const { room, second } = roomOf(600);
   for (let count = 0; count < 20; count += 1) second(5000);
-  expect(room.size).toBe(16);
+  expect(room.size).toBe(250);
+});
+
+test("fewer sockets leave room for another at any rate", () => {
+  const { occupancy, second } = roomOf(249);
+  expect([second(5000), second(5000), occupancy.isFull]).toEqual([0, 0, false]);
 });

@@ -4,9 +4,11 @@ import { packOutcomes, type Outcome } from "../../../../worker/cluster/call-grou
 import * as tree from "../../../../worker/cluster/relay-tree.ts";
 import { addressOf } from "../../../../worker/cluster/roster.ts";
 import { controlledStore } from "../../../../worker/cluster/store-entry.ts";
+import { CallRelay } from "../../../../worker/objects/relay/call-relay.ts";
 import { RelayCore, type RelayRequest } from "../../../../worker/objects/relay/relay-core.ts";
+import { delegateRange } from "../../../../worker/objects/relay/relay-placement.ts";
 import { TreeSizer } from "../../../../worker/objects/relay/tree-sizer.ts";
-import { GroupSender } from "../../../../worker/upstream/group-sender.ts";
+import { GroupSender, type SenderHost } from "../../../../worker/upstream/group-sender.ts";
 import { ManualClock } from "../../../support/peers/clocks.ts";
 
 const hostOf = (clock: ManualClock) => ({
@@ -70,7 +72,18 @@ describe("a relay's queue", () => {
     return { clock, batches, results, add, block };
   }
 
-  test("sends at once after a pause, merges what waits, and joins nothing in flight", async () => {
+  test("sends at once with nothing in flight, and sends what has waited with the response", async () => {
+    const { clock, batches, add } = start();
+    for (const key of "abc") add(key);
+    for (const position of [0, 1]) {
+      batches[position]?.respond("");
+      await clock.settle();
+    }
+    add("d");
+    expect(batches.map(({ keys }) => keys)).toEqual([["a"], ["b", "c"], ["d"]]);
+  });
+
+  test("waits 20 ms for a slow response, merges what waits, and joins nothing in flight", async () => {
     const { clock, batches, results, add } = start();
     for (const key of "aaba") add(key);
     await clock.advance(19);
@@ -107,72 +120,90 @@ describe("a relay's queue", () => {
 describe("the tree's width", () => {
   function start(isAlone = true) {
     const clock = new ManualClock();
-    const placed: tree.RelayPlace[] = [];
+    const placed: tree.RelayRange[] = [];
     const sizer = new TreeSizer({
       now: () => clock.now(),
       isAlone: () => isAlone,
-      place: async (relay) => placed.push(relay),
+      place: async (range) => placed.push(range),
     });
     /** Returns the width after some seconds of this many calls each. */
     const after = async (
       seconds: number,
-      calls: number,
-      width = 0,
-    ): Promise<number | undefined> => {
+      origins: number,
+      { callers = origins, width = 0 } = {},
+    ) => {
       for (let second = 0; second < seconds; second += 1) {
         await clock.advance(1000);
-        sizer.count(calls, width);
+        sizer.count({ origins, callers, width });
       }
       await clock.settle();
       return sizer.width;
     };
-    return { after, placed, clock, sizer };
+    return { after, placed };
   }
 
-  test("is 0 up to 400 calls a second, grows at once, and shrinks within half a minute", async () => {
+  test("is 0 for up to 400 callers at any rate", async () => {
     const { after, placed } = start();
-    expect([await after(5, 400), placed]).toEqual([0, []]);
-    expect([await after(1, 401), await after(1, 8000), placed.length]).toEqual([1, 16, 30]);
-    expect([await after(14, 10), await after(16, 10)]).toEqual([16, 0]);
+    expect([await after(5, 8000, { callers: 400 }), placed]).toEqual([0, []]);
   });
 
-  /** Returns the widths that calls are told, which come at this interval and each take this long. */
-  async function widthsOf(calls: number, { interval = 1, takes = 1 }, { clock, sizer } = start()) {
-    const widths: number[] = [];
-    for (let call = 0; call < calls; call += 1) {
-      void sizer.countDirect(new Promise<void>((resolve) => clock.schedule(takes, resolve)));
-      widths.push(sizer.width ?? 0);
-      await clock.advance(interval);
-    }
-    return widths;
-  }
-
-  test("is 1 from a burst's 101st call on, with no wait for the relay, and 0 a second later", async () => {
-    const started = start();
-    await started.after(4, 10);
-    const widths = await widthsOf(150, { takes: 50 }, started);
-    expect([widths.lastIndexOf(0), widths.indexOf(1), await started.after(1, 10)]).toEqual([
-      99, 100, 0,
+  test("grows at once with a crowd's rate, and shrinks within half a minute", async () => {
+    const { after, placed } = start();
+    expect([await after(5, 401), await after(1, 8000)]).toEqual([1, 16]);
+    expect(placed).toEqual([
+      { first: 0, end: 14 },
+      { first: 14, end: 30 },
     ]);
+    expect([await after(14, 900), await after(16, 900)]).toEqual([16, 2]);
   });
 
   test.each([
-    ["a few fast callers make 400 calls", 400, { interval: 1, takes: 8 }],
-    ["400 slow calls come in each second", 2000, { interval: 2.5, takes: 500 }],
-  ])("stays 0 while %s", async (_, calls, pace) => {
-    expect(new Set(await widthsOf(calls, pace))).toEqual(new Set([0]));
-  });
+    { calls: 8000, callers: 41, width: 16 },
+    { calls: 8000, callers: 40, width: 0 },
+    { calls: 400, callers: 400, width: 0 },
+  ])(
+    "is $width two seconds after a crowd, at $calls calls of $callers callers",
+    async ({ calls, callers, width }) => {
+      const { after } = start();
+      await after(5, 8000);
+      const rest = { callers, width: 16 };
+      expect([await after(1, calls, rest), await after(1, calls, rest)]).toEqual([16, width]);
+    },
+  );
 
   test("leaves several voters a level's depth for their own calls", async () => {
     const levels = async (isAlone: boolean): Promise<number> =>
-      tree.levelsOf((await start(isAlone).after(1, 1e8)) ?? 0);
+      tree.levelsOf((await start(isAlone).after(20, 1e8)) ?? 0);
     expect([await levels(true), await levels(false)]).toEqual([4, 3]);
   });
 
   test("is left to the callers while a voter starts, which creates no relay again", async () => {
     const { after, placed } = start();
-    expect([await after(1, 20, 16), await after(1, 8000, 16), placed]).toEqual([undefined, 16, []]);
+    const used = { width: 16 };
+    expect([await after(1, 20, used), await after(1, 8000, used), placed]).toEqual([
+      undefined,
+      16,
+      [],
+    ]);
   });
+});
+
+test("the first relay of a range that works, and whose release can, creates the rest", async () => {
+  const calls: string[] = [];
+  const hostAt = (caller: string): SenderHost => ({
+    ...hostOf(new ManualClock()),
+    stubAt: (place) => ({
+      async linkGroup(group) {
+        const name = `${place?.level}.${place?.index}`;
+        calls.push(`${caller} > ${name}`);
+        if (name === "1.0") throw new Error("Network connection lost.");
+        if (name === "1.1") return { outcomes: packOutcomes([]) };
+        return new CallRelay(undefined, hostAt(name)).serve(group);
+      },
+    }),
+  });
+  await delegateRange(hostAt("voter"), { first: 1, end: 6 });
+  expect(calls).toEqual(["voter > 1.0", "voter > 1.1", "voter > 1.2", "1.2 > 1.3", "1.2 > 1.4"]);
 });
 
 describe("a relay that fails", () => {

@@ -1,0 +1,39 @@
+/**
+ * Creates relays near their voter. Cloudflare creates an object near its first caller and never moves it, so a
+ * relay that the edge called first could be a continent away.
+ *
+ * A name's first use takes up to a few hundred milliseconds, and an object has few connections. So the voter
+ * calls only the first relay of a range, and that one calls the others.
+ */
+import { packCalls, type GroupPart } from "../../cluster/call-group.ts";
+import { placeAt, type RelayRange } from "../../cluster/relay-tree.ts";
+import { withDeadline } from "../../cluster/timers.ts";
+import type { SenderHost } from "../../upstream/group-sender.ts";
+
+/** The time for creating one relay. A relay that creates others gets twice as much. */
+const CREATION_MILLISECONDS = 3000;
+
+/** The voter's part. If a relay fails, or its release can't create others, the next one gets the rest. */
+export async function delegateRange(host: SenderHost, { first, end }: RelayRange): Promise<void> {
+  for (let number = first; number < end; number += 1) {
+    const others = { first: number + 1, end };
+    const response = await create(host, number, others).catch(() => undefined);
+    if (response?.hasPlaced === true) return;
+  }
+}
+
+/** The relay's part. It resolves once each relay has responded or failed. */
+export async function placeRange(host: SenderHost, { first, end }: RelayRange): Promise<void> {
+  const numbers = Array.from({ length: end - first }, (_, offset) => first + offset);
+  await Promise.allSettled(numbers.map((number) => create(host, number)));
+}
+
+async function create(
+  host: SenderHost,
+  number: number,
+  place?: RelayRange,
+): Promise<GroupPart | undefined> {
+  const group = { calls: packCalls([]), origins: 0, width: 0, place };
+  const milliseconds = (place === undefined ? 1 : 2) * CREATION_MILLISECONDS;
+  return withDeadline(host.stubAt(placeAt(number)).linkGroup(group), milliseconds, host.after);
+}
