@@ -375,7 +375,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
       this.#guard.replied();
     }
     if (!this.#guard.takePing()) return this.#flooded("PING");
-    this.sender.ping(source, start, FLAG.ack);
+    this.sender.acks.pinged(source, start);
     return true;
   }
 
@@ -466,6 +466,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
     this.#state = "failed";
     this.#seconds = 0;
     this.#lingerSeconds = lingerSeconds;
+    this.sender.acks.release();
     this.#resetAll(ERROR.cancel);
     this.#outbox.flush();
     this.#endSocket();

@@ -10,6 +10,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { HeaderEncoder, type PreparedHeaders } from "./hpack-encoder.ts";
 import type { SocketOutbox } from "./outbox.ts";
+import { PingAcks } from "./ping-acks.ts";
 import { FLAG, FRAME, FRAME_HEADER_BYTES, INITIAL_WINDOW } from "./protocol.ts";
 
 /** What the sender knows of a stream. */
@@ -31,6 +32,7 @@ export interface SendingStream {
 export class Sender {
   readonly #outbox: SocketOutbox;
   readonly #encoder = new HeaderEncoder();
+  readonly acks: PingAcks = new PingAcks(this);
   /** The connection's send window. */
   window: number = INITIAL_WINDOW;
   /** The client's SETTINGS_INITIAL_WINDOW_SIZE. */
@@ -97,6 +99,7 @@ export class Sender {
   }
 
   goaway(lastId: number, code: number, reason: string): void {
+    this.acks.release();
     const at = this.#frame(FRAME.goaway, 0, 0, 8 + reason.length);
     writeUint32(this.#outbox.chunk, at, lastId);
     writeUint32(this.#outbox.chunk, at + 4, code);
@@ -160,6 +163,7 @@ export class Sender {
   data(stream: SendingStream, first: Bytes | undefined, second: Bytes): void {
     const firstLength = first === undefined ? 0 : first.length;
     const length = firstLength + second.length;
+    this.acks.beforeData(length);
     const at = this.#continued(stream.id, length) ?? this.#dataFrame(stream.id, length);
     const chunk = this.#outbox.chunk;
     if (first !== undefined) chunk.set(first, at);
@@ -238,6 +242,7 @@ export class Sender {
     );
     // The stream was reset, or its window shrank, while it was queued.
     if (length <= 0) return;
+    this.acks.beforeData(length);
     const ends = stream.endsWithData && length === stream.queuedBytes;
     const at = this.#frame(FRAME.data, ends ? FLAG.endStream : 0, stream.id, length);
     stream.takeQueued(this.#outbox.chunk, at, length);
