@@ -24,6 +24,9 @@ const INTERNAL_FLAGS = {
     "--scavenger-max-new-space-capacity-mb=4",
     // The heap grows by half between full collections. With V8's default, a member under writes needs a third more.
     "--heap-growing-percent=50",
+    // The memory reducer's collection, about 9 s after a start, discards over 100 optimized functions. Without it, a
+    // lone client's next thousands of puts take a fifth less CPU, and the member about 8 MiB more at first.
+    "--no-memory-reducer",
     // Maglev compiles hot functions sooner (defaults: 400 and 500), which saves 1 to 10 % of CPU in the first seconds.
     "--invocation-count-for-maglev=200",
     "--minimum-invocations-after-ic-update=100",

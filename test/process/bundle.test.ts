@@ -107,6 +107,7 @@ describe("tuning", () => {
     const member = await settings({ args: ["--name", "m1"] });
     expect(member).toContain("--max-semi-space-size=16");
     expect(member).toContain("--heap-growing-percent=50");
+    expect(member).toContain("--no-memory-reducer");
     const threads = Math.max(1, availableParallelism() - 1);
     expect(member.includes(`--v8-pool-size=${threads}`)).toBe(threads < 4);
     expect(member.at(-1)).toBe("2");
