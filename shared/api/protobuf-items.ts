@@ -77,18 +77,27 @@ interface CountedField {
 
 const fieldTables = new WeakMap<DescMessage, FieldTable>();
 
+/** Only a complete table is cached, because the code that builds one may be stopped at any line. */
 function fieldTable(schema: DescMessage): FieldTable {
   const known = fieldTables.get(schema);
   if (known !== undefined) return known;
+  const table = buildTable(schema, new Map());
+  fieldTables.set(schema, table);
+  return table;
+}
+
+function buildTable(schema: DescMessage, begun: Map<DescMessage, FieldTable>): FieldTable {
+  const known = begun.get(schema);
+  if (known !== undefined) return known;
   const table: CountedField[] = [];
   // A transaction contains transactions, so its table is known before it is complete.
-  fieldTables.set(schema, table);
+  begun.set(schema, table);
   for (const field of schema.fields) {
     table[field.number] = {
       name: field.name,
       wireType: wireTypeOf(field),
       isList: field.fieldKind === "list",
-      fields: field.message && fieldTable(field.message),
+      fields: field.message && buildTable(field.message, begun),
     };
   }
   return table;

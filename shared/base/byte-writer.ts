@@ -1,9 +1,9 @@
 /**
  * A growable buffer with the encodings that this project's codecs share: varints (seven bits per
  * byte, least significant first, as in protobuf), fixed 8-byte numbers, and length-prefixed byte
- * strings. One writer serves many messages: `finish` returns an exact copy and resets it. A fault,
- * such as a number that doesn't fit, resets it too, so that no part of that message precedes the
- * next one.
+ * strings. One writer serves many messages: `finish` returns an exact copy and resets it. So does a
+ * number that doesn't fit. A writer that a module keeps must also `begin` each message, because the
+ * code that wrote the previous one may have been stopped at any line, as at Cloudflare's CPU limit.
  */
 import { unreachable } from "./assert.ts";
 import type { Bytes } from "./bytes.ts";
@@ -33,6 +33,11 @@ export class ByteWriter {
   /** A view of what was written, without a copy. It is valid until the writer is used again. */
   get written(): Bytes {
     return this.#buffer.subarray(0, this.#length);
+  }
+
+  /** Starts a message, and discards an unfinished one. */
+  begin(): void {
+    this.#length = 0;
   }
 
   byte(value: number): void {
@@ -141,9 +146,10 @@ export class ByteWriter {
   #resize(capacity: number): void {
     const written = this.#buffer.subarray(0, this.#length);
     this.#length = 0; // There may be no memory for it.
-    this.#buffer = new Uint8Array(capacity);
-    this.#view = new DataView(this.#buffer.buffer);
-    this.#buffer.set(written);
+    const buffer = new Uint8Array(capacity);
+    buffer.set(written);
+    this.#view = new DataView(buffer.buffer);
+    this.#buffer = buffer;
     this.#length = written.length;
   }
 }

@@ -29,11 +29,13 @@ export function encodeBucketKey({ main, sub, tombstone }: ChangeId): Bytes {
 
 /** A tombstone's key-value has its key only. */
 export function encodeTombstoneProto(key: Bytes): Bytes {
+  writer.begin();
   bytesField(1, key);
   return writer.finishShared();
 }
 
 export function encodeKeyValueProto(kv: KeyValue): Bytes {
+  writer.begin();
   bytesField(1, kv.key);
   numberField(2, kv.createRevision);
   numberField(3, kv.modRevision);

@@ -69,8 +69,8 @@ class Writer {
   #resize(size: number): void {
     const resized = new Uint8Array(size);
     resized.set(this.#scratch.subarray(0, this.#length));
-    this.#scratch = resized;
     this.#view = new DataView(resized.buffer);
+    this.#scratch = resized;
   }
 
   #write(value: unknown): void {

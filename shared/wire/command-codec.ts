@@ -25,7 +25,7 @@
  * big-endian, two's complement. An operation's options are bits of one byte. A list is a count and
  * its items.
  */
-import { assert, unreachable } from "../base/assert.ts";
+import { unreachable } from "../base/assert.ts";
 import { ByteReader, MalformedError } from "../base/byte-reader.ts";
 import { ByteWriter } from "../base/byte-writer.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -134,7 +134,7 @@ function kindOf(command: Command): number {
 
 export function encodeCommand(entry: LogCommand): Bytes {
   const { request, identity, author, command } = entry;
-  assert(writer.length === 0, "the writer is free");
+  writer.begin();
   writer.byte(VERSION);
   writer.byte(kindOf(command));
   writer.byte(

@@ -229,6 +229,7 @@ const writer = new ByteWriter();
 
 /** Entries as one byte string, in the layout above. Logs store them so too. */
 export function packEntries(entries: readonly (Entry | ProposedEntry)[]): Bytes {
+  writer.begin();
   for (const entry of entries) {
     writer.varint("term" in entry ? entry.term : 0);
     writer.byte(entry.kind === "normal" ? 0 : 1);

@@ -37,8 +37,13 @@ export class Readers {
   readonly #limits: ReaderLimits;
   #bytes = 0;
   #ended = 0;
-  /** The readers that have buffered data, the one stalled longest first. */
-  readonly #waiting = new Set<Reader>();
+  /**
+   * The readers that have buffered data, the one stalled longest first. Their counted bytes add up to
+   * `#bytes`. A reader's own count can differ, if its request was stopped in the middle of a change.
+   */
+  readonly #waiting = new Map<Reader, number>();
+  /** True while the two disagree. If a change finds it true, the one before was stopped. */
+  #isCounting = false;
 
   constructor(limits: ReaderLimits) {
     this.#limits = limits;
@@ -88,9 +93,28 @@ export class Readers {
    * their own stalls, so one that has been stalled for twice the limit is gone.
    */
   #forgetGone(reader: Reader): void {
-    const [longest] = this.#waiting;
+    const [longest] = this.#waiting.keys();
     if (longest === undefined || longest === reader) return;
-    if (longest.stalledMilliseconds > 2 * this.#limits.stallMilliseconds) longest.evict();
+    if (longest.stalledMilliseconds > 2 * this.#limits.stallMilliseconds) this.#evict(longest);
+  }
+
+  /** A reader whose request was stopped while it was leaving releases nothing by itself. */
+  #evict(reader: Reader): void {
+    reader.evict();
+    this.#count(reader, 0);
+  }
+
+  #count(reader: Reader, bytes: number): void {
+    if (this.#isCounting)
+      this.#bytes = [...this.#waiting.values()].reduce((sum, each) => sum + each, 0);
+    this.#isCounting = true;
+    const growth = bytes - (this.#waiting.get(reader) ?? 0);
+    // A reader that consumed something moves to the end of the queue. One that only received more
+    // keeps its place.
+    if (growth < 0) this.#waiting.delete(reader);
+    if (bytes > 0) this.#waiting.set(reader, bytes);
+    this.#bytes += growth;
+    this.#isCounting = false;
   }
 
   /**
@@ -98,18 +122,13 @@ export class Readers {
    * over budget.
    */
   #changed(reader: Reader, bytes: number): void {
-    this.#bytes += bytes;
-    assert(this.#bytes >= 0, "released bytes were buffered");
-    // A reader that consumed something moves to the end of the queue. One that only received more
-    // keeps its place.
-    if (bytes < 0) this.#waiting.delete(reader);
-    if (reader.bytes > 0) this.#waiting.add(reader);
+    this.#count(reader, reader.bytes);
     if (bytes > 0) this.#forgetGone(reader);
     while (this.#bytes > this.#limits.bytesMax) {
-      const [longest] = this.#waiting;
+      const [longest] = this.#waiting.keys();
       assert(longest !== undefined, "a reader with buffered bytes is in the queue");
       if (longest === reader) longest.end();
-      else longest.evict();
+      else this.#evict(longest);
     }
   }
 }

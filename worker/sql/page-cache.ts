@@ -39,10 +39,11 @@ export class PageCache {
 
   set(stored: StoredPage): void {
     this.delete(stored.id);
-    cachedBytes += stored.page.bytes.length + OVERHEAD_BYTES;
-    if (cachedBytes > CACHED_BYTES_MAX) makeRoom();
+    const bytes = stored.page.bytes.length + OVERHEAD_BYTES;
+    if (cachedBytes + bytes > CACHED_BYTES_MAX) makeRoom(bytes);
     const entry = { stored, owner: this.#byId, isUsed: false };
     entries.add(entry);
+    cachedBytes += bytes;
     this.#byId.set(stored.id, entry);
   }
 
@@ -53,9 +54,9 @@ export class PageCache {
 }
 
 /** Frees a little more than is needed, because finding a `Set`'s first entry steps over deleted ones. */
-function makeRoom(): void {
+function makeRoom(bytes: number): void {
   for (const entry of entries) {
-    if (cachedBytes <= CACHED_BYTES_MAX * (63 / 64)) return;
+    if (cachedBytes + bytes <= CACHED_BYTES_MAX * (63 / 64)) return;
     if (entry.isUsed) {
       entry.isUsed = false;
       entries.delete(entry);

@@ -200,6 +200,7 @@ export class PageTree {
       let own = from === 0 ? fence : content.key(from);
       if (from > 0 && height === 0) own = this.#rules.fenceBetween(content.key(from - 1), own);
       const { live, newest } = height === 0 ? this.#rules.summarize(page, own) : sumOf(page);
+      writer.begin();
       writer.varint(this.#pages.write(page, replaced[pages]));
       writer.varint(live);
       writer.varint(newest);

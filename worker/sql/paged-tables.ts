@@ -267,6 +267,7 @@ export class PagedTables implements Generation {
   }
 
   #writeState(): void {
+    writer.begin();
     writer.varint(this.index);
     writer.signedVarint(this.#pendingBytes);
     for (const table of TABLES) {

@@ -391,6 +391,7 @@ export class DedupTable {
   }
 
   #storeFloor(to: BatchWriter): void {
+    writer.begin();
     writer.fixedCount(this.#floor);
     to.put("meta", FLOOR_KEY, writer.finish());
   }
@@ -411,6 +412,7 @@ function sizeOf(row: Row): number {
 }
 
 function encodeRow(row: Omit<Row, "storedBytes">): Bytes {
+  writer.begin();
   writer.byte(
     1 + (row.owner.length === 0 ? 0 : HAS_OWNER) + (row.share === undefined ? 0 : HAS_SHARE),
   );

@@ -57,11 +57,13 @@ interface Joint {
 const writer = new ByteWriter();
 
 function idBytes(id: bigint): Bytes {
+  writer.begin();
   writer.fixed64(id);
   return writer.finish();
 }
 
 function encodeMember(member: Member): Bytes {
+  writer.begin();
   writer.byte(LAYOUT_VERSION);
   writer.byte(member.isLearner ? 1 : 0);
   writer.text(member.name);
@@ -88,6 +90,7 @@ function decodeMember(key: Bytes, value: Bytes): Member {
 }
 
 function encodeJoint(joint: Joint): Bytes {
+  writer.begin();
   writer.byte(LAYOUT_VERSION);
   for (const ids of [joint.outgoing, joint.leaving]) {
     writer.varint(ids.length);
@@ -239,6 +242,7 @@ export class MemberTable {
     if (term === this.#term) return;
     assert(term > this.#term, `applied terms never fall: ${this.#term} -> ${term}`);
     this.#term = term;
+    writer.begin();
     writer.fixedCount(term);
     to.put("meta", TERM_KEY, writer.finish());
   }

@@ -36,6 +36,7 @@ const outcomeWriter = new ByteWriter();
 /** If the result exceeds `dedupOutcomeBytesMax`, only the fact that the command was applied is kept. */
 export function encodeOutcome(outcome: Outcome): Bytes {
   const writer = outcomeWriter;
+  writer.begin();
   writer.byte(LAYOUT_VERSION);
   if (outcome.kind === "refused") {
     writer.byte(REFUSED);

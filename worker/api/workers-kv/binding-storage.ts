@@ -1,10 +1,10 @@
 /**
  * The caller's side of a binding to `KVEntrypoint`. Cloudflare allows a request 32 calls on service
- * bindings, so calls that start together share one. A batch leaves in a microtask, and therefore
- * never mixes the calls of two requests.
+ * bindings, so calls that start together share one.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { RequestBatcher } from "../../upstream/request-batcher.ts";
 import { CONTENT_TYPE, encodeChunks, encodeMessage, framesOf } from "./binding-protocol.ts";
 import { readChunks, readMessage, resultOf } from "./binding-protocol.ts";
 import type { Call, Frames, Outcome } from "./binding-protocol.ts";
@@ -23,21 +23,25 @@ export interface KvService {
   fetch(url: string, init: RequestInit): Promise<Response>;
 }
 
-interface Batch {
-  readonly calls: Call[];
-  readonly outcomes: Promise<readonly Outcome[]>;
-  keys: number;
-  bytes: number;
+interface WaitingCall {
+  readonly call: Call;
+  resolve(outcome: Outcome): void;
+  reject(error: unknown): void;
 }
 
-/** The batch that is being gathered, so that all wrappers of one binding share it. */
-const openBatches = new WeakMap<KvService, Batch>();
+/** All wrappers of one binding share its batches. */
+const batchers = new WeakMap<KvService, RequestBatcher<WaitingCall>>();
 
 export class BindingStorage implements KvStorage {
   readonly #service: KvService;
+  readonly #batcher: RequestBatcher<WaitingCall>;
 
   constructor(service: KvService) {
     this.#service = service;
+    const sizeMax = { count: BATCH_KEYS_MAX, bytes: BATCH_BYTES_MAX };
+    this.#batcher =
+      batchers.get(service) ?? new RequestBatcher(sizeMax, (calls) => this.#send(calls));
+    batchers.set(service, this.#batcher);
   }
 
   async read(keys: readonly string[], wanted: Wanted): Promise<readonly Stored[]> {
@@ -69,25 +73,16 @@ export class BindingStorage implements KvStorage {
   }
 
   async #call(call: Call, { keys = 1, bytes = 0 } = {}): Promise<unknown> {
-    const open = openBatches.get(this.#service);
-    const fits =
-      open && open.keys + keys <= BATCH_KEYS_MAX && open.bytes + bytes <= BATCH_BYTES_MAX;
-    const batch = fits ? open : this.#openBatch();
-    batch.keys += keys;
-    batch.bytes += bytes;
-    const position = batch.calls.push(call) - 1;
-    return resultOf((await batch.outcomes)[position] as Outcome);
+    const outcome = await new Promise<Outcome>((resolve, reject) => {
+      this.#batcher.add({ call, resolve, reject }, { count: keys, bytes });
+    });
+    return resultOf(outcome);
   }
 
-  #openBatch(): Batch {
-    const calls: Call[] = [];
-    const outcomes = Promise.resolve().then(async () => {
-      if (openBatches.get(this.#service)?.calls === calls) openBatches.delete(this.#service);
-      return (await this.#ask("calls", encodeMessage(calls))) as Outcome[];
-    });
-    const batch = { calls, outcomes, keys: 0, bytes: 0 };
-    openBatches.set(this.#service, batch);
-    return batch;
+  async #send(waiting: readonly WaitingCall[]): Promise<void> {
+    const calls = waiting.map(({ call }) => call);
+    const outcomes = (await this.#ask("calls", encodeMessage(calls))) as Outcome[];
+    for (const [position, each] of waiting.entries()) each.resolve(outcomes[position] as Outcome);
   }
 
   /** Reads the response to its end, so that it holds none of the Worker's six connections. */
