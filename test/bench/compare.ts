@@ -91,7 +91,7 @@ async function measure(
       const [begin, end] = usages.slice(2 * index) as [Usage, Usage];
       const { rssBytes, anonymousBytes } = end;
       const cpuSeconds = end.cpuSeconds - begin.cpuSeconds;
-      const serverMicroseconds = (cpuSeconds * 1e6) / Math.max(1, window.calls);
+      const serverMicroseconds = (cpuSeconds * 1e6) / window.calls;
       return { ...window, serverMicroseconds, rssBytes, anonymousBytes };
     });
     const [cold, warm] = measured as [Measured, Measured];

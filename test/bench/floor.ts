@@ -92,7 +92,7 @@ export async function measureFloor(
     return {
       requestsPerSecond: figure(/([\d.]+) req\/s/),
       failed: figure(/(\d+) failed/) + figure(/(\d+) errored/),
-      serverMicroseconds: ((after.cpuSeconds - before.cpuSeconds) * 1e6) / Math.max(1, succeeded),
+      serverMicroseconds: ((after.cpuSeconds - before.cpuSeconds) * 1e6) / succeeded,
     };
   } finally {
     await server.stop();

@@ -2,6 +2,7 @@
  * Formats the benchmark's output: a line per run, Markdown tables, and a description of the
  * machine.
  */
+import { spawnSync } from "node:child_process";
 import { cpus, loadavg, release, totalmem } from "node:os";
 import type { Measured, SideRun } from "./compare.ts";
 import type { BigStoreResult } from "./big-store.ts";
@@ -28,10 +29,17 @@ export interface BigStoreRow {
   readonly result: BigStoreResult;
 }
 
+function measuredCommit(): string {
+  const options = { cwd: import.meta.dirname, encoding: "utf8" } as const;
+  const { status, stdout } = spawnSync("git", ["rev-parse", "--short=7", "HEAD"], options);
+  return status === 0 ? stdout.trim() : "of an unknown commit";
+}
+
+/** Names the code and the machine that a table was measured on. */
 export function machineLine(): string {
   const model = cpus()[0]?.model.trim() ?? "unknown processor";
   const memory = `${Math.round(totalmem() / MIB / 1024)} GiB`;
-  return `${cpus().length} x ${model}, ${memory}, Linux ${release().split("-")[0]}, Node ${process.version}`;
+  return `Quorate ${measuredCommit()}. ${cpus().length} x ${model}, ${memory}, Linux ${release().split("-")[0]}, Node ${process.version}`;
 }
 
 export function loadLine(): string {

@@ -126,7 +126,7 @@ export class Run {
       callsPerSecond: calls / seconds,
       p50Milliseconds: at(0.5),
       p99Milliseconds: at(0.99),
-      generatorMicroseconds: generatorMicroseconds / Math.max(1, calls),
+      generatorMicroseconds: generatorMicroseconds / calls,
     };
   }
 

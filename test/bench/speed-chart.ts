@@ -3,17 +3,8 @@
  * bar shows Quorate's requests/s as a multiple of etcd's, on a logarithmic scale. Latency, CPU and
  * memory appear beside it as multiples.
  */
-import {
-  CPU,
-  geometricMean,
-  labelOf,
-  MEMORY,
-  multiple,
-  P99,
-  short,
-  type Speed,
-  type SpeedRow,
-} from "./speed.ts";
+import { median } from "./compare.ts";
+import { CPU, labelOf, MEMORY, multiple, P99, short, type Speed, type SpeedRow } from "./speed.ts";
 
 const LABELS_WIDTH = 370;
 const BARS_WIDTH = 190;
@@ -118,16 +109,16 @@ export function speedChart({ rows }: Speed): string {
     LABELS_WIDTH + sizes.length * PANEL_WIDTH,
     TOP + labels.length * ROW_HEIGHT + 64,
   ];
-  const mean = (pick: (row: SpeedRow) => number) => short(geometricMean(rows.map(pick)));
-  const [warm, cold] = [mean((row) => row.warm.ratio[0]), mean((row) => row.cold.ratio[0])];
+  const warm = short(median(rows.map((row) => row.warm.ratio[0])));
+  const cold = short(median(rows.map((row) => row.cold.ratio[0])));
   const notes = [
-    `Bars: requests/s as a multiple of etcd's, on average ${warm}.`,
-    `Circles: the same in the first two seconds after a start, on average ${cold}.`,
+    `Bars: requests/s as a multiple of etcd's; the median is ${warm}.`,
+    `Circles: the same in the first two seconds after a start; the median is ${cold}.`,
     "Numbers: multiples of etcd's; below 1 is better.",
   ];
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" role="img">`,
-    `<title>Quorate's speed as a multiple of etcd's: ${warm} times on average</title>`,
+    `<title>Quorate's speed as a multiple of etcd's: the median is ${warm}</title>`,
     "<style>",
     "  text { font: 12px system-ui, sans-serif; fill: #57606a }",
     "  .strong { font-weight: 600 } .axis { stroke: #8c959f; stroke-width: 0.3 }",

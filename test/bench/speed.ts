@@ -130,9 +130,8 @@ export const P99: Pick = (one) => one.p99Milliseconds;
 export const CPU: Pick = (one) => one.serverMicroseconds;
 export const MEMORY: Pick = (one) => one.rssMebibytes;
 
-export function geometricMean(values: readonly number[]): number {
-  const known = values.filter((value) => !Number.isNaN(value));
-  return Math.exp(known.reduce((sum, value) => sum + Math.log(value), 0) / known.length);
+function geometricMean(values: readonly number[]): number {
+  return Math.exp(values.reduce((sum, value) => sum + Math.log(value), 0) / values.length);
 }
 
 export const short = (value: number): string =>
@@ -162,10 +161,16 @@ export function speedTable({ rows }: Speed): string {
     row.warm.quorate.callsPerSecond.toFixed(0),
     ...columns.map((column) => short(column(row))),
   ]);
-  const means = columns.map((column) => `**${short(geometricMean(rows.map(column)))}**`);
-  return [heads, heads.map(() => "---"), ...lines, ["", "geometric mean", "", "", ...means]]
-    .map(tableRow)
-    .join("\n");
+  const known = columns.map((column) => rows.map(column).filter((value) => !Number.isNaN(value)));
+  const medians = ["", "median", "", "", ...known.map((values) => `**${short(median(values))}**`)];
+  const means = [
+    "",
+    "geometric mean",
+    "",
+    "",
+    ...known.map((values) => short(geometricMean(values))),
+  ];
+  return [heads, heads.map(() => "---"), ...lines, medians, means].map(tableRow).join("\n");
 }
 
 /** "1" or "1 to 3". */

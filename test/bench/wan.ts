@@ -199,7 +199,7 @@ console.log(`${machineLine()}; ${loadLine()}`);
 try {
   const { cells, served } = await run(delays, samples);
   const how =
-    `${samples} calls per cell, ${MEMBERS} members each, ${loadLine()}. Of ${served.peer + served.replica} reads ` +
+    `${machineLine()}. ${samples} calls per cell, ${MEMBERS} members each, ${loadLine()}. Of ${served.peer + served.replica} reads ` +
     `through the edge with a replica the replica served ${served.replica}.`;
   const text = `${how}\n\n${wanTable(cells)}`;
   console.log(`\n${text}`);

@@ -102,14 +102,15 @@ test("deleted keys add no rows to a lock, a job or a listing", async () => {
   expect(await mostRowsRead(job)).toBeLessThanOrEqual(400);
 });
 
-test("a large store is cheap to load, to overwrite at random, and to page through", async () => {
+test("a large store is cheap to load, to overwrite in batches, and to page through", async () => {
   await start();
   const entries = Array.from({ length: MANY }, (_, each) => [numbered("k/", each), VALUE] as const);
   const { rowsWritten } = await billOf(() => store.putMany(entries));
   expect(rowsWritten / MANY).toBeLessThanOrEqual(0.1);
   const randomKey = (): string => numbered("k/", prng.below(MANY));
-  // The mean needs several checkpoints, so the puts are batched. Alone, each has a journal row.
-  const [batches, batch] = [200, 100];
+  // The mean needs several checkpoints, so the puts are batched. `bench/bill.ts` meters single ones.
+  const batches = 200;
+  const batch = 100;
   await compact();
   const overwrites = await billOf(async () => {
     for (let each = 0; each < batches; each += 1) {
@@ -119,8 +120,7 @@ test("a large store is cheap to load, to overwrite at random, and to page throug
     }
     await compact();
   });
-  // With its call, that is $2.50 a million.
-  expect(1 + (overwrites.rowsWritten - batches) / (batches * batch)).toBeLessThanOrEqual(2.35);
+  expect(overwrites.rowsWritten / (batches * batch)).toBeLessThanOrEqual(1.36);
   const page = async (): Promise<void> => {
     expect((await store.list({ prefix: "k/" }, { limit: 10 })).count).toBe(MANY);
   };

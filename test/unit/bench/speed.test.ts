@@ -65,6 +65,11 @@ test("the table shows multiples of etcd, and - for a missing figure", () => {
   expect(text).toContain("| 3.00 | - | 0.25 |");
 });
 
+test("one outlier doesn't move the table's median", () => {
+  const rows = [row("put", 1), row("watch", 1), row("put", 3, 10)];
+  expect(speedTable({ conditions: "", rows })).toContain("| median |  |  | **3.00** |");
+});
+
 test("the drawing has a bar for each row, left of etcd's line for the slower", () => {
   const rows = [row("put", 1), row("put", 3, 10), row("list", 3)];
   const chart = speedChart({ conditions: "", rows });
