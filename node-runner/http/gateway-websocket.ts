@@ -46,7 +46,7 @@ export class GatewaySockets {
   }
 
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    if (!isOriginAllowed(request, this.#options.origins)) return refuseUpgrade(socket, 403);
+    if (!isOriginAllowed(request.headers, this.#options.origins)) return refuseUpgrade(socket, 403);
     this.#server.handleUpgrade(request, socket, head, (accepted) => {
       this.#silent.add(accepted);
       for (const event of ["message", "close"]) {

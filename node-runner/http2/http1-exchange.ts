@@ -25,10 +25,17 @@ export function createHttp1Server(handler: HttpHandler): Server {
     shouldUpgradeCallback: ({ headers }: IncomingMessage) =>
       headers.upgrade?.toLowerCase() === "websocket",
   };
-  return http.createServer(options, (request, response) => {
-    const exchange = new Http1Exchange(request, response);
-    handler(exchange, exchange);
-  });
+  return http.createServer(options, (request, response) => serveHttp1(handler, request, response));
+}
+
+/** Serves a request with the same handler as HTTP/2. */
+export function serveHttp1(
+  handler: HttpHandler,
+  request: IncomingMessage,
+  response: ServerResponse,
+): void {
+  const exchange = new Http1Exchange(request, response);
+  handler(exchange, exchange);
 }
 
 class Http1Exchange implements HttpRequest, HttpResponse {

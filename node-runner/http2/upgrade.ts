@@ -1,14 +1,18 @@
 /** The origin check and the error response that all WebSocket endpoints share. */
-import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { http } from "./node-http.ts";
+
+export interface OriginHeaders {
+  readonly origin?: string | undefined;
+  readonly host?: string | undefined;
+}
 
 /**
  * Whether the request's origin is absent (no browser), of the same host, or listed. CORS does not
  * cover WebSocket, so every upgrade is checked.
  */
-export function isOriginAllowed(request: IncomingMessage, listed: readonly string[]): boolean {
-  const { origin, host } = request.headers;
+export function isOriginAllowed(headers: OriginHeaders, listed: readonly string[]): boolean {
+  const { origin, host } = headers;
   if (origin === undefined || listed.includes(origin)) return true;
   return URL.canParse(origin) && new URL(origin).host === host;
 }

@@ -3,6 +3,8 @@
  * metrics. With --listen-client-http-urls, HTTP moves to those URLs. --listen-metrics-urls serve
  * only metrics and health.
  */
+import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
 import type { Registry } from "prom-client";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { ProtoServices } from "../../shared/peer/proto/methods.ts";
@@ -13,7 +15,7 @@ import { SecretGate, secretRequired } from "../auth/secret-gate.ts";
 import type { Config } from "../config/config.ts";
 import { urlOf, type ListenAddress } from "../net/url.ts";
 import { grpcServices } from "./grpc-listener.ts";
-import { GrpcServer, isGrpc } from "../grpc/server.ts";
+import { GrpcServer } from "../grpc/server.ts";
 import { failureOf, failureReply } from "../grpc/status.ts";
 import { throttle } from "../logging/throttle.ts";
 import { IGNORED } from "../http2/stream.ts";
@@ -31,13 +33,11 @@ import { createProfiler, isProfilerTarget } from "../http/profiler.ts";
 import { clientRoutes, metricsRoutes } from "../http/routes.ts";
 import { refuseUpgrade } from "../http2/upgrade.ts";
 import type { HttpHandler, HttpRequest } from "../http2/http-handler.ts";
-import { createHttp1Server } from "../http2/http1-exchange.ts";
-import { serveHttp } from "../http2/http2-exchange.ts";
-import { attachLink, isLinkTarget } from "./link-listener.ts";
+import { isLinkTarget, LinkListener } from "./link-listener.ts";
 import type { Logger } from "../logging/logger.ts";
 import { createGrpcMetrics } from "../metrics/grpc-metrics.ts";
 import { createHealthMetrics } from "../http/health-metrics.ts";
-import { allListeners, openPort, type Listener } from "./port.ts";
+import { allListeners, openPort, type GrpcHandler, type Listener } from "./port.ts";
 import type { TlsIdentity } from "../tls/tls-identity.ts";
 
 /**
@@ -78,7 +78,7 @@ export function openClientListeners(given: ClientListenerOptions): Promise<reado
   const secrets = config.requiresSecret ? secretsOf(config.linkSecret, config.linkSecretAlso) : [];
   const gate = new SecretGate(secrets, given.services.auth);
   const options = { ...given, gate, methods: gate.withSignIn(given.methods) };
-  const grpc = createGrpc(options);
+  const grpc = grpcHandler(createGrpc(options), gate);
   const health = createHealthMetrics(options.metrics);
   const http = clientHandler(options, health);
   const apart = config.listenClientHttpUrls.length > 0;
@@ -122,6 +122,15 @@ function createGrpc({ config, logger, metrics, methods }: ClientListenerOptions)
   });
 }
 
+function grpcHandler(grpc: GrpcServer, gate: SecretGate): GrpcHandler {
+  return (stream, connection) => {
+    const { head } = stream;
+    if (gate.allows(head.path, head)) return grpc.accept(stream, connection);
+    stream.respond(failureReply(failureOf(secretRequired())), true);
+    return IGNORED;
+  };
+}
+
 /** Serves the gateway and the routes, over HTTP/1.1 and HTTP/2. */
 function clientHandler(options: GatedOptions, health: HealthObserver): HttpHandler {
   const { config, methods, services, metrics, raft, progress, logger, gate } = options;
@@ -158,7 +167,7 @@ function fetchHandler(
 }
 
 interface ListenerKind {
-  readonly grpc: GrpcServer | undefined;
+  readonly grpc: GrpcHandler | undefined;
   readonly http: HttpHandler;
   readonly link: boolean;
 }
@@ -195,12 +204,8 @@ async function openListener(
   acceptors: number,
 ): Promise<Listener> {
   const { config, services, identity } = options;
-  const { grpc, http } = wanted;
-  const http1 = createHttp1Server((request, response) => {
-    if (!wanted.link || !isLinkTarget(request.target)) http(request, response);
-  });
   const link = wanted.link
-    ? attachLink(http1, services, {
+    ? new LinkListener(services, {
         ...identity,
         secret: config.linkSecret,
         secretAlso: config.linkSecretAlso,
@@ -209,18 +214,26 @@ async function openListener(
       })
     : undefined;
   const sockets = wanted.link && config.gateway ? gatewaySockets(options) : undefined;
-  http1.on("upgrade", (request, socket, head) => {
-    if (link?.owns(request) === true) return;
+  const http: HttpHandler = (request, response) => {
+    if (link !== undefined && isLinkTarget(request.target)) link.request(request, response);
+    else wanted.http(request, response);
+  };
+  const upgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
+    if (link !== undefined && isLinkTarget(request.url ?? "")) {
+      return link.upgrade(request, socket, head);
+    }
     if (sockets?.owns(request) !== true) return refuseUpgrade(socket, 404);
     const refusal = hostRefusal(config.hostNames, request.socket, request.headers.host);
     if (refusal === undefined) sockets.upgrade(request, socket, head);
     else refuseUpgrade(socket, WRONG_HOST, refusal);
-  });
+  };
   const port = await openPort({
     address: wanted.address,
     endpoint: "client",
     listeners: acceptors,
-    http1,
+    http,
+    grpc: wanted.grpc,
+    attachUpgrades: (server) => server.on("upgrade", upgrade),
     streamsMax: config.concurrentStreamsMax,
     isShared: config.sharesPorts,
     acceptsPlaintext: wanted.acceptsPlaintext,
@@ -231,13 +244,6 @@ async function openListener(
     },
     tls: options.tls,
     logger: options.logger,
-    onStream: (stream, connection) => {
-      const { head } = stream;
-      if (grpc === undefined || !isGrpc(head)) return serveHttp(http, stream, connection);
-      if (options.gate.allows(head.path, head)) return grpc.accept(stream, connection);
-      stream.respond(failureReply(failureOf(secretRequired())), true);
-      return IGNORED;
-    },
   }).catch((error: unknown) => {
     link?.close();
     throw error;

@@ -1,12 +1,13 @@
 /**
- * Serves the link on a `node:http` server: WebSocket upgrades and POSTs to `/link`.
+ * Serves the link at `/link`: POSTs over HTTP/1.1 and HTTP/2, and WebSocket upgrades.
  *
  * Without a secret or users it serves loopback only, checking both the remote address and the
  * `Host` header, which defeats DNS rebinding. `Origin` must be absent, the same host, or listed,
  * because CORS doesn't cover WebSocket. Bodies and messages are size-checked before they are
  * buffered.
  */
-import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocketServer } from "ws";
@@ -16,7 +17,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { shortened } from "../../shared/base/shortened.ts";
-import { readBody, type PushedRequest } from "../../shared/peer/gateway/exchange.ts";
+import { readBody } from "../../shared/peer/gateway/exchange.ts";
 import {
   HelloRefusedError,
   exchangeLink,
@@ -27,7 +28,8 @@ import type { LinkOptions, LinkSession } from "../../shared/peer/link/link-servi
 import type { Services } from "../../shared/peer/services.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
 import { joinBatches } from "../../shared/wire/link-codec.ts";
-import { isOriginAllowed, refuseUpgrade } from "../http2/upgrade.ts";
+import type { HttpRequest, HttpResponse } from "../http2/http-handler.ts";
+import { isOriginAllowed, refuseUpgrade, type OriginHeaders } from "../http2/upgrade.ts";
 import { clientsLeft, type Grace } from "../net/drain.ts";
 import { sameSecret, secretsOf } from "../auth/same-secret.ts";
 import { addressOf } from "../net/address-of.ts";
@@ -48,22 +50,6 @@ export interface LinkListenerOptions {
 /** Returns whether a request target belongs to the link. */
 export function isLinkTarget(target: string): boolean {
   return target === "/link" || target.startsWith("/link?");
-}
-
-/** Serves `/link` on this server. Its other listeners must leave that path alone. */
-export function attachLink(
-  server: Server,
-  services: Services,
-  options: LinkListenerOptions,
-): LinkListener {
-  const listener = new LinkListener(services, options);
-  server.on("upgrade", (request, socket, head) => {
-    if (listener.owns(request)) listener.upgrade(request, socket, head);
-  });
-  server.on("request", (request, response) => {
-    if (listener.owns(request)) listener.request(request, response);
-  });
-  return listener;
 }
 
 /** Timeout for a link's hello, and the interval between liveness pings. */
@@ -102,13 +88,8 @@ export class LinkListener {
     this.#pings.unref();
   }
 
-  /** Returns whether this listener handles the request. */
-  owns(request: IncomingMessage): boolean {
-    return isLinkTarget(request.url ?? "");
-  }
-
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const refusal = this.#refusal(request);
+    const refusal = this.#refusal(request.socket, request.headers);
     if (refusal !== undefined) {
       return refuseUpgrade(socket, 403, refusal);
     }
@@ -117,14 +98,14 @@ export class LinkListener {
     );
   }
 
-  request(request: IncomingMessage, response: ServerResponse): void {
-    const refusal = this.#refusal(request);
+  request(request: HttpRequest, response: HttpResponse): void {
+    const headers = { host: request.header("host"), origin: request.header("origin") };
+    const refusal = this.#refusal(request.socket, headers);
     if (refusal !== undefined) {
       refuse(response, 403, refusal);
     } else if (request.method !== "POST") {
-      response.setHeader("allow", "POST");
-      refuse(response, 405, "POST a batch of frames, or open a WebSocket");
-    } else if (request.headers["content-type"] !== "application/cbor") {
+      refuse(response, 405, "POST a batch of frames, or open a WebSocket", { allow: "POST" });
+    } else if (request.header("content-type") !== "application/cbor") {
       // This also keeps other origins out: browsers send this type only after a CORS preflight.
       refuse(response, 415, "a batch of frames has the content type application/cbor");
     } else {
@@ -167,26 +148,25 @@ export class LinkListener {
     this.#sockets.close();
   }
 
-  async #post(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #post(request: HttpRequest, response: HttpResponse): Promise<void> {
     const options = { ...this.#link, from: addressOf(request.socket) };
-    let [bytes, isRefused] = [0, false];
+    let bytes = 0;
+    let isRefused = false;
     const refused = (): void => void (isRefused = true);
     let respond: () => void;
     try {
-      const body = await readBody(pushed(request), LIMITS.frameBytesMax, {
+      const body = await readBody(request, LIMITS.frameBytesMax, {
         received: (total) => (bytes = total),
         screen: (start) => screenBatch(this.#services, plainBytes(start), options),
       });
-      if (body === undefined) {
-        return refuse(response, 413, `a batch holds at most ${LIMITS.frameBytesMax} bytes`);
-      }
+      if (body === undefined) return refuseBody(response, bytes);
       const defer = (callback: () => void): void => void setImmediate(callback);
       const exchange = exchangeLink(this.#services, plainBytes(body), {
         ...options,
         defer,
         refused,
       });
-      response.on("close", () => exchange.cancel());
+      response.onAbort(() => exchange.cancel());
       const batch = joinBatches(await exchange.response);
       respond = () => sendBatch(response, batch);
     } catch (error) {
@@ -276,16 +256,16 @@ export class LinkListener {
   }
 
   /** Returns why this client is rejected, or undefined if it is accepted. */
-  #refusal(request: IncomingMessage): string | undefined {
-    const host = request.headers.host ?? "";
+  #refusal(socket: Socket, headers: OriginHeaders): string | undefined {
+    const host = headers.host ?? "";
     const isOpen = this.#options.secret === undefined && !this.#options.knowsCallers;
     if (isOpen && !this.#services.auth.isEnabled) {
-      if (!isLoopbackAddress(request.socket.remoteAddress) || !isLoopbackName(host)) {
+      if (!isLoopbackAddress(socket.remoteAddress) || !isLoopbackName(host)) {
         return "without a configured secret or clients' certificates the link serves loopback only: set one, or call 127.0.0.1";
       }
     }
-    if (isOriginAllowed(request, this.#options.origins)) return undefined;
-    return `origin ${shortened(request.headers.origin ?? "")} is not allowed: add it to the member's --cors`;
+    if (isOriginAllowed(headers, this.#options.origins)) return undefined;
+    return `origin ${shortened(headers.origin ?? "")} is not allowed: add it to the member's --cors`;
   }
 }
 
@@ -302,33 +282,38 @@ function plainBytes(buffer: Bytes): Bytes {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength);
 }
 
-function pushed(request: IncomingMessage): Pick<PushedRequest, "receive" | "hold"> {
-  return {
-    receive(receiver) {
-      request.on("data", (part: Buffer) => receiver.data(part));
-      request.on("end", () => receiver.end());
-      request.on("error", () => receiver.aborted());
-    },
-    // HTTP/1.1 has one request at a time, which `readBody` bounds.
-    hold: () => true,
-  };
-}
-
-function sendBatch(response: ServerResponse, batch: Bytes): void {
+function sendBatch(response: HttpResponse, batch: Bytes): void {
+  if (response.isOver) return;
   response.writeHead(200, {
     "content-type": "application/cbor",
-    "content-length": batch.length,
+    "content-length": `${batch.length}`,
     "cache-control": "no-store",
   });
   response.end(batch);
 }
 
-function refuse(response: ServerResponse, status: number, text: string): void {
-  if (response.headersSent || response.destroyed) return;
+/** Refuses a body that wasn't read past its first `bytes`. */
+function refuseBody(response: HttpResponse, bytes: number): void {
+  if (bytes > LIMITS.frameBytesMax) {
+    const text = `a batch holds at most ${LIMITS.frameBytesMax} bytes`;
+    refuse(response, 413, text, { connection: "close" });
+  } else {
+    // An edge's callers share one HTTP/2 connection, so this batch may be small.
+    refuse(response, 429, "this connection has too many bytes in flight: try again later");
+  }
+}
+
+function refuse(
+  response: HttpResponse,
+  status: number,
+  text: string,
+  headers: Readonly<Record<string, string>> = {},
+): void {
+  if (response.isOver) return;
   response.writeHead(status, {
     "content-type": "application/problem+json",
     "cache-control": "no-store",
-    ...(status === 413 ? { connection: "close" } : {}),
+    ...headers,
   });
   response.end(JSON.stringify({ status, title: text }));
 }

@@ -7,9 +7,7 @@ import type { Services } from "../../shared/peer/services.ts";
 import type { ListenAddress } from "../net/url.ts";
 import { serveFetch } from "../http/fetch-adapter.ts";
 import { peerRoutes } from "../http/routes.ts";
-import { createHttp1Server } from "../http2/http1-exchange.ts";
 import type { ProgressSource } from "../http/progress.ts";
-import { serveHttp } from "../http2/http2-exchange.ts";
 import type { Logger } from "../logging/logger.ts";
 import type { WsPeerTransport } from "../peer-transport/ws-peer-transport.ts";
 import { openPort, type Listener } from "./port.ts";
@@ -40,15 +38,13 @@ export async function openPeerListener(
     (request) => routes.fetch(request),
     (error) => logger.report("error", "a peer's HTTP request failed", { error }),
   );
-  const http1 = createHttp1Server(handler);
-  options.transport.attach(http1);
   return openPort({
     address,
     endpoint: "peer",
-    http1,
+    http: handler,
+    attachUpgrades: (server) => options.transport.attach(server),
     tls,
     logger,
     isShared: options.isShared,
-    onStream: (stream, connection) => serveHttp(handler, stream, connection),
   });
 }

@@ -1,11 +1,16 @@
 /**
- * One listening port, which serves HTTP/2 and HTTP/1.1 with or without TLS. Clients that TLS
- * rejects are logged, and get the reason where possible.
+ * One listening port, which serves HTTP/2 and HTTP/1.1 with or without TLS. One handler serves
+ * the routes on both versions, since a client's `fetch` may choose either. Clients that TLS rejects
+ * are logged, and get the reason where possible.
  */
 import type { Server as Http1Server } from "node:http";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { urlOf, type ListenAddress } from "../net/url.ts";
+import { isGrpc } from "../grpc/server.ts";
 import type { Http2Connection } from "../http2/connection.ts";
+import type { HttpHandler } from "../http2/http-handler.ts";
+import { createHttp1Server } from "../http2/http1-exchange.ts";
+import { serveHttp } from "../http2/http2-exchange.ts";
 import { Http2Server, type Http2ServerOptions } from "../http2/server.ts";
 import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import type { Grace } from "../net/drain.ts";
@@ -39,12 +44,18 @@ export async function closeListeners(listeners: readonly Listener[], grace: Grac
   await Promise.all(listeners.map((listener) => listener.close(grace)));
 }
 
+export type GrpcHandler = (stream: Http2Stream, connection: Http2Connection) => StreamListener;
+
 export interface PortOptions {
   readonly address: ListenAddress;
   /** The kind of traffic, for the log. */
   readonly endpoint: "client" | "peer";
-  readonly http1: Http1Server;
-  onStream(stream: Http2Stream, connection: Http2Connection): StreamListener;
+  /** Serves every route. */
+  readonly http: HttpHandler;
+  /** Serves gRPC calls, which only HTTP/2 carries. */
+  readonly grpc?: GrpcHandler | undefined;
+  /** Adds the listeners for WebSocket upgrades, which only HTTP/1.1 carries. */
+  attachUpgrades?(server: Http1Server): void;
   readonly streamsMax?: number;
   /** Sets SO_REUSEPORT. */
   readonly isShared: boolean;
@@ -69,11 +80,16 @@ const ADVICE: Readonly<Record<string, string>> = {
 
 /** Rejects with an error that names the address if it can't be bound. */
 export async function openPort(options: PortOptions): Promise<Listener> {
-  const { address, logger, endpoint, http1, streamsMax, acceptsPlaintext } = options;
+  const { address, logger, endpoint, http, grpc, streamsMax, acceptsPlaintext } = options;
+  const http1 = createHttp1Server(http);
+  options.attachUpgrades?.(http1);
   const server = new Http2Server({
     http1,
     ...(streamsMax === undefined ? {} : { streamsMax }),
-    onStream: (stream, connection) => options.onStream(stream, connection),
+    onStream: (stream, connection) =>
+      grpc !== undefined && isGrpc(stream.head)
+        ? grpc(stream, connection)
+        : serveHttp(http, stream, connection),
     ...(acceptsPlaintext === undefined ? {} : { acceptsPlaintext }),
     handshakesFrom: options.handshakesFrom,
     connectionsMax: endpoint === "client" ? connectionsMaxFor(openFilesMax()) : undefined,

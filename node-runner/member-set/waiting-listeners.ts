@@ -8,8 +8,6 @@ import { secretsOf } from "../auth/same-secret.ts";
 import type { Config } from "../config/config.ts";
 import type { ListenAddress } from "../net/url.ts";
 import { serveFetch } from "../http/fetch-adapter.ts";
-import { createHttp1Server } from "../http2/http1-exchange.ts";
-import { serveHttp } from "../http2/http2-exchange.ts";
 import { allListeners, closeListeners, openPort } from "../listeners/port.ts";
 import type { Logger } from "../logging/logger.ts";
 import type { TlsIdentity } from "../tls/tls-identity.ts";
@@ -36,11 +34,10 @@ export async function openWaitingListeners(
     return openPort({
       address,
       endpoint,
-      http1: createHttp1Server(handler),
+      http: handler,
       tls: endpoint === "peer" ? peerTls : clientTls,
       logger,
       isShared: config.sharesPorts,
-      onStream: (stream, connection) => serveHttp(handler, stream, connection),
     });
   };
   const unready = (): Response => new Response(`${waiting.reason()}\n`, { status: 503 });

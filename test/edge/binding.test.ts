@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { Miniflare, convertV4MiniflareOptions } from "miniflare";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { attachLink } from "../../node-runner/listeners/link-listener.ts";
+import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { bundle } from "../../node-runner/start/edge.ts";
 import { callerTag } from "../../shared/wire/caller-tag.ts";

@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { OWN_CALL } from "../../shared/peer/services.ts";
-import { attachLink } from "../../node-runner/listeners/link-listener.ts";
+import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { MemoryServices } from "../support/peers/memory-services.ts";
 

@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { attachLink } from "../../node-runner/listeners/link-listener.ts";
+import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";

@@ -1,11 +1,11 @@
 /**
- * The edge's contract, as one suite for every runtime: in front of a real cluster, in front of
- * failing members, and toward unauthorized callers.
+ * The edge's contract, as one suite for every runtime: in front of a real cluster with TLS and
+ * users, in front of failing members, and toward unauthorized callers.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LIMITS } from "../../shared/base/limits.ts";
-import { startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
+import { EDGE_USER, httpsUrlsOf, startSecured } from "../support/processes/secured-cluster.ts";
 import { PATIENT, answered, jsonOf, problemOf } from "./edge.ts";
 import type { Edge, StartEdge } from "./edge.ts";
 import { consistencySuite } from "./consistency-suite.ts";
@@ -18,18 +18,20 @@ import { tenantSuite } from "./tenant-suite.ts";
 import { rateSuite, tokenSuite } from "./token-suite.ts";
 
 export function proxySuite(label: string, start: StartEdge): void {
+  const startAsUser: StartEdge = (peers, variables) => start(peers, { ...EDGE_USER, ...variables });
   describe(`the edge ${label}`, () => {
     let cluster: Cluster;
     let edge: Edge;
     beforeAll(async () => {
-      cluster = await startQuorate({ members: 3 });
-      edge = await start(urlsOf(cluster), PATIENT);
+      cluster = await startSecured({ members: 3 });
+      edge = await startAsUser(httpsUrlsOf(cluster), PATIENT);
     });
     afterAll(async () => {
       await edge?.stop();
       await cluster?.stop();
     });
     const edgeOf = (): Edge => edge;
+    const peersOf = (): string[] => httpsUrlsOf(cluster);
 
     test("is healthy", async () => {
       const health = await jsonOf(await answered(() => edge.fetch("/healthz")));
@@ -42,11 +44,11 @@ export function proxySuite(label: string, start: StartEdge): void {
     describe("bad input", () => badInputSuite(edgeOf));
     describe("access without a secret", () => loopbackSuite(edgeOf));
     describe("access with a secret", () => secretSuite(start));
-    describe("members that fail", () => faultSuite(start, () => urlsOf(cluster)));
+    describe("members that fail", () => faultSuite(startAsUser, peersOf));
     describe("access with tokens", () => tokenSuite(start));
-    describe("tenants", () => tenantSuite(start, () => urlsOf(cluster)));
+    describe("tenants", () => tenantSuite(startAsUser, peersOf));
     describe("limits", () => rateSuite(start));
-    describe("lost responses", { tags: "safety" }, () => retrySuite(start, () => urlsOf(cluster)));
+    describe("lost responses", { tags: "safety" }, () => retrySuite(startAsUser, peersOf));
     describe("a member stops", () => {
       test(
         "reads and writes continue, whichever member it is, and no acknowledged write is lost",

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
-import { attachLink } from "../../node-runner/listeners/link-listener.ts";
+import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { EMPTY, prefixEnd, utf8 } from "../../shared/base/bytes.ts";

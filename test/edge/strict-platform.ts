@@ -7,6 +7,7 @@ import type { EdgeOptions, RunningEdge } from "../../node-runner/start/edge.ts";
 import type { Edit } from "../sim/mutants.ts";
 import { PLATFORM_PATH, RULES_VARIABLE } from "../worker/platform/rules.ts";
 import type { Report, Rules } from "../worker/platform/rules.ts";
+import { originProxyAddress } from "./origin-proxy.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const WRAPPER = join(ROOT, "test", "worker", "platform", "index.ts");
@@ -39,7 +40,8 @@ export function edits(file: string, replaced: Readonly<Record<string, string>>):
 export async function startStrict(
   options: EdgeOptions & StrictOptions,
 ): Promise<RunningEdge & { readonly platform: Platform }> {
-  const variables = { ...options.variables, [RULES_VARIABLE]: JSON.stringify(options.rules ?? {}) };
+  const rules = { originProxy: await originProxyAddress(), ...options.rules };
+  const variables = { ...options.variables, [RULES_VARIABLE]: JSON.stringify(rules) };
   const running = await startEdge({ ...options, variables, script: await strictBundle(options) });
   return { ...running, platform: platformAt(`http://127.0.0.1:${options.port}`) };
 }

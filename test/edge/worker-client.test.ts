@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { Miniflare, convertV4MiniflareOptions } from "miniflare";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { attachLink } from "../../node-runner/listeners/link-listener.ts";
+import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/listeners/link-listener.ts";
 import { bundle } from "../../node-runner/start/edge.ts";
 import { startTestCluster } from "../../shared/sdk/testing/index.ts";

@@ -3,6 +3,7 @@
  * `ObjectInstance`. Other code keeps local workerd's.
  */
 import { closeQuietly, currentInvocation, currentObject, REAL } from "./invocation.ts";
+import { platform } from "./state.ts";
 
 type Callback = (...values: unknown[]) => void;
 
@@ -72,6 +73,12 @@ function replaceSockets(): void {
   }
 }
 
+/** Returns the URL under which the `originProxy` serves an `https://` or `wss://` URL, and others as they are. */
+function throughOriginProxy(url: string): string {
+  const { originProxy } = platform.rules;
+  return originProxy === null ? url : url.replace(/^(http|ws)s:\/\//, `$1://${originProxy}/`);
+}
+
 export function replaceGlobals(): void {
   const realFetch = globalThis.fetch.bind(globalThis);
   const realPerformanceNow = performance.now.bind(performance);
@@ -79,9 +86,13 @@ export function replaceGlobals(): void {
   replace(Date, "now", () => currentObject()?.now() ?? REAL.now());
   replace(performance, "now", () => currentObject()?.now() ?? realPerformanceNow());
   replace(globalThis, "fetch", (...call: Parameters<typeof fetch>) => {
-    const response = realFetch(...call);
+    const request = new Request(...call);
+    const response = realFetch(throughOriginProxy(request.url), request);
     return currentObject()?.completion(response) ?? response;
   });
   for (const kind of ["Timeout", "Interval", "Immediate"] as const) replaceTimers(kind);
   replaceSockets();
+  const construct = (Real: typeof WebSocket, [url, protocols]: [string, string[]?]): WebSocket =>
+    new Real(throughOriginProxy(url), protocols);
+  replace(globalThis, "WebSocket", new Proxy(WebSocket, { construct }));
 }

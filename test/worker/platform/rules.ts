@@ -58,6 +58,8 @@ export interface Rules {
     readonly objects: string;
     readonly variables: Readonly<Record<string, string>>;
   } | null;
+  /** `host:port` of the proxy that reaches origins with TLS, over HTTP/2 (`test/edge/origin-proxy.ts`). */
+  readonly originProxy: string | null;
   readonly faults: readonly Fault[];
 }
 
@@ -102,6 +104,7 @@ export const DEFAULT_RULES: Rules = {
   isEveryEdgeNew: false,
   isForgetful: false,
   oldVariables: null,
+  originProxy: null,
   faults: [],
 };
 

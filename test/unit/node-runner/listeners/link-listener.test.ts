@@ -6,7 +6,6 @@ import type { AddressInfo } from "node:net";
 import { connect } from "node:net";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { WebSocket } from "ws";
-import { attachLink } from "../../../../node-runner/listeners/link-listener.ts";
 import type {
   LinkListener,
   LinkListenerOptions,
@@ -22,6 +21,7 @@ import {
 } from "../../../../shared/wire/link-codec.ts";
 import type { CallContext } from "../../../../shared/peer/services.ts";
 import type { LinkCallFrame } from "../../../../shared/wire/link.ts";
+import { attachLink } from "../../../support/peers/attach-link.ts";
 import { MemoryServices } from "../../../support/peers/memory-services.ts";
 
 const hello = (token = ""): LinkCallFrame => ({ kind: "hello", version: 1, role: "client", token });
