@@ -28,6 +28,7 @@ import type { LinkOptions, LinkSession } from "../../shared/peer/link/link-servi
 import type { Services } from "../../shared/peer/services.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
 import { joinBatches } from "../../shared/wire/link-codec.ts";
+import { LINK_PING, LINK_PONG } from "../../shared/wire/link.ts";
 import type { HttpRequest, HttpResponse } from "../http2/http-handler.ts";
 import { isOriginAllowed, refuseUpgrade, type OriginHeaders } from "../http2/upgrade.ts";
 import { clientsLeft, type Grace } from "../net/drain.ts";
@@ -220,7 +221,7 @@ export class LinkListener {
         close: (code, reason) => link.close(code, reason),
         defer: (callback) => void setImmediate(callback),
       },
-      { ...this.#link, from, refused, push: true },
+      { ...this.#link, from, refused, push: true, respondsToPings: true },
     );
     const hello = setTimeout(() => {
       if (!session.greeted) link.close(LINK_CLOSE.refused, "no hello came");
@@ -228,8 +229,9 @@ export class LinkListener {
     this.#sessions.set(link, session);
     if (this.#isLeaving) link.pause();
     link.binaryType = "nodebuffer";
-    link.on("message", (data, isBinary) => {
-      if (isBinary) session.receive(plainBytes(data as Buffer));
+    link.on("message", (data: Buffer, isBinary) => {
+      if (isBinary) session.receive(plainBytes(data));
+      else if (session.greeted && data.toString() === LINK_PING) pong(link);
       else link.close(LINK_CLOSE.protocolError, "frames are binary messages");
     });
     link.on("pong", () => this.#patience.set(link, undefined));
@@ -267,6 +269,11 @@ export class LinkListener {
     if (isOriginAllowed(headers, this.#options.origins)) return undefined;
     return `origin ${shortened(headers.origin ?? "")} is not allowed: add it to the member's --cors`;
   }
+}
+
+/** Unsent bytes are a sign of life already, so a client that doesn't read can't pile up pongs. */
+function pong(link: WebSocket): void {
+  if (link.bufferedAmount === 0) link.send(LINK_PONG);
 }
 
 function isLoopbackAddress(address: string | undefined): boolean {

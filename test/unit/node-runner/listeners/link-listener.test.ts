@@ -20,7 +20,7 @@ import {
   joinFrames,
 } from "../../../../shared/wire/link-codec.ts";
 import type { CallContext } from "../../../../shared/peer/services.ts";
-import type { LinkCallFrame } from "../../../../shared/wire/link.ts";
+import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../../shared/wire/link.ts";
 import { attachLink } from "../../../support/peers/attach-link.ts";
 import { MemoryServices } from "../../../support/peers/memory-services.ts";
 
@@ -144,9 +144,20 @@ test("a WebSocket carries frames, and text or broken frames close it alone", asy
     return new Promise((resolve) => socket.on("close", resolve));
   };
   expect(await closeOf("text")).toBe(1002);
+  expect(await closeOf(LINK_PING)).toBe(1002);
   expect(await closeOf(Uint8Array.of(0xff))).toBe(1002);
   expect(await closeOf(new Uint8Array(LIMITS.frameBytesMax + 1))).toBe(1009);
   expect((await post(batchOf(hello(), askStatus))).status).toBe(200);
+});
+
+test("the welcome offers pings, and a ping after it gets a pong", async () => {
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/link`);
+  await once(socket, "open");
+  socket.send(batchOf(hello()));
+  const [welcome] = (await once(socket, "message")) as [Buffer];
+  expect(decodeReplyBatch(Uint8Array.from(welcome))).toMatchObject([{ respondsToPings: true }]);
+  socket.send(LINK_PING);
+  expect(await once(socket, "message")).toEqual([Buffer.from(LINK_PONG), false]);
 });
 
 test("raw bytes that break the WebSocket protocol cut that connection alone", async () => {
