@@ -18,6 +18,11 @@ import type { CallOptions, Caller } from "./caller.ts";
 import { limit, markRequest } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
 
+/** An election with the members' default timing takes up to this long if its first vote is split. */
+const ELECTION_MILLISECONDS = 4000;
+/** A short lease is renewed early so that it outlasts an election, but not more often than this. */
+const EARLY_RENEWAL_MILLISECONDS_MIN = 1000;
+
 /** Options of `Store.lease`. */
 export interface LeaseOptions extends CallOptions {
   /** TTL in whole seconds, at least 1. The cluster may grant a longer one. */
@@ -168,7 +173,7 @@ export class LeaseKeeper {
         this.#leases.delete(lease);
       } else if (lease.renewAt <= now + LIMITS.leaseRenewGatherMilliseconds) {
         due.push(lease);
-        // This request may finish before the response arrives. Another request then retries.
+        // The response may never arrive, or this request may finish first. Another renewal then follows.
         lease.renewAt = now + remaining / 2;
       }
       next = Math.min(next, lease.dueAt);
@@ -197,7 +202,9 @@ export class LeaseKeeper {
     const shortest = Math.min(...leases.map((lease) => lease.remainingMilliseconds()));
     try {
       const request = { method: "leaseKeepAlive", ids: leases.map((lease) => lease.id) } as const;
-      const timeoutMilliseconds = Math.max(1, shortest / 2);
+      // A member holds a renewal until the next leader is elected, but refuses a new one meanwhile.
+      const throughElection = Math.min(shortest, ELECTION_MILLISECONDS);
+      const timeoutMilliseconds = Math.max(1, shortest / 2, throughElection);
       const { ttlSeconds } = await this.#caller.call(request, { timeoutMilliseconds });
       for (const [position, lease] of leases.entries()) {
         const ttl = ttlSeconds[position] ?? 0;
@@ -278,7 +285,8 @@ export class HeldLease implements Lease {
     const ttl = ttlSeconds * 1000;
     const margin = Math.max(LIMITS.leaseMarginMillisecondsMin, ttl * LIMITS.leaseDriftShare);
     this.#heldUntil = Math.max(this.#heldUntil, sentAt + ttl - margin);
-    this.renewAt = sentAt + ttl / 3;
+    const early = Math.max(ttl - ELECTION_MILLISECONDS, EARLY_RENEWAL_MILLISECONDS_MIN);
+    this.renewAt = sentAt + Math.min(ttl / 3, early);
   }
 
   /** Schedules a retry of a failed renewal after a tenth of the remaining time. */
