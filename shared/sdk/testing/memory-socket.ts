@@ -2,6 +2,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import type { SocketLike } from "../client/platform.ts";
 import type { LinkPort, LinkSession } from "../../peer/link/link-service.ts";
+import { LINK_PONG } from "../../wire/link.ts";
 import { defer } from "./real-clock.ts";
 
 interface SocketEvent {
@@ -31,10 +32,13 @@ export class MemorySocket implements SocketLike {
     this.#listeners.set(type, [...(this.#listeners.get(type) ?? []), listener]);
   }
 
-  send(data: Bytes): void {
-    const batch = data.slice();
+  /** The only text that a link carries is its ping. */
+  send(data: Bytes | string): void {
+    const message = data.slice();
     defer(() => {
-      if (this.#open) this.#session?.receive(batch);
+      if (!this.#open) return;
+      if (typeof message === "string") this.#emit("message", { data: LINK_PONG });
+      else this.#session?.receive(message);
     });
   }
 

@@ -342,7 +342,8 @@ export class TestMember {
 
   #accept(port: LinkPort): LinkSession | undefined {
     if (this.#peer === undefined) return undefined;
-    return serveLink(this.#peer.services, port, { ...this.#link, push: true });
+    const options = { ...this.#link, push: true, respondsToPings: true };
+    return serveLink(this.#peer.services, port, options);
   }
 
   get #link(): Omit<LinkOptions, "push"> {

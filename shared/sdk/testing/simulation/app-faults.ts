@@ -1,7 +1,7 @@
 /**
- * The faults of a simulation: programs crash, pause or lose the network, and members crash or are
- * partitioned. Faults are numbered, and each has its own random generator. So omitting some doesn't
- * change the others, and a failing run can be minimized.
+ * The faults of a simulation: programs crash, pause or lose the network, and members crash, fall
+ * silent, are partitioned or far away. Faults are numbered, and each has its own random generator. So
+ * omitting some doesn't change the others, and a failing run can be minimized.
  */
 import type { Prng } from "../../../base/prng.ts";
 import type { TestCluster } from "../test-cluster.ts";
@@ -16,6 +16,8 @@ const DOWN_MILLISECONDS = { low: 50, high: 3000 } as const;
 /** Some pauses outlast the leases that apps use for locks and sessions. */
 const AWAY_MILLISECONDS = { low: 100, high: 30_000 } as const;
 const SLOW_MILLISECONDS = 400;
+/** Round trips range from the next rack to the other side of the world. */
+const ROUND_TRIP_MILLISECONDS = { low: 1, high: 300 } as const;
 
 /** A fault that the simulator injected. */
 export interface Fault {
@@ -143,6 +145,15 @@ export class AppFaults {
         each.links?.slow(milliseconds, SLOW_MILLISECONDS);
         return `${each.name} has a slow network for ${seconds(milliseconds)}`;
       }),
+      program(1, (prng, each) => {
+        const roundTrips: number[] = [];
+        for (const member of this.#parts.cluster.members) {
+          const milliseconds = spread(prng, ROUND_TRIP_MILLISECONDS);
+          each.links?.setRoundTrip(member, milliseconds);
+          roundTrips.push(milliseconds);
+        }
+        return `${each.name} has round trips of ${roundTrips.join(", ")} ms to the members`;
+      }),
       program(2, (_, each) => {
         each.links?.reset();
         return `${each.name} loses its connections`;
@@ -151,7 +162,7 @@ export class AppFaults {
   }
 
   #memberFaults(): readonly Kind[] {
-    const { cluster, host } = this.#parts;
+    const { cluster, host, programs } = this.#parts;
     const place = (prng: Prng): number => prng.below(cluster.members.length);
     return [
       {
@@ -173,6 +184,15 @@ export class AppFaults {
           cluster.isolate(position);
           const time = this.#after(spread(prng, DOWN_MILLISECONDS), () => cluster.heal());
           return `member ${cluster.member(position).id} is partitioned from the others for ${time}`;
+        },
+      },
+      {
+        weight: 2,
+        strike: (prng) => {
+          const member = cluster.member(place(prng));
+          const milliseconds = spread(prng, AWAY_MILLISECONDS);
+          for (const { links } of programs) links?.silenceMember(member, milliseconds);
+          return `member ${member.id} is silent to the running programs for ${seconds(milliseconds)}`;
         },
       },
     ];

@@ -27,6 +27,10 @@ export class SimulatedLinks {
   #silentUntil = 0;
   #slowUntil = 0;
   #slowMilliseconds = 0;
+  /** Until when each silent member's messages are held, in the world's time. */
+  readonly #membersSilentUntil = new Map<TestMember, number>();
+  /** The round trips to distant members, in milliseconds. */
+  readonly #roundTrips = new Map<TestMember, number>();
   #ambush: (() => void) | undefined;
 
   constructor(ends: LinkEnds) {
@@ -36,6 +40,16 @@ export class SimulatedLinks {
   /** Holds back all messages in both directions for a time, then delivers them. */
   silence(milliseconds: number): void {
     this.#silentUntil = this.ends.program.world.now + milliseconds;
+  }
+
+  /** Holds back the messages to and from one member, as if it had lost its power. */
+  silenceMember(member: TestMember, milliseconds: number): void {
+    this.#membersSilentUntil.set(member, this.ends.program.world.now + milliseconds);
+  }
+
+  /** Puts a member at a distance, until the network heals. */
+  setRoundTrip(member: TestMember, milliseconds: number): void {
+    this.#roundTrips.set(member, milliseconds);
   }
 
   /** Adds up to `extraMilliseconds` of latency to each message, for a time. */
@@ -69,6 +83,8 @@ export class SimulatedLinks {
     this.#ambush = undefined;
     this.#silentUntil = 0;
     this.#slowUntil = 0;
+    this.#membersSilentUntil.clear();
+    this.#roundTrips.clear();
   }
 
   readonly openSocket = (url: string): SocketLike => {
@@ -82,18 +98,16 @@ export class SimulatedLinks {
     const controller = new AbortController();
     signal.addEventListener("abort", () => cluster.enter(() => controller.abort()), { once: true });
     return new Promise<ResponseLike>((resolve, reject) => {
-      const there = new Direction(this, cluster);
-      const back = new Direction(this, program);
+      const member = memberAt(this.ends.members, url);
+      const there = new Direction(this, member, cluster);
+      const back = new Direction(this, member, program);
       const cut = (): void => {
         there.carry(() => controller.abort());
         program.after(0, () => reject(new TypeError("the connection broke")));
       };
       this.#posts.add(cut);
       there.carry(() => {
-        const pending = memberAt(this.ends.members, url).fetch({
-          ...init,
-          signal: controller.signal,
-        });
+        const pending = member.fetch({ ...init, signal: controller.signal });
         const arrive = (deliver: () => void): void =>
           back.carry(() => {
             this.#posts.delete(cut);
@@ -107,29 +121,33 @@ export class SimulatedLinks {
     });
   };
 
-  /** Returns when a message that is sent now arrives, in the world's time. */
-  arrival(): number {
+  /** Returns when a message to or from the member arrives if it is sent now, in the world's time. */
+  arrival(member: TestMember): number {
     const { world } = this.ends.program;
     const { low, high } = DELAY_MILLISECONDS;
     const part = world.prng.uint32() / 0x1_0000_0000;
     const extra = world.now < this.#slowUntil ? part * this.#slowMilliseconds : 0;
-    return Math.max(world.now, this.#silentUntil) + low + part * (high - low) + extra;
+    const heldUntil = Math.max(this.#silentUntil, this.#membersSilentUntil.get(member) ?? 0);
+    const distance = (this.#roundTrips.get(member) ?? 0) / 2;
+    return Math.max(world.now, heldUntil) + distance + low + part * (high - low) + extra;
   }
 }
 
 /** One direction of a connection, which delivers in order. */
 class Direction {
   readonly #links: SimulatedLinks;
+  readonly #member: TestMember;
   readonly #to: SimProcess;
   #last = 0;
 
-  constructor(links: SimulatedLinks, to: SimProcess) {
+  constructor(links: SimulatedLinks, member: TestMember, to: SimProcess) {
     this.#links = links;
+    this.#member = member;
     this.#to = to;
   }
 
   carry(arrive: () => void): void {
-    this.#last = Math.max(this.#last, this.#links.arrival());
+    this.#last = Math.max(this.#last, this.#links.arrival(this.#member));
     this.#to.after(this.#last - this.#to.world.now, arrive);
   }
 }
@@ -153,13 +171,14 @@ class SimulatedSocket implements SocketLike {
 
   constructor(links: SimulatedLinks, url: string, ended: () => void) {
     const { program, cluster, members } = links.ends;
+    const member = memberAt(members, url);
     this.#program = program;
-    this.#there = new Direction(links, cluster);
-    this.#back = new Direction(links, program);
+    this.#there = new Direction(links, member, cluster);
+    this.#back = new Direction(links, member, program);
     this.#ended = ended;
     this.#there.carry(() => {
       if (!this.#open) return;
-      const socket = memberAt(members, url).openSocket();
+      const socket = member.openSocket();
       this.#member = socket;
       for (const type of ["open", "error", "message", "close"] as const) {
         const arrived: Listener = (event) =>
@@ -173,7 +192,7 @@ class SimulatedSocket implements SocketLike {
     this.#listeners.push({ type, listener });
   }
 
-  send(data: Bytes): void {
+  send(data: Bytes | string): void {
     const batch = data.slice();
     this.#there.carry(() => this.#member?.send(batch));
   }
