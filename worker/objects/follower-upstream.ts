@@ -2,33 +2,28 @@
 import type { Host } from "../../shared/peer/host.ts";
 import type { FollowerOptions } from "../../shared/replica/follower.ts";
 import { Aborter } from "../../shared/sdk/client/aborter.ts";
-import type { Caller } from "../../shared/sdk/client/caller.ts";
-import { Endpoints, FixedRing, type Ring } from "../../shared/sdk/client/endpoints.ts";
-import { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
-import { postCall, type PostOptions } from "../../shared/sdk/client/link-post.ts";
-import type { Endpoint } from "../../shared/sdk/client/platform.ts";
-import type { WriteIdentity } from "../../shared/wire/command.ts";
-import { isLinkWrite } from "../../shared/wire/link.ts";
-import type { LinkMethod, LinkRequest, LinkRequestOf } from "../../shared/wire/link.ts";
-import type { LinkResponseOf } from "../../shared/wire/link.ts";
+import { endpointsOf, FixedRing, type Ring } from "../../shared/sdk/client/endpoints.ts";
+import type { Endpoint, Schedule } from "../../shared/sdk/client/platform.ts";
+import type { LinkMethod, LinkRequestOf } from "../../shared/wire/link.ts";
+import type { LinkResponseOf, LinkWelcome } from "../../shared/wire/link.ts";
 import type { ObjectTimers } from "../host/object-timers.ts";
 import type { EdgeConfig } from "../upstream/edge-config.ts";
-import type { Member } from "../upstream/members.ts";
+import { ListedRing } from "../upstream/listed-ring.ts";
+import { MemberCaller, type AttemptOptions } from "../upstream/member-caller.ts";
 
-type Attempt = Pick<
-  PostOptions,
-  "timeoutMilliseconds" | "requireLeader" | "traceparent" | "heard"
-> & {
-  readonly identity?: WriteIdentity | undefined;
-  /** Returns the endpoint by which the call reaches the member, if not the member itself. */
-  readonly via?: (member: Member) => Endpoint;
-};
+type OnWelcome = (welcome: LinkWelcome) => void;
+
+interface Attempt extends Omit<AttemptOptions, "aborter" | "signal"> {
+  readonly heard: OnWelcome;
+}
 
 export class FollowerUpstream {
   /** The applied index in the last handshake. */
   appliedIndex = 0;
   readonly #config: EdgeConfig;
   readonly #timers: ObjectTimers;
+  /** A timer that the object doesn't know of could hold its clock back unnoticed. */
+  readonly #schedule: Schedule = (milliseconds, run) => this.#timers.after(milliseconds, run);
 
   constructor(config: EdgeConfig, timers: ObjectTimers) {
     this.#config = config;
@@ -48,13 +43,15 @@ export class FollowerUpstream {
         now: timers.wallClock,
         isClockLate: () => timers.isLate,
         random: () => Math.random(),
-        schedule: (milliseconds, callback) => timers.after(milliseconds, callback),
+        schedule: this.#schedule,
         defer: (callback) => timers.defer(callback),
         report,
       },
       incarnation,
-      openSource: (welcomed) =>
-        this.#openLink(parent ? new FixedRing([parent, ...membersOf(ring)]) : ring, welcomed),
+      openSource: (welcomed) => {
+        const sources = parent ? new FixedRing([parent, ...endpointsOf(ring)]) : ring;
+        return this.#client(welcomed).openLink(sources);
+      },
       readApart:
         this.#config.voters &&
         ((request, { timeoutMilliseconds, welcomed: heard }) =>
@@ -65,57 +62,31 @@ export class FollowerUpstream {
   /** Makes one attempt of a call at the current member. If that has failed, the next call goes to another. */
   async attempt<Method extends LinkMethod>(
     request: LinkRequestOf<Method>,
-    { identity, via, ...attempt }: Attempt,
+    { heard, ...attempt }: Attempt,
   ): Promise<LinkResponseOf<Method>> {
-    const { members, settings } = this.#config;
-    const [member, aborter] = [members.current, new Aborter()];
-    const cancel = this.#timers.after(attempt.timeoutMilliseconds, () => aborter.abort());
-    const greeting = { role: "edge", token: settings.credentials } as const;
-    const write = isLinkWrite(request as LinkRequest);
-    const how = { ...attempt, greeting, aborter, write, heard: this.#noting(attempt.heard) };
+    const aborter = new Aborter();
+    const cancel = this.#schedule(attempt.timeoutMilliseconds, () => aborter.abort());
     try {
-      return await postCall(via?.(member) ?? member, { request, identity }, how);
-    } catch (error) {
-      const { status } = error as { status?: string };
-      if (status === "unavailable" || status === "deadlineExceeded") members.leave(member, error);
-      throw error;
+      return await this.#client(heard).attempt(request, { ...attempt, aborter });
     } finally {
       cancel();
       this.#timers.inputArrived();
     }
   }
 
-  /** Node members are tried from a random one on, to spread the replicas' load. */
+  /** The ring of Node members starts at a random one, to spread replicas over members that are equally near. */
   #memberRing(): Ring {
     const { members, voters } = this.#config;
     const first = Math.floor(Math.random() * members.count);
     // A serverless store's voters can change, and only their own ring tracks that.
-    return voters ?? new FixedRing(membersOf(members, first));
+    return voters ?? new ListedRing(endpointsOf(members, first), this.#config, this.#schedule);
   }
 
-  #openLink(ring: Ring, welcomed: PostOptions["heard"]): Caller {
-    const { platform, lanes, settings } = this.#config;
-    return new LinkCaller({
-      endpoints: new Endpoints(ring),
-      lanes,
-      platform,
-      role: "edge",
-      token: settings.credentials,
-      timeoutMilliseconds: settings.timeoutMilliseconds,
-      // A timer that the object doesn't know of could hold its clock back unnoticed.
-      schedule: (milliseconds, run) => this.#timers.after(milliseconds, run),
-      onWelcome: this.#noting(welcomed),
-    });
-  }
-
-  #noting(heard: PostOptions["heard"]): PostOptions["heard"] {
-    return (welcome) => {
+  #client(welcomed: OnWelcome): MemberCaller {
+    const onWelcome: OnWelcome = (welcome) => {
       this.appliedIndex = welcome.appliedIndex;
-      heard(welcome);
+      welcomed(welcome);
     };
+    return new MemberCaller(this.#config, { schedule: this.#schedule, onWelcome });
   }
-}
-
-function membersOf(ring: Ring, first = 0): Endpoint[] {
-  return Array.from({ length: ring.count }, (_, offset) => ring.at(first + offset));
 }

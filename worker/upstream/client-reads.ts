@@ -7,11 +7,10 @@
  * such reads of a prefix with read leases go to the members.
  */
 import type { CallOptions } from "../../shared/sdk/client/caller.ts";
-import { Endpoints } from "../../shared/sdk/client/endpoints.ts";
-import { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
 import type { LinkRequest, LinkRequestOf } from "../../shared/wire/link.ts";
 import type { EdgeConfig } from "./edge-config.ts";
 import { partsOfName } from "./followed.ts";
+import { MemberCaller } from "./member-caller.ts";
 import type { Member } from "./members.ts";
 import { type ReplicaResult, ReplicaRouter } from "./replica-router.ts";
 
@@ -22,25 +21,8 @@ export class ClientReads {
   readonly #leased: readonly string[];
 
   constructor(config: EdgeConfig, region: string | undefined) {
-    const { followed, members, lanes, platform, settings } = config;
-    const { credentials: token, timeoutMilliseconds } = settings;
-    const endpoints = new Endpoints(members);
-    const options = {
-      endpoints,
-      lanes,
-      platform,
-      token,
-      timeoutMilliseconds,
-      role: "edge",
-    } as const;
-    this.#router =
-      followed &&
-      new ReplicaRouter(
-        followed,
-        options,
-        region,
-        (ring) => new LinkCaller({ ...options, endpoints: new Endpoints(ring) }),
-      );
+    const { followed, settings } = config;
+    this.#router = followed && new ReplicaRouter(followed, new MemberCaller(config), region);
     this.#leased = settings.readLeases;
   }
 

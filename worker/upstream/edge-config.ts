@@ -3,7 +3,6 @@
  * counts and caches that outlive a request. None of it holds a socket, a stream or a timer.
  */
 import { LIMITS } from "../../shared/base/limits.ts";
-import { FixedRing } from "../../shared/sdk/client/endpoints.ts";
 import { defaultPlatform, type ClientPlatform } from "../../shared/sdk/client/platform.ts";
 import { WriteLanes } from "../../shared/sdk/client/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
@@ -24,6 +23,7 @@ import { VARIABLES, type Variable } from "../settings/variables.ts";
 import type { EdgeEnv } from "./bindings.ts";
 import { followedRanges, type FollowedRanges } from "./followed.ts";
 import { Hedges } from "./hedge.ts";
+import { ListedRing } from "./listed-ring.ts";
 import { objectMember, urlMembers, type Member, type Members } from "./members.ts";
 import { ServerlessLanes } from "./serverless-lanes.ts";
 import type { StoreAccess } from "./store-access.ts";
@@ -81,11 +81,16 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
   const { jwksUrl: keysUrl } = settings;
   const hasKeys = (keys ?? keysUrl) !== undefined;
   const isOpen = secret === undefined && !hasKeys;
+  const lanes = voters
+    ? new ServerlessLanes()
+    : new WriteLanes((count) => platform.randomBytes(count));
   return {
     settings,
-    members: voters ?? new FixedRing(fixedMembers(env, settings, platform)),
+    members:
+      voters ??
+      new ListedRing(listedMembers(env, settings, platform), { settings, lanes, platform }),
     voters,
-    lanes: voters ? new ServerlessLanes() : new WriteLanes((count) => platform.randomBytes(count)),
+    lanes,
     tokens: hasKeys ? new JwtVerifier({ keys, keysUrl, issuer, audience }) : undefined,
     tickets: isOpen ? undefined : new WatchTickets([secret, secretAlso]),
     limits: new CallerCounts(settings.ratePerSecond ?? 0, settings.callerLimits),
@@ -137,7 +142,7 @@ function checkBindings(env: EdgeEnv, settings: Settings): void {
 }
 
 /** Returns the Node members, or else the members beside them that run in this Worker. */
-function fixedMembers(env: EdgeEnv, settings: Settings, platform: ClientPlatform): Member[] {
+function listedMembers(env: EdgeEnv, settings: Settings, platform: ClientPlatform): Member[] {
   const { peers, hostedMembers, jurisdiction } = settings;
   const { PEER } = env;
   if (peers.length > 0 || PEER === undefined)

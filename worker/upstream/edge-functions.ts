@@ -3,26 +3,20 @@
  * a trip to the members for each round of its reads, and one for its commit. An instance serves one
  * request or socket.
  */
-import type { RpcError } from "../../shared/api/errors.ts";
 import { linkFailure } from "../../shared/peer/link/link-calls.ts";
 import type { FunctionService } from "../../shared/peer/services.ts";
 import { refuse } from "../../shared/sdk/client/arguments.ts";
 import { callWithRetries } from "../../shared/sdk/client/attempts.ts";
 import type { Attempt } from "../../shared/sdk/client/attempts.ts";
 import type { CallOptions } from "../../shared/sdk/client/caller.ts";
-import { Endpoints } from "../../shared/sdk/client/endpoints.ts";
 import type { Functions } from "../../shared/sdk/client/functions/functions.ts";
-import { heard } from "../../shared/sdk/client/link-caller.ts";
-import type { CallerOptions } from "../../shared/sdk/client/link-caller.ts";
-import type { Greeting } from "../../shared/sdk/client/link-connection.ts";
-import { postCall } from "../../shared/sdk/client/link-post.ts";
-import { PostCaller } from "../../shared/sdk/client/post-caller.ts";
 import type { WriteIdentity } from "../../shared/wire/command.ts";
 import { isLinkWrite } from "../../shared/wire/link.ts";
 import type { LinkResponse, LinkResponseOf } from "../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame } from "../../shared/wire/link.ts";
 import type { LinkRequestOf } from "../../shared/wire/link.ts";
 import type { EdgeConfig } from "./edge-config.ts";
+import { MemberCaller } from "./member-caller.ts";
 
 /** A frame that calls a function. */
 export type RunFrame = LinkCallFrame & { kind: "call"; request: LinkRequestOf<"run"> };
@@ -46,8 +40,7 @@ export function checkFunctions(functions: Functions | undefined): void {
 
 export class EdgeFunctions {
   readonly #service: FunctionService;
-  readonly #options: CallerOptions & Greeting;
-  readonly #reads: PostCaller;
+  readonly #client: MemberCaller;
 
   /** Returns undefined without functions, and in a serverless store, whose voters run them. */
   static of(config: EdgeConfig, functions: Functions | undefined): EdgeFunctions | undefined {
@@ -56,20 +49,17 @@ export class EdgeFunctions {
       : undefined;
   }
 
-  constructor({ members, lanes, platform, settings }: EdgeConfig, functions: Functions) {
+  constructor(config: EdgeConfig, functions: Functions) {
     this.#service = functions.serve({
       onError: (summary, error) => console.warn(`${summary}:`, error),
     });
-    const { credentials: token, timeoutMilliseconds } = settings;
-    const endpoints = new Endpoints(members);
-    this.#options = { endpoints, lanes, platform, role: "edge", token, timeoutMilliseconds };
-    this.#reads = new PostCaller(this.#options);
+    this.#client = new MemberCaller(config);
   }
 
   /** Returns the reply to a client's authorized frame. The client retries with its idempotency key. */
   async reply(frame: RunFrame): Promise<LinkReplyFrame> {
     const { id, request, identity, traceparent } = frame;
-    const timeoutMilliseconds = frame.timeoutMilliseconds || this.#options.timeoutMilliseconds;
+    const timeoutMilliseconds = frame.timeoutMilliseconds || this.#client.timeoutMilliseconds;
     try {
       const response = await this.#attempt(request, { identity, traceparent, timeoutMilliseconds });
       return { kind: "result", id, response };
@@ -80,17 +70,23 @@ export class EdgeFunctions {
 
   /** Makes a call with an idempotency key of the edge's own, and retries it. */
   call(request: LinkRequestOf<"run">, options: CallOptions = {}): Promise<LinkResponseOf<"run">> {
-    const { platform, endpoints } = this.#options;
+    const { platform, endpoints } = this.#client.options;
     const once: Attempt = async (attempts, { deadline, signal, traceparent }) => {
       const rest = (): number => Math.max(1, deadline - platform.now());
       // An idempotency key needs a handshake.
       if (attempts.identity(signal) === undefined) {
-        await this.#reads.call({ method: "status" }, { signal, timeoutMilliseconds: rest() });
+        await this.#client.call({ method: "status" }, { signal, timeoutMilliseconds: rest() });
       }
       const identity = attempts.identity(signal);
       return this.#attempt(request, { identity, traceparent, timeoutMilliseconds: rest() });
     };
-    const response = callWithRetries(request, options, this.#options, endpoints.ring.count, once);
+    const response = callWithRetries(
+      request,
+      options,
+      this.#client.options,
+      endpoints.ring.count,
+      once,
+    );
     return response as Promise<LinkResponseOf<"run">>;
   }
 
@@ -101,7 +97,7 @@ export class EdgeFunctions {
       call: (inner, timeoutMilliseconds) =>
         inner.method === "txn" && isLinkWrite(inner)
           ? this.#commit(inner, { ...attempt, timeoutMilliseconds })
-          : (this.#reads.call(inner, {
+          : (this.#client.call(inner, {
               traceparent,
               timeoutMilliseconds,
             }) as Promise<LinkResponse>),
@@ -109,27 +105,10 @@ export class EdgeFunctions {
   }
 
   /** Sends a commit once. Only the owner of its idempotency key knows whether a retry is safe. */
-  async #commit(request: LinkRequestOf<"txn">, attempt: RunAttempt): Promise<LinkResponse> {
-    const { endpoints, role, token } = this.#options;
-    const { current: member, count } = endpoints.ring;
-    try {
-      return await postCall(
-        member,
-        { request, identity: attempt.identity },
-        {
-          traceparent: attempt.traceparent,
-          // A member that hangs must leave time for the others.
-          timeoutMilliseconds: Math.max(1, attempt.timeoutMilliseconds / count),
-          greeting: { role, token },
-          requireLeader: true,
-          write: true,
-          heard: (welcome) => heard(this.#options, welcome),
-        },
-      );
-    } catch (error) {
-      const { status } = error as RpcError;
-      if (status === "unavailable" || status === "deadlineExceeded") endpoints.leave(member);
-      throw error;
-    }
+  #commit(request: LinkRequestOf<"txn">, attempt: RunAttempt): Promise<LinkResponse> {
+    const { count } = this.#client.options.endpoints.ring;
+    // A member that hangs must leave time for the others.
+    const timeoutMilliseconds = Math.max(1, attempt.timeoutMilliseconds / count);
+    return this.#client.attempt(request, { ...attempt, timeoutMilliseconds, requireLeader: true });
   }
 }

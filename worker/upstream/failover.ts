@@ -3,11 +3,11 @@
  * certain that it was not applied, by the client's own rule (`brokenError`). An overloaded Durable Object
  * ends the request, since further calls would add to the load.
  *
- * Link calls that the edge makes itself go through the client's `PostCaller` instead, whose idempotency
+ * Link calls that the edge makes itself go through `MemberCaller` instead, whose idempotency
  * keys make it safe to repeat a write.
  */
 import { RpcError } from "../../shared/api/errors.ts";
-import { isOverloaded } from "../../shared/sdk/client/caller.ts";
+import { isEndpointFailure } from "../../shared/sdk/client/caller.ts";
 import { brokenError } from "../../shared/sdk/client/link-post.ts";
 import { HttpError } from "../http/problem.ts";
 import type { Member, Members } from "./members.ts";
@@ -34,6 +34,8 @@ export async function withMember<Result>(
   const deadline = Date.now() + timeoutMilliseconds;
   const rest = (): number => deadline - Date.now();
   const reasons: string[] = [];
+  const locating = members.locate?.(timeoutMilliseconds);
+  if (locating !== undefined) await locating;
   // The ring may learn of more members meanwhile.
   for (let tried = 0; tried < members.count && rest() > 0; tried += 1) {
     const member = members.current;
@@ -50,7 +52,7 @@ export async function withMember<Result>(
       if (cause instanceof HttpError) throw cause;
       if (cause instanceof RpcError && cause.status !== "unavailable") throw cause;
       const error = brokenError(cause, write);
-      if (isOverloaded(error)) throw error;
+      if (!isEndpointFailure(error)) throw error;
       members.leave(member, error);
       if (error.outcome === "unknown") {
         const text = `the connection to ${member.name} broke: ${error.message}`;

@@ -1,15 +1,17 @@
 /**
  * The edge's routes to members. A `Member` is reached over the network, or is a Durable Object; callers
- * see no difference. `Members` is a store's ring of them: a fixed list, the voters of a serverless store
- * (`voter-ring.ts`), or those of a named one (`named-store.ts`). `failover.ts` tries them in turn.
+ * see no difference. `Members` is a store's ring of them: a fixed list (`listed-ring.ts`), the voters of
+ * a serverless store (`voter-ring.ts`), or those of a named one (`named-store.ts`). `member-caller.ts`
+ * makes calls on a ring, and `failover.ts` forwards other requests to it.
  */
 import { readableNames } from "../../shared/api/stores.ts";
-import type { Bytes } from "../../shared/base/bytes.ts";
+import { EMPTY, type Bytes } from "../../shared/base/bytes.ts";
+import { isOriginFailure } from "../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { baseUrls, socketUrl } from "../../shared/sdk/client/endpoints.ts";
 import type { Ring } from "../../shared/sdk/client/endpoints.ts";
 import { acceptedSocket } from "../../shared/sdk/client/fetcher.ts";
-import { postedReplies } from "../../shared/sdk/client/link-post.ts";
+import { outcomeAfter, postedReplies, ResponseError } from "../../shared/sdk/client/link-post.ts";
 import type { ClientPlatform, Endpoint } from "../../shared/sdk/client/platform.ts";
 import type { LinkRequest } from "../../shared/wire/link.ts";
 import type { GroupedCall } from "../cluster/call-group.ts";
@@ -30,7 +32,10 @@ export interface MemberInit extends RequestInit {
   readonly tenant?: number;
 }
 
-export type Members = Ring<Member>;
+export interface Members extends Ring<Member> {
+  /** Whether the current member only replaces a nearer one that has failed. */
+  readonly isOnDetour?: boolean;
+}
 
 export interface RpcCall extends GroupedCall {
   /** The batch's only call. Without it, no regional relay serves the batch. */
@@ -48,6 +53,7 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
     name,
     fetch,
     rpc,
+    isServerless: rpc !== undefined,
     async link(batch, { headers, aborter, request }) {
       const replies = await rpc?.({ batch, tenant: 0, request });
       if (replies !== undefined) return replies;
@@ -55,10 +61,12 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
       const init = { method: "POST", headers, body, signal: aborter.signal };
       return postedReplies(name, await fetch("/link", init));
     },
-    async dial() {
-      // A member that hangs must not block callers that could fail over.
+    async dial(signal) {
       const init = { headers: { upgrade: "websocket" } };
-      const response = await headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds);
+      // A member that hangs must not block callers that could fail over.
+      const response = await (signal === undefined
+        ? headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds)
+        : fetch("/link", { ...init, signal }));
       return acceptedSocket(name, response);
     },
   };
@@ -66,12 +74,16 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
 
 /** Returns the voters as one tenant calls them. */
 export function membersAs(tenant: number, members: Members): Members {
-  const at = (offset: number): Member => {
+  return viewOf(members, (offset) => {
     const member = members.at(offset);
     const { name, rpc } = member;
     const fetch: Member["fetch"] = (path, init) => member.fetch(path, { ...init, tenant });
     return rpc === undefined ? member : memberOver(name, fetch, (call) => rpc({ ...call, tenant }));
-  };
+  });
+}
+
+/** Returns a ring of voters that moves with `members`, and reaches each as `at` says. */
+export function viewOf(members: Members, at: Members["at"]): Members {
   return {
     get count() {
       return members.count;
@@ -101,10 +113,15 @@ export function urlMembers(
 ): Member[] {
   return baseUrls(urls).map((url) => {
     const base = url.replace(/^ws/, "http");
-    if (network !== undefined)
-      return memberOver(url, (path, init) => network.fetch(base + path, init));
+    const member = memberOver(url, async (path, init) => {
+      const response = await (network?.fetch(base + path, init) ?? fetch(base + path, init));
+      if (!isOriginFailure(response.status)) return response;
+      // This response is not the member's, so it must count as a broken connection.
+      await response.body?.cancel();
+      throw new ResponseError(url, response.status, EMPTY, outcomeAfter(response.status));
+    });
+    if (network !== undefined) return member;
     // Only workerd's `fetch` opens WebSockets.
-    const dial = () => platform.openSocket(socketUrl(url));
-    return { ...memberOver(url, (path, init) => fetch(base + path, init)), dial };
+    return { ...member, dial: () => platform.openSocket(socketUrl(url)) };
   });
 }

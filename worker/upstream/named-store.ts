@@ -18,7 +18,7 @@ import type { StoreEntry } from "../cluster/store-entry.ts";
 import { storeSpec } from "./store-options.ts";
 import { settingsOf } from "../settings/settings.ts";
 import type { EdgeEnv } from "./bindings.ts";
-import { memberOver, objectMember, type Member, type Members, type RpcCall } from "./members.ts";
+import { memberOver, objectMember, viewOf, type Members, type RpcCall } from "./members.ts";
 
 /** A request is sent again after a stale entry, and after a concurrent creation. */
 const ATTEMPTS_MAX = 4;
@@ -82,24 +82,14 @@ export class NamedStore {
   /** Returns the store's members as this caller reaches them. */
   membersFor(caller: StoreCaller): Members {
     const { ring } = this;
-    const at = (offset: number): Member => {
+    return viewOf(ring, (offset) => {
       const number = ring.numberAt(offset);
       return memberOver(
         ring.at(offset).name,
         (path, init) => this.#fetch(caller, number, path, init),
         (call) => this.#link(caller, number, call),
       );
-    };
-    return {
-      get count() {
-        return ring.count;
-      },
-      get current() {
-        return at(0);
-      },
-      at,
-      leave: (failed, error) => ring.leave(failed, error),
-    };
+    });
   }
 
   /** Like `VoterRing.link`. A store that isn't known to be ready is left to `#fetch`. */

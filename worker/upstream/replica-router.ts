@@ -8,11 +8,8 @@ import type { KeyRange } from "../../shared/base/key-value.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { pointReadsOf } from "../../shared/replica/point-reads.ts";
 import type { CallOptions, WatchHandle, WatchListener } from "../../shared/sdk/client/caller.ts";
-import { FixedRing, type Ring } from "../../shared/sdk/client/endpoints.ts";
+import { FixedRing } from "../../shared/sdk/client/endpoints.ts";
 import type { LinkCaller } from "../../shared/sdk/client/link-caller.ts";
-import type { CallerOptions } from "../../shared/sdk/client/link-caller.ts";
-import type { Greeting } from "../../shared/sdk/client/link-connection.ts";
-import { postCall } from "../../shared/sdk/client/link-post.ts";
 import { within } from "../../shared/sdk/client/platform.ts";
 import type { RangeOp, TxnOp } from "../../shared/wire/command.ts";
 import type {
@@ -23,6 +20,7 @@ import type {
 } from "../../shared/wire/link.ts";
 import type { Served } from "../http/served.ts";
 import type { FollowedRanges } from "./followed.ts";
+import type { MemberCaller } from "./member-caller.ts";
 import type { Member } from "./members.ts";
 
 type Read = "range" | "txn";
@@ -34,22 +32,15 @@ export interface ReplicaResult {
 
 export class ReplicaRouter {
   readonly #followed: FollowedRanges;
-  readonly #options: CallerOptions & Greeting;
+  readonly #client: MemberCaller;
   readonly #hint: string | undefined;
-  readonly #openLink: (ring: Ring) => LinkCaller;
   /** The open links, by the replicas' names. */
   readonly #links = new Map<string, LinkCaller>();
 
   /** `hint` is the caller's region, if known. */
-  constructor(
-    followed: FollowedRanges,
-    options: CallerOptions & Greeting,
-    hint: string | undefined,
-    openLink: (ring: Ring) => LinkCaller,
-  ) {
-    this.#openLink = openLink;
+  constructor(followed: FollowedRanges, client: MemberCaller, hint: string | undefined) {
     this.#followed = followed;
-    this.#options = options;
+    this.#client = client;
     this.#hint = hint;
   }
 
@@ -66,22 +57,11 @@ export class ReplicaRouter {
   ): Promise<ReplicaResult | undefined> {
     const replica = this.replicaOfRead(request.op);
     if (replica === undefined) return undefined;
-    const asked = timeoutMilliseconds ?? this.#options.timeoutMilliseconds;
+    const asked = timeoutMilliseconds ?? this.#client.timeoutMilliseconds;
     const wait = Math.min(this.#followed.waitMilliseconds, asked / 2);
-    const { role, token } = this.#options;
-    let welcome: LinkWelcome | undefined;
+    const how = { requireLeader: true, timeoutMilliseconds: wait, signal };
     try {
-      const options = {
-        greeting: { role, token },
-        requireLeader: true,
-        timeoutMilliseconds: wait,
-        signal,
-        write: false,
-        heard: (heard: LinkWelcome) => {
-          welcome = heard;
-        },
-      };
-      const response = await postCall(replica, { request }, options);
+      const { response, welcome } = await this.#client.send(replica, request, how);
       if (welcome === undefined) return undefined;
       if (clusterId !== undefined && welcome.clusterId !== clusterId) return undefined;
       return { response, served: servedBy(welcome, response) };
@@ -100,7 +80,7 @@ export class ReplicaRouter {
     // The request's watches share one link: a lagging reader resumes often, and each dial counts
     // against the request's subrequest limit.
     const { name } = replica;
-    const link = this.#links.get(name) ?? this.#openLink(new FixedRing([replica]));
+    const link = this.#links.get(name) ?? this.#client.openLink(new FixedRing([replica]));
     this.#links.set(name, link);
     const close = (): void => {
       if (this.#links.get(name) === link) this.#links.delete(name);
@@ -161,7 +141,7 @@ export class ReplicaRouter {
   #replicaFor(range: KeyRange): Member | undefined {
     const replica = this.#followed.replicaFor(range, this.#hint);
     if (replica === undefined) return undefined;
-    return this.#followed.isResting(replica.name, this.#options.platform.now())
+    return this.#followed.isResting(replica.name, this.#client.options.platform.now())
       ? undefined
       : replica;
   }
@@ -176,7 +156,7 @@ export class ReplicaRouter {
       error.status === "unavailable" ||
       error.status === "deadlineExceeded";
     if (!isLate) return;
-    const now = this.#options.platform.now();
+    const now = this.#client.options.platform.now();
     this.#followed.rest(name, now + LIMITS.replicaRestMilliseconds);
   }
 }

@@ -16,18 +16,12 @@ import type {
   WatchListener,
 } from "../../shared/sdk/client/caller.ts";
 import { backoff } from "../../shared/sdk/client/attempts.ts";
-import { LinkCaller, heard } from "../../shared/sdk/client/link-caller.ts";
-import { isOverloaded } from "../../shared/sdk/client/caller.ts";
-import { Endpoints, type Ring } from "../../shared/sdk/client/endpoints.ts";
+import { heard, type LinkCaller } from "../../shared/sdk/client/link-caller.ts";
+import { isEndpointFailure, isOverloaded, mayRepeat } from "../../shared/sdk/client/caller.ts";
 import { Connection } from "../../shared/sdk/client/connection.ts";
 import { SessionMark } from "../../shared/sdk/client/consistency.ts";
-import type { CallerOptions } from "../../shared/sdk/client/link-caller.ts";
-import type { Greeting } from "../../shared/sdk/client/link-connection.ts";
 import { pause } from "../../shared/sdk/client/platform.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "../../shared/sdk/client/platform.ts";
-import { postCall } from "../../shared/sdk/client/link-post.ts";
-import type { PostOptions } from "../../shared/sdk/client/link-post.ts";
-import { PostCaller } from "../../shared/sdk/client/post-caller.ts";
 import { KeySpace } from "../../shared/sdk/client/keys.ts";
 import { LeaseKeeper } from "../../shared/sdk/client/lease.ts";
 import { Store } from "../../shared/sdk/client/store.ts";
@@ -49,10 +43,11 @@ import { Gate } from "../auth/gate.ts";
 import type { Grant } from "../auth/grant.ts";
 import type { Arrival } from "../auth/caller-limits.ts";
 import { lanesFor, shareTag } from "../auth/scoped-identity.ts";
+import { MemberCaller } from "./member-caller.ts";
 import { ReplicaRouter } from "./replica-router.ts";
 import { servedBy } from "../http/served.ts";
 import type { Served } from "../http/served.ts";
-import { membersAs, type Member, type Members } from "./members.ts";
+import { membersAs, type Members } from "./members.ts";
 
 /**
  * Consecutive sockets that one edge request opens for its watch: over a minute's worth, and fewer
@@ -74,12 +69,11 @@ export interface RequestOrigin {
 export class Upstream implements Caller {
   readonly platform: ClientPlatform;
   readonly #config: EdgeConfig;
-  readonly #options: CallerOptions & Greeting;
   /** The store's members, as this request's tenant calls them. */
   readonly members: Members;
   readonly gate: Gate;
   readonly origin: RequestOrigin;
-  readonly #posts: PostCaller;
+  readonly #client: MemberCaller;
   #link: LinkCaller | undefined;
   /** Metadata of the last response. */
   served: Served | undefined;
@@ -99,23 +93,18 @@ export class Upstream implements Caller {
     this.platform = config.platform;
     const hasShare = config.voters !== undefined && grant !== undefined && !grant.admin;
     this.members = hasShare ? membersAs(shareTag(grant), config.members) : config.members;
-    this.#options = {
-      endpoints: new Endpoints(this.members),
-      lanes: lanesFor(grant, config.lanes),
-      platform: config.platform,
-      role: "edge",
-      token: config.settings.credentials,
-      timeoutMilliseconds: config.settings.timeoutMilliseconds,
-      onWelcome: (welcome) => {
-        this.#welcome = welcome;
+    const { platform, settings, followed } = config;
+    const lanes = lanesFor(grant, config.lanes);
+    this.#client = new MemberCaller(
+      { members: this.members, lanes, platform, settings },
+      {
+        dial: (endpoint) => this.#dial(endpoint),
+        onWelcome: (welcome) => {
+          this.#welcome = welcome;
+        },
       },
-    };
-    this.#posts = new PostCaller(this.#options);
-    const { followed } = config;
-    if (followed !== undefined)
-      this.#replicas = new ReplicaRouter(followed, this.#options, origin.region, (ring) =>
-        this.#openLink(ring),
-      );
+    );
+    this.#replicas = followed && new ReplicaRouter(followed, this.#client, origin.region);
   }
 
   async call<Method extends LinkMethod>(
@@ -125,7 +114,7 @@ export class Upstream implements Caller {
     const { request: authorized, review } = this.gate.admit(request as LinkRequest);
     options = { ...options, traceparent: options.traceparent ?? this.origin.traceparent };
     if (this.#replicas !== undefined && (isRange(authorized) || authorized.method === "txn")) {
-      const { timeoutMilliseconds = this.#options.timeoutMilliseconds } = options;
+      const { timeoutMilliseconds = this.#client.timeoutMilliseconds } = options;
       const deadline = this.platform.now() + timeoutMilliseconds;
       const near = await this.#replicas.read(authorized, options, this.#demandedCluster);
       if (near !== undefined) {
@@ -141,7 +130,7 @@ export class Upstream implements Caller {
       // Authorization doesn't change the method.
       const answered = isRange(authorized)
         ? await this.#read(authorized, options)
-        : await this.#posts.call(authorized as LinkRequestOf<Method>, options);
+        : await this.#client.call(authorized as LinkRequestOf<Method>, options);
       response = answered as LinkResponseOf<Method>;
     } finally {
       this.#checkCluster();
@@ -162,55 +151,36 @@ export class Upstream implements Caller {
     const { hedges } = this.#config;
     const { members } = this;
     if (hedges === undefined || members.count < 2 || this.#hedgesLeft === 0)
-      return this.#posts.call(request, options);
-    const { signal, timeoutMilliseconds = this.#options.timeoutMilliseconds } = options;
+      return this.#client.call(request, options);
+    const { signal, timeoutMilliseconds = this.#client.timeoutMilliseconds } = options;
     const deadline = this.platform.now() + timeoutMilliseconds;
     const rest = (): number => Math.max(1, deadline - this.platform.now());
-    const [asked, next] = [members.current, members.at(1)];
+    const locating = members.locate?.(timeoutMilliseconds);
+    if (locating !== undefined) await locating;
+    const asked = members.current;
+    const next = members.at(1);
+    const how = { traceparent: options.traceparent, requireLeader: true };
     try {
-      const { response, losses } = await hedges.read({
+      const { response: reply, losses } = await hedges.read({
         signal,
-        milliseconds: timeoutMilliseconds / members.count,
-        first: (aborter) => this.#askOnce(request, asked, { timeoutMilliseconds, signal, aborter }),
+        milliseconds: rest() / members.count,
+        first: (aborter) =>
+          this.#client.send(asked, request, { ...how, timeoutMilliseconds, signal, aborter }),
         second: (aborter) => {
           this.#hedgesLeft -= 1;
-          return this.#askOnce(request, next, {
-            timeoutMilliseconds: rest(),
-            signal: aborter.signal,
-          });
+          const bounds = { timeoutMilliseconds: rest(), signal: aborter.signal };
+          return this.#client.send(next, request, { ...how, ...bounds });
         },
       });
       if (losses >= LIMITS.hedgeLossesMax) members.leave(asked);
-      if (response.welcome !== undefined) heard(this.#options, response.welcome);
-      return response.response;
+      if (reply.welcome !== undefined) heard(this.#client.options, reply.welcome);
+      return reply.response;
     } catch (error) {
-      const { status } = error as RpcError;
-      const isTransient = ["canceled", "deadlineExceeded", "unavailable"].includes(status);
-      if (!isTransient || isOverloaded(error) || signal?.aborted === true) throw error;
-      members.leave(asked, error);
-      return this.#posts.call(request, { ...options, timeoutMilliseconds: rest() });
+      if (signal?.aborted === true || isOverloaded(error)) throw error;
+      if (isEndpointFailure(error)) members.leave(asked, error);
+      else if (!mayRepeat(error)) throw error;
+      return this.#client.call(request, { ...options, timeoutMilliseconds: rest() });
     }
-  }
-
-  /** Sends one attempt to one member. */
-  async #askOnce(
-    request: Range,
-    member: Member,
-    how: Pick<PostOptions, "timeoutMilliseconds" | "signal" | "aborter">,
-  ): Promise<{ response: LinkResponseOf<"range">; welcome: LinkWelcome | undefined }> {
-    const { role, token } = this.#options;
-    let welcome: LinkWelcome | undefined;
-    const options = {
-      ...how,
-      traceparent: this.origin.traceparent,
-      greeting: { role, token },
-      requireLeader: true,
-      write: false,
-      heard: (greeting: LinkWelcome) => {
-        welcome = greeting;
-      },
-    };
-    return { response: await postCall(member, { request }, options), welcome };
   }
 
   /**
@@ -241,17 +211,8 @@ export class Upstream implements Caller {
       },
     });
     if (near !== undefined) return near;
-    this.#link ??= this.#openLink(this.#config.members);
+    this.#link ??= this.#client.openLink(this.#config.members);
     return this.#link.watch(create, listener, this.origin.traceparent);
-  }
-
-  /** Returns a link whose dials count against this request's limit. */
-  #openLink(ring: Ring): LinkCaller {
-    return new LinkCaller({
-      ...this.#options,
-      endpoints: new Endpoints(ring),
-      dial: (to) => this.#dial(to),
-    });
   }
 
   /** Backs off while no member responds, so that one request's dials can outlast an outage. */

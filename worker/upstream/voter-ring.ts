@@ -7,58 +7,47 @@
  *
  * An isolate prefers the voter nearest to its callers. The leadership follows the writes from there
  * (`leader-placement.ts`). An HTTP request says where it is from. Calls of `openStore` and of bindings
- * don't, so now and then they probe all voters, and prefer the one that responds first.
+ * don't, so they rely on the probes of `nearest-ring.ts`.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { Endpoint } from "../../shared/sdk/client/platform.ts";
+import type { Aborter } from "../../shared/sdk/client/aborter.ts";
+import { endpointsOf } from "../../shared/sdk/client/endpoints.ts";
+import { runtimeTimer, type Endpoint } from "../../shared/sdk/client/platform.ts";
 import { isBusyAt } from "../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../cluster/voter-control.ts";
 import type { VoterList } from "../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
-import { withDeadline } from "../cluster/timers.ts";
 import { distance } from "../settings/location.ts";
-import { memberOver, type Member, type Members, type RpcCall } from "./members.ts";
+import { memberOver, type Member, type RpcCall } from "./members.ts";
+import { NearestRing } from "./nearest-ring.ts";
 import { RegionalRoute } from "./regional-route.ts";
 import { isRelayFailure, VoterRoute } from "./voter-route.ts";
-
-/** How long after a failure an isolate returns to its nearest voter. */
-const RETURN_MILLISECONDS = 60_000;
 
 /** The least time between two lookups by one isolate. */
 const LOOKUP_PAUSE_MILLISECONDS = 1000;
 
-/** The calls between two probes. Probes start early, because many isolates are short-lived. */
-const PROBE_CALLS = { first: 2, growth: 4, max: 1024 };
-
-/** How much sooner than the current voter another one must respond. Less than this may be jitter. */
-const PROBE_MARGIN_MILLISECONDS = 20;
-
-export class VoterRing implements Members {
+export class VoterRing extends NearestRing {
   /** It changes when a named store is created again. */
   objects: StoreObjects;
+  /** The voters' numbers, in the order of the ring's members. */
   #numbers: readonly number[] = [];
-  #members: readonly Member[] = [];
   readonly #routes = new Map<number, VoterRoute>();
   readonly #regional: RegionalRoute | undefined;
   /** The numbers as the header has them. */
   #listed = "";
   /** The voters' regions, as the header has them. */
   #regions = "";
-  /** The nearest voter: to the last origin if their regions are known, or else by a probe. */
-  #nearest: { readonly origin?: string; readonly position: number } | undefined;
-  /** The calls without an origin, and their number at the next probe. */
-  #calls = 0;
-  #probeAt = PROBE_CALLS.first;
-  #failedAt = Number.NEGATIVE_INFINITY;
-  #position = 0;
+  /** The last origin of a request, and the position in `#numbers` of the voter nearest to it. */
+  #nearest: { readonly origin: string; readonly position: number } | undefined;
   /** Voters that have failed since the last lookup. */
   #failures = 0;
   #lookedUpAt = Number.NEGATIVE_INFINITY;
 
   /** With `isDirect` it uses no regional relay. */
   constructor(objects: StoreObjects, { isDirect = false } = {}) {
+    super(runtimeTimer);
     this.objects = objects;
     this.#regional = isDirect ? undefined : new RegionalRoute(() => this.objects);
     this.#use(Array.from({ length: objects.settings.voters }, (_, number) => number));
@@ -68,28 +57,15 @@ export class VoterRing implements Members {
     return this.#numbers;
   }
 
-  get count(): number {
-    return this.#numbers.length;
-  }
-
-  get current(): Member {
-    return this.at(0);
-  }
-
-  at(offset: number): Member {
-    return this.#members[(this.#position + offset) % this.count] as Member;
-  }
-
   /** Returns the number of the voter that `at` returns. */
   numberAt(offset: number): number {
-    return this.#numbers[(this.#position + offset) % this.count] as number;
+    return this.#numbers[this.positionAt(offset)] as number;
   }
 
-  leave(failed: Endpoint, error?: unknown): void {
+  override leave(failed: Endpoint, error?: unknown): void {
     if (failed.name !== this.current.name || isRelayFailure(error)) return;
     this.#failures += 1;
-    this.#failedAt = Date.now();
-    this.#position = (this.#position + 1) % this.count;
+    super.leave(failed, error);
   }
 
   learn(roster: Roster): void {
@@ -99,42 +75,29 @@ export class VoterRing implements Members {
 
   /** Turns to the voter nearest to a caller's region, unless a voter has failed lately. */
   approach(origin: string | undefined): void {
-    if (origin === undefined || Date.now() - this.#failedAt < RETURN_MILLISECONDS) return;
+    if (origin === undefined) return;
     if (this.#nearest?.origin !== origin) {
       const distances = this.#regions.split(",").map((region) => distance(origin, region));
       const least = Math.min(...distances);
       if (least === Number.POSITIVE_INFINITY) return;
       this.#nearest = { origin, position: distances.indexOf(least) };
     }
-    this.#position = this.#nearest.position;
+    this.prefer(this.#nearest.position);
   }
 
   /** Like `approach`, before a call whose origin is unknown. The call doesn't wait for a probe. */
-  seekNearest(): void {
+  override seekNearest(): void {
+    if (this.#nearest !== undefined) return this.prefer(this.#nearest.position);
     // Without regions the ring is still a guess.
-    if (this.count < 2 || this.#regions === "") return;
-    if (Date.now() - this.#failedAt < RETURN_MILLISECONDS) return;
-    this.#position = this.#nearest?.position ?? this.#position;
-    this.#calls += 1;
-    if (this.#calls < this.#probeAt || this.#nearest?.origin !== undefined) return;
-    this.#probeAt = Math.min(this.#calls * PROBE_CALLS.growth, this.#calls + PROBE_CALLS.max);
-    // A probe that fails, or that ends with its request, changes nothing.
-    this.#probe().catch(() => undefined);
+    if (this.#regions !== "") super.seekNearest();
   }
 
-  async #probe(): Promise<void> {
-    const [numbers, { objects }] = [this.#numbers, this];
-    const ask = async (position: number): Promise<number> => {
-      await objects.call(objects.voter(numbers[position] as number), { kind: "roster" });
-      return position;
-    };
-    const current = ask(this.#position);
-    const others = [...numbers.keys()].filter((each) => each !== this.#position).map(ask);
-    const first = await Promise.any([current, ...others]);
-    const position = await withDeadline(current, PROBE_MARGIN_MILLISECONDS).catch(() => first);
-    if (this.#numbers === numbers && this.#nearest?.origin === undefined) {
-      this.#nearest = { position };
-    }
+  /** A voter finds a leader only when a call needs one, so a probe can ask no more than a response. */
+  protected async probe(member: Member, aborter: Aborter): Promise<void> {
+    const offset = endpointsOf(this).indexOf(member);
+    if (offset === -1) throw new Error("the voters have changed");
+    const voter = this.objects.voter(this.numberAt(offset));
+    await aborter.race(this.objects.call(voter, { kind: "roster" }));
   }
 
   /**
@@ -166,7 +129,7 @@ export class VoterRing implements Members {
 
   async #fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
     if (this.#failures >= this.count) await this.#lookUp();
-    let number = this.#numbers.includes(asked) ? asked : this.#numbers[this.#position];
+    let number: number | undefined = this.#numbers.includes(asked) ? asked : this.numberAt(0);
     const refusals = new Map<number, string>();
     while (number !== undefined) {
       const response = await this.#routeTo(number).fetch(path, init);
@@ -174,7 +137,6 @@ export class VoterRing implements Members {
       const listed = response.status === 101 ? null : response.headers.get(VOTERS_HEADER);
       if (listed !== null) this.#heard([listed, response.headers.get(REGIONS_HEADER) ?? ""]);
       if (response.status !== MISDIRECTED) return response;
-      if (this.#numbers.includes(number)) this.#failedAt = Date.now();
       refusals.set(number, (JSON.parse(await response.text()) as { title: string }).title);
       number = this.#skip(refusals);
     }
@@ -190,9 +152,9 @@ export class VoterRing implements Members {
   /** Moves to the next voter that has not refused, and returns its number. */
   #skip(refusals: ReadonlyMap<number, string>): number | undefined {
     for (let tried = 0; tried < this.count; tried += 1) {
-      const number = this.#numbers[this.#position] as number;
+      const number = this.numberAt(0);
       if (!refusals.has(number)) return number;
-      this.#position = (this.#position + 1) % this.count;
+      super.leave(this.current);
     }
     return undefined;
   }
@@ -206,21 +168,17 @@ export class VoterRing implements Members {
   }
 
   #use(numbers: readonly number[], regions = ""): void {
-    const current = this.#numbers[this.#position] ?? 0;
-    if (numbers.join() !== this.#listed || regions !== this.#regions) {
-      this.#nearest = undefined;
-      [this.#calls, this.#probeAt] = [0, PROBE_CALLS.first];
-    }
+    if (numbers.join() !== this.#listed || regions !== this.#regions) this.#nearest = undefined;
     this.#numbers = numbers;
     this.#listed = numbers.join();
     this.#regions = regions;
-    this.#members = numbers.map((number) =>
+    const members = numbers.map((number) =>
       memberOver(
         voterName(this.objects.cluster, number),
         (path, init) => this.fetch(number, path, init),
         (call) => this.link(number, call),
       ),
     );
-    this.#position = Math.max(0, numbers.indexOf(current));
+    this.setMembers(members);
   }
 }

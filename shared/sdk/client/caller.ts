@@ -137,6 +137,17 @@ export function mayRepeat(error: unknown): error is RpcError {
 }
 
 /**
+ * Whether the next attempt should go to another endpoint. It is the one rule for that, on every
+ * transport. A member that reports a new leader is healthy, and an overloaded object's callers would
+ * only overload the next one.
+ */
+export function isEndpointFailure(error: unknown): boolean {
+  const { status, code } = Object(error) as Partial<RpcError>;
+  if (code === "leaderChanged" || code === "timeoutDueToLeaderFail") return false;
+  return (status === "unavailable" || status === "deadlineExceeded") && !isOverloaded(error);
+}
+
+/**
  * Whether the error comes from an overloaded Durable Object. Cloudflare's runtime marks those, and its
  * documentation asks that they not be retried.
  */

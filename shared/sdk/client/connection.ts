@@ -1,7 +1,7 @@
 /**
  * The client's connection state, derived from its calls and watches. An open WebSocket that stays
- * silent is probed with a `status` request, and closed if that gets no response. Only the next call
- * or an open watch reconnects.
+ * silent is probed, and closed if that gets no response. Only the next call or an open watch
+ * reconnects.
  */
 export class Connection {
   /** Whether a member is reachable. It is "idle" before the first call. */

@@ -11,6 +11,16 @@ export interface Ring<Each extends Endpoint = Endpoint> {
   at(offset: number): Each;
   /** Fails over to the next endpoint, unless another call has already left `failed`, or `error` is not its fault. */
   leave(failed: Endpoint, error?: unknown): void;
+  /**
+   * Called before each use of `current`, on a ring that looks for its nearest endpoint. If it returns
+   * a promise, the caller waits for it. That takes at most half of the caller's time, and never rejects.
+   */
+  locate?(timeoutMilliseconds: number): Promise<void> | undefined;
+}
+
+/** Returns all endpoints of a ring, from the one at `offset` on. */
+export function endpointsOf<Each extends Endpoint>(ring: Ring<Each>, offset = 0): Each[] {
+  return Array.from({ length: ring.count }, (_, position) => ring.at(offset + position));
 }
 
 export class FixedRing<Each extends Endpoint> implements Ring<Each> {

@@ -16,18 +16,17 @@ import type {
 } from "../../wire/link.ts";
 import { CONNECT_TIMEOUT, backoff, callWithRetries } from "./attempts.ts";
 import type { Attempt } from "./attempts.ts";
-import { closedError, isOverloaded } from "./caller.ts";
+import { closedError, isEndpointFailure, isOverloaded } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
 import { LinkConnection } from "./link-connection.ts";
-import type { Greeting, Schedule } from "./link-connection.ts";
 import { withToken } from "./token.ts";
-import type { Token } from "./token.ts";
+import type { Greeting, Token } from "./token.ts";
 import { within } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
-import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
+import type { ClientPlatform, Endpoint, Schedule, SocketLike } from "./platform.ts";
 import { brokenError } from "./link-post.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
@@ -37,7 +36,7 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   /** The default timeout of a call. */
   readonly timeoutMilliseconds: number;
   readonly lanes: Lanes;
-  /** Sets a link's recurring timer, for a host that must know of all timers. */
+  /** Sets a link's recurring timers, for a host that must know of all timers. */
   readonly schedule?: Schedule;
   /** Replaces `Endpoint.dial`, for a host that limits its dials. */
   dial?(endpoint: Endpoint): Promise<SocketLike>;
@@ -107,7 +106,8 @@ export class LinkCaller implements Caller {
       return await connection.call(attempts.request, { ...how(), identity });
     } catch (error) {
       const { status, code } = error as Partial<RpcError>;
-      if (status === "unavailable") this.#leave(connection);
+      // A timeout may be the call's own fault. The connection finds out whether its member responds.
+      if (status === "unavailable" && isEndpointFailure(error)) this.#leave(connection, error);
       if (code === "writeForgotten") {
         // The applied index from the handshake is as old as the connection, so fetch a newer one.
         const newest = await connection.call({ method: "status" }, how());
@@ -134,7 +134,7 @@ export class LinkCaller implements Caller {
       {
         ...listener,
         end: (error) => {
-          this.#leave(connection);
+          this.#leave(connection, error);
           listener.end(error);
         },
       },
@@ -155,14 +155,14 @@ export class LinkCaller implements Caller {
   }
 
   /** Retires a connection that failed, so that the next call tries another endpoint. */
-  #leave(connection: LinkConnection): void {
+  #leave(connection: LinkConnection, error?: unknown): void {
     if (this.#open !== connection) return;
     this.#open = undefined;
     this.#connection = undefined;
     const { endpoints } = this.#options;
     // A relay has no member ID. Its end says nothing about the endpoint.
     if (connection.welcome?.memberId === 0n) endpoints.become("disconnected");
-    else endpoints.leave(connection.endpoint);
+    else endpoints.leave(connection.endpoint, error);
     connection.retire();
     this.#draining.add(connection);
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
@@ -170,7 +170,7 @@ export class LinkCaller implements Caller {
 
   #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
-    if (this.#open?.closed) this.#leave(this.#open);
+    if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
     this.#connection ??= this.#dial().catch((error: unknown) => {
       this.#connection = undefined;
       throw error;
@@ -185,15 +185,19 @@ export class LinkCaller implements Caller {
   /** Tries each endpoint once, starting with the current one. */
   async #dial(): Promise<LinkConnection> {
     const { endpoints, platform, role, token, schedule, fallback } = this.#options;
+    const { ring } = endpoints;
     const reasons: string[] = [];
-    for (let attempt = 0; attempt < endpoints.ring.count; attempt += 1) {
-      const endpoint = endpoints.ring.current;
+    const locating = ring.locate?.(this.timeoutMilliseconds);
+    if (locating) await locating;
+    for (let attempt = 0; attempt < ring.count; attempt += 1) {
+      const endpoint = ring.current;
       try {
         const connection = await withToken(token, this.timeoutMilliseconds, async (presented) => {
           const completed = this.#handshakes.completed();
           if (completed) return completed;
           const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
-          const latest = new LinkConnection(endpoint, socket, { role, token: presented }, schedule);
+          const greeting = { role, token: presented };
+          const latest = new LinkConnection(endpoint, socket, greeting, { ring, schedule });
           if (this.closed) latest.close();
           return this.#handshakes.race(latest);
         });

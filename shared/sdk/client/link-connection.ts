@@ -2,6 +2,9 @@
  * The client side of one WebSocket connection: pipelined calls, batched per microtask, and watch
  * streams. It does not reconnect; `LinkCaller` does. When it closes, writes that were sent fail
  * with outcome `unknown`, and all other calls with outcome `none`.
+ *
+ * A `FailureDetector` closes it within seconds if its member has failed and there is another. The idle
+ * checks here are slower, and find a connection that a proxy or a change of networks has dropped.
  */
 import { RpcError } from "../../api/errors.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -13,10 +16,8 @@ import type {
   LinkCallFrame,
   LinkReplyFrame,
   LinkRequest,
-  LinkRole,
   WatchCreate,
   LinkWelcome,
-  PresentedToken,
 } from "../../wire/link.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
 import {
@@ -29,16 +30,17 @@ import {
   withOutcome,
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
-import { limit } from "./platform.ts";
-import type { Endpoint, SocketLike } from "./platform.ts";
+import type { Ring } from "./endpoints.ts";
+import { FailureDetector, type MonitoredLink } from "./failure-detector.ts";
+import { limit, runtimeTimer } from "./platform.ts";
+import type { Endpoint, Schedule, SocketLike } from "./platform.ts";
+import type { Greeting } from "./token.ts";
 
-export interface Greeting {
-  readonly role: LinkRole;
-  readonly token: PresentedToken;
+interface ConnectionOptions {
+  /** The endpoints that could take over from this one. */
+  readonly ring?: Ring;
+  readonly schedule?: Schedule | undefined;
 }
-
-/** Runs a callback after a delay. Returns a function that cancels it. */
-export type Schedule = (milliseconds: number, run: () => void) => () => void;
 
 interface Pending {
   readonly write: boolean;
@@ -51,6 +53,8 @@ interface Pending {
 
 /** The idle check at which a probe is sent. The first check may come right after a response. */
 const PROBE_AT = 2;
+/** The share of a probe's time after which it is overdue. */
+const OVERDUE_SHARE = 0.2;
 
 export class LinkConnection {
   readonly endpoint: Endpoint;
@@ -68,17 +72,25 @@ export class LinkConnection {
   #batchCalls: Pending[] = [];
   #closed: RpcError | undefined;
   #retired = false;
-  #schedule: Schedule = (milliseconds, run) => limit({ milliseconds }, run);
+  readonly #ring: Ring | undefined;
+  readonly #schedule: Schedule;
+  #detector: FailureDetector | undefined;
   #cancelIdleCheck = (): void => undefined;
   /** Idle checks since the last message from the member. */
   #idleChecks = 0;
   /** How long a probe waits for its response. */
   #probeMilliseconds: number = LIMITS.clientSilentMilliseconds;
 
-  constructor(endpoint: Endpoint, socket: SocketLike, greeting: Greeting, schedule?: Schedule) {
+  constructor(
+    endpoint: Endpoint,
+    socket: SocketLike,
+    greeting: Greeting,
+    options: ConnectionOptions = {},
+  ) {
     this.endpoint = endpoint;
     this.#socket = socket;
-    if (schedule) this.#schedule = schedule;
+    this.#ring = options.ring;
+    this.#schedule = options.schedule ?? runtimeTimer;
     let off = limit({ milliseconds: LIMITS.clientConnectMilliseconds }, () => {
       // A network this slow needs longer for a probe too.
       this.#probeMilliseconds = LIMITS.clientSilenceMilliseconds;
@@ -98,6 +110,11 @@ export class LinkConnection {
 
   get closed(): boolean {
     return this.#closed !== undefined || this.#retired;
+  }
+
+  /** Whether a probe is overdue, so that new calls are better off on a new connection. */
+  get isStalled(): boolean {
+    return this.#idleChecks > PROBE_AT;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -138,6 +155,7 @@ export class LinkConnection {
       this.#calls.set(id, pending);
       this.#batchCalls.push(pending);
       this.#queueBytes(frame);
+      this.#detector?.sent();
     });
   }
 
@@ -159,6 +177,7 @@ export class LinkConnection {
     this.#streams.set(stream, listener);
     this.#queue({ kind: "watchOpen", stream, requireLeader: true, traceparent });
     this.#queue({ kind: "watchCreate", stream, create });
+    this.#detector?.sent();
     return {
       close: () => {
         if (!this.#streams.delete(stream)) return;
@@ -205,6 +224,7 @@ export class LinkConnection {
   #receive(data: unknown): void {
     if (this.#closed) return;
     this.#idleChecks = 0;
+    this.#detector?.received();
     if (data === LINK_PONG) return;
     let frames: readonly LinkReplyFrame[];
     try {
@@ -221,6 +241,7 @@ export class LinkConnection {
       case "welcome":
         this.welcome = frame;
         this.#welcomed();
+        this.#monitor(frame);
         this.#checkIdle(LIMITS.clientSilenceMilliseconds);
         return;
       case "result":
@@ -256,9 +277,23 @@ export class LinkConnection {
     this.#fail(expired ? new RpcError("unavailable", error.message) : error);
   }
 
+  #monitor(welcome: LinkWelcome): void {
+    if (!this.#ring) return;
+    const link: MonitoredLink = {
+      endpoint: this.endpoint,
+      ring: this.#ring,
+      schedule: this.#schedule,
+      hasCalls: () => this.#calls.size > 0,
+      hasWatches: () => this.#streams.size > 0,
+      ping: () => this.#ping(),
+      failed: () => this.#failAsSilent(),
+    };
+    this.#detector ??= FailureDetector.of(link, welcome);
+  }
+
   /**
-   * Schedules the next idle check. A silent member is probed once, and then the connection is
-   * closed.
+   * Schedules the next idle check. A silent member is probed once. The next check finds the probe
+   * overdue, and the one after it closes the connection.
    */
   #checkIdle(milliseconds: number): void {
     this.#cancelIdleCheck();
@@ -267,17 +302,32 @@ export class LinkConnection {
       if (this.#idleChecks < PROBE_AT) {
         this.#checkIdle(LIMITS.clientSilenceMilliseconds);
       } else if (this.#idleChecks === PROBE_AT) {
-        this.#checkIdle(this.#probeMilliseconds);
+        this.#checkIdle(this.#probeMilliseconds * OVERDUE_SHARE);
         // Only a call shows that the member itself responds, but it wakes one that hibernates.
         const isIdle = milliseconds > 0 && this.#calls.size === 0;
-        if (isIdle && this.welcome?.respondsToPings) return this.#socket.send(LINK_PING);
-        const timeoutMilliseconds = LIMITS.clientSilenceMilliseconds;
-        const how = { timeoutMilliseconds, requireLeader: false };
-        this.call({ method: "status" }, how).catch(() => undefined);
+        if (isIdle) this.#ping();
+        else this.#requestStatus();
+      } else if (this.#idleChecks === PROBE_AT + 1) {
+        this.#checkIdle(this.#probeMilliseconds * (1 - OVERDUE_SHARE));
       } else {
-        this.#fail(new RpcError("unavailable", `${this.endpoint.name} stopped responding`));
+        this.#failAsSilent();
       }
     });
+  }
+
+  #ping(): void {
+    if (this.welcome?.respondsToPings) this.#socket.send(LINK_PING);
+    else this.#requestStatus();
+  }
+
+  #requestStatus(): void {
+    const how = { timeoutMilliseconds: LIMITS.clientSilenceMilliseconds, requireLeader: false };
+    // Any message from the member counts, so the response isn't needed.
+    this.call({ method: "status" }, how).catch(() => undefined);
+  }
+
+  #failAsSilent(): void {
+    this.#fail(new RpcError("unavailable", `${this.endpoint.name} stopped responding`));
   }
 
   #queue(frame: LinkCallFrame): void {
@@ -315,6 +365,7 @@ export class LinkConnection {
     if (this.#closed) return;
     this.#closed = error;
     this.#cancelIdleCheck();
+    this.#detector?.stop();
     this.#welcomed(error);
     for (const [id, call] of this.#calls) {
       this.#settle(id);

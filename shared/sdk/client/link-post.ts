@@ -6,6 +6,7 @@ import { RpcError } from "../../api/errors.ts";
 import type { Outcome, StatusName } from "../../api/errors.ts";
 import { textOf } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { isOriginUnreached, isRefusedAsOverloaded } from "../../base/cloudflare-errors.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { encodeCallFrame, joinFrames } from "../../wire/link-codec.ts";
 import { LINK_VERSION } from "../../wire/link.ts";
@@ -26,10 +27,9 @@ import {
   deadlineError,
   errorOf,
   decodeReplies,
-  isOverloaded,
   withOutcome,
 } from "./caller.ts";
-import type { Greeting } from "./link-connection.ts";
+import type { Greeting } from "./token.ts";
 import { limit } from "./platform.ts";
 import type { Endpoint, ResponseLike } from "./platform.ts";
 
@@ -122,7 +122,7 @@ export async function postedReplies(endpoint: string, response: ResponseLike): P
   const { status } = response;
   const body = new Uint8Array(await response.arrayBuffer());
   if (status === 200) return body;
-  throw new ResponseError(endpoint, status, body, mayHaveArrived(status) ? "unknown" : "none");
+  throw new ResponseError(endpoint, status, body, outcomeAfter(status));
 }
 
 async function post(
@@ -161,19 +161,13 @@ export function brokenError(cause: unknown, write: boolean): RpcError {
   return new RpcError("unavailable", messageOf(cause), { outcome, cause });
 }
 
-/**
- * A 4xx rejects the POST before any of its calls runs. Cloudflare returns 521, 522, 523, 525 and
- * 526 when it could not connect to the origin. After any other 5xx the request may have arrived.
- */
-function mayHaveArrived(status: number): boolean {
-  return status >= 500 && ![521, 522, 523, 525, 526].includes(status);
+/** Returns the outcome of a write whose POST got this status. A 4xx rejects it before any of its calls runs. */
+export function outcomeAfter(status: number): Outcome {
+  return status < 500 || isOriginUnreached(status) ? "none" : "unknown";
 }
 
-/**
- * Node reports a refused connection, and Cloudflare a call that an overloaded object's queue has refused.
- * After any other error the request may have arrived: an object that was reset counts as overloaded too.
- */
+/** After a refusal by an overloaded object, or a refused connection on Node, the request hasn't arrived. */
 function neverSent(cause: unknown): boolean {
-  if (isOverloaded(cause)) return messageOf(cause).includes("Durable Object is overloaded");
+  if (isRefusedAsOverloaded(cause)) return true;
   return [cause, Object(cause).cause].some((each) => Object(each).code === "ECONNREFUSED");
 }

@@ -45,6 +45,8 @@ export type FetchLike = (
 export interface Endpoint {
   /** It tells the endpoint from the others of its ring. An endpoint at a URL has that as its name. */
   readonly name: string;
+  /** Whether it is a Durable Object that hibernates while it is idle. */
+  readonly isServerless?: boolean;
   /**
    * Sends a batch of frames, and returns the replies. A transport that can't abort ignores `aborter`.
    * `request` is the batch's only call, for an endpoint that routes by it.
@@ -53,9 +55,12 @@ export interface Endpoint {
     batch: Bytes,
     how: { headers: Record<string, string>; aborter: Aborter; request?: LinkRequest | undefined },
   ): Promise<Bytes>;
-  /** Opens a WebSocket to the link. */
-  dial(): SocketLike | Promise<SocketLike>;
+  /** Opens a WebSocket to the link. With `signal` it sets no timeout of its own. */
+  dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
 }
+
+/** Runs a callback after a delay. Returns a function that cancels it. */
+export type Schedule = (milliseconds: number, run: () => void) => () => void;
 
 /** The parts of the runtime that the option `platform` can override. */
 export interface ClientPlatform {
@@ -95,7 +100,10 @@ function monotonicClock(): () => number {
   return () => {
     const nextMonotonic = performance.now();
     const nextWall = Date.now();
-    total += Math.max(0, nextMonotonic - monotonic, nextWall - wall);
+    const elapsed = Math.max(0, nextMonotonic - monotonic);
+    // The wall clock steps by whole milliseconds. Counting each step would make a busy client's time run fast.
+    const isWallAhead = nextWall - wall > elapsed + 1;
+    total += isWallAhead ? nextWall - wall : elapsed;
     monotonic = nextMonotonic;
     wall = nextWall;
     return total;
@@ -133,6 +141,17 @@ export function defaultPlatform(): ClientPlatform {
   };
 }
 
+/** Resolves once the socket is open, and rejects if it fails before that. */
+export function whenOpen(socket: SocketLike): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const failed = (): void => reject(new Error("the WebSocket did not open"));
+    socket.addEventListener("error", failed);
+    socket.addEventListener("close", failed);
+    if (socket.readyState === 1) resolve();
+    else socket.addEventListener("open", () => resolve());
+  });
+}
+
 /** Resolves after the delay, or as soon as the signal aborts. */
 export function pause(milliseconds: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
@@ -158,10 +177,14 @@ export function limit(
     ended(aborted);
   };
   const abort = (): void => end(true);
-  // A Worker's tests call a real store, and a retry must not wait for them to advance fake timers.
-  const cancel = (isWorkerd() ? realTimer : timer)(milliseconds, () => end(false));
+  const cancel = runtimeTimer(milliseconds, () => end(false));
   signal?.addEventListener("abort", abort, { once: true });
   return off;
+}
+
+/** The default `Schedule`. A Worker's tests call a real store, so there it ignores their fake timers. */
+export function runtimeTimer(milliseconds: number, run: () => void): () => void {
+  return (isWorkerd() ? realTimer : timer)(milliseconds, run);
 }
 
 /** Runs `run` once after the delay. The returned function cancels it. */

@@ -17,15 +17,14 @@ import type {
 } from "../../wire/link.ts";
 import { callWithRetries } from "./attempts.ts";
 import type { Attempt, Attempts, Bounds } from "./attempts.ts";
-import { closedError, isOverloaded } from "./caller.ts";
+import { closedError, isEndpointFailure } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
-import type { Greeting } from "./link-connection.ts";
 import { EventLink } from "./link-events.ts";
 import { postCall, postFrames } from "./link-post.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
-import { withToken } from "./token.ts";
+import { withToken, type Greeting } from "./token.ts";
 
 export class PostCaller implements Caller {
   readonly timeoutMilliseconds: number;
@@ -55,6 +54,8 @@ export class PostCaller implements Caller {
     let reasons: string[] = [];
     return async (attempts, bounds, attempt) => {
       if (this.closed) throw closedError();
+      const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
+      if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;
       const turns = count - ((attempt - 1) % count);
       try {
@@ -63,9 +64,9 @@ export class PostCaller implements Caller {
           this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
         );
       } catch (error) {
+        if (!isEndpointFailure(error)) throw error;
         const { status, message, outcome, code } = error as RpcError;
         const late = status === "deadlineExceeded";
-        if ((!late && status !== "unavailable") || isOverloaded(error)) throw error;
         endpoints.leave(endpoint, error);
         reasons = [...reasons, `${endpoint.name}: ${message}`].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.

@@ -1,10 +1,16 @@
 /** The token that a client presents to members or to an edge, and its refresh. */
 import { RpcError } from "../../api/errors.ts";
 import { textOf } from "../../base/bytes.ts";
-import type { PresentedToken } from "../../wire/link.ts";
+import type { LinkRole, PresentedToken } from "../../wire/link.ts";
 import { invalid, textFrom } from "./arguments.ts";
 import { within } from "./platform.ts";
 import type { ResponseLike } from "./platform.ts";
+
+/** Who opens a link, as its hello says. */
+export interface Greeting {
+  readonly role: LinkRole;
+  readonly token: PresentedToken;
+}
 
 /**
  * A secret, a token, or a function that returns one. The function is called for each connection and

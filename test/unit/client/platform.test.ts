@@ -1,6 +1,6 @@
-/** `within`, the client's bounded wait. */
-import { expect, test } from "vitest";
-import { within } from "../../../shared/sdk/client/platform.ts";
+/** The client's bounded wait and its clock. */
+import { expect, onTestFinished, test, vi } from "vitest";
+import { defaultPlatform, within } from "../../../shared/sdk/client/platform.ts";
 
 test("a wait fails at its timeout, and when its signal aborts", async () => {
   const late = (aborted: boolean): Error => new Error(aborted ? "given up" : "late");
@@ -13,4 +13,19 @@ test("a wait fails at its timeout, and when its signal aborts", async () => {
   await expect(within(Promise.resolve(1), { milliseconds: 5 }, late)).resolves.toBe(1);
   const failing = Promise.reject(new Error("no"));
   await expect(within(failing, { milliseconds: 5 }, late)).rejects.toThrow("no");
+});
+
+test("the clock keeps its pace however often it is read, and counts the machine's sleep", () => {
+  let monotonic = 0;
+  let slept = 0;
+  vi.spyOn(performance, "now").mockImplementation(() => monotonic);
+  vi.spyOn(Date, "now").mockImplementation(() => Math.floor(monotonic) + slept);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const platform = defaultPlatform();
+  for (; monotonic < 100; monotonic += 0.125) platform.now();
+  expect(platform.now()).toBe(100);
+  slept = 60_000;
+  expect(platform.now()).toBe(60_100);
+  slept = 0;
+  expect(platform.now()).toBe(60_100);
 });

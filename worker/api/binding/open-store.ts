@@ -8,11 +8,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { checkOptions } from "../../../shared/sdk/client/arguments.ts";
 import { rootStore } from "../../../shared/sdk/client/connect.ts";
 import type { ConnectOptions } from "../../../shared/sdk/client/connect.ts";
-import { SessionMark } from "../../../shared/sdk/client/consistency.ts";
-import { Endpoints } from "../../../shared/sdk/client/endpoints.ts";
-import { LeaseKeeper } from "../../../shared/sdk/client/lease.ts";
 import type { Attempt } from "../../../shared/sdk/client/attempts.ts";
-import { PostCaller } from "../../../shared/sdk/client/post-caller.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { CallOptions } from "../../../shared/sdk/client/caller.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
@@ -28,7 +24,7 @@ import { storeConfig } from "../../upstream/store-config.ts";
 import { ClientReads } from "../../upstream/client-reads.ts";
 import { type EdgeConfig, jurisdictionOf } from "../../upstream/edge-config.ts";
 import { ownRegion } from "../../upstream/own-region.ts";
-import type { CallerOptions } from "../../../shared/sdk/client/link-caller.ts";
+import { MemberCaller, type ClientOptions } from "../../upstream/member-caller.ts";
 
 /** What `openStore` needs of a Worker's `env`. It also reads the optional `QUORATE_*` variables there. */
 export type StoreEnv =
@@ -75,23 +71,10 @@ export function openStore(env: StoreEnv, options: OpenStoreOptions = {}): Store<
   const bindings = checkedEnv(env);
   // A client that was opened once per module must outlive a store that is deleted and created again.
   const config = storeConfig(bindings, options.store, { isPinned: false });
-  const { platform } = config;
-  // All clients share which member is current, but each has its own connection state and listeners.
-  const endpoints = new Endpoints(config.members);
-  endpoints.storeName = options.store;
-  const callerOptions = {
-    endpoints,
-    lanes: config.lanes,
-    platform,
-    role: "client",
-    token: config.settings.credentials,
-    timeoutMilliseconds: options.timeoutMilliseconds ?? config.settings.timeoutMilliseconds,
-  } as const;
+  const client = { storeName: options.store, timeoutMilliseconds: options.timeoutMilliseconds };
   const functions = (): EdgeFunctions | undefined => EdgeFunctions.of(config, options.functions);
-  const caller = new NearestCaller(callerOptions, { config, env: bindings, functions });
-  const session = new SessionMark(endpoints);
-  const core = { ...callerOptions, caller, leases: new LeaseKeeper(caller, platform), session };
-  return rootStore(core, options);
+  const caller = new NearestCaller(client, { config, env: bindings, functions });
+  return rootStore(caller.core(), options);
 }
 
 export function checkedEnv(env: StoreEnv): EdgeEnv {
@@ -116,13 +99,11 @@ interface Surroundings {
 }
 
 /** A call of `openStore` doesn't say where it is from, so probes find the nearest voter and replica. */
-class NearestCaller extends PostCaller {
-  readonly #endpoints: Endpoints;
+class NearestCaller extends MemberCaller {
   readonly #around: Surroundings;
 
-  constructor(options: CallerOptions, around: Surroundings) {
-    super(options);
-    this.#endpoints = options.endpoints;
+  constructor(options: ClientOptions, around: Surroundings) {
+    super(around.config, options);
     this.#around = around;
   }
 
@@ -150,6 +131,7 @@ class NearestCaller extends PostCaller {
     options: CallOptions,
   ): Promise<LinkResponseOf<Method>> {
     const { config, env } = this.#around;
+    const { endpoints } = this.options;
     const { timeoutMilliseconds = this.timeoutMilliseconds } = options;
     const deadline = config.platform.now() + timeoutMilliseconds;
     const rest = () => ({
@@ -158,10 +140,10 @@ class NearestCaller extends PostCaller {
     });
     const region = await ownRegion(jurisdictionOf(config)).find(env, timeoutMilliseconds / 4);
     const reads = region === undefined ? undefined : new ClientReads(config, region);
-    const near = await reads?.read(request as LinkRequest, rest(), this.#endpoints.clusterId);
+    const near = await reads?.read(request as LinkRequest, rest(), endpoints.clusterId);
     if (near === undefined) return super.call(request, rest());
-    this.#endpoints.clusterId = near.served.clusterId;
-    this.#endpoints.become("connected");
+    endpoints.clusterId = near.served.clusterId;
+    endpoints.become("connected");
     const response: unknown = near.response;
     return response as LinkResponseOf<Method>;
   }

@@ -14,12 +14,10 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { batchParts, type BatchPart } from "../../../shared/peer/link/batch-parts.ts";
-import { limit } from "../../../shared/sdk/client/platform.ts";
 import type { SocketLike } from "../../../shared/sdk/client/platform.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import {
   beginsWithFailure,
-  encodeCallFrame,
   encodeReplyFrame,
   joinBatches,
   joinFrames,
@@ -34,7 +32,8 @@ import { LinkGuard, byeOf } from "../../auth/link-guard.ts";
 import { LinkReads, readPosted } from "./link-reads.ts";
 import { LinkSyncs } from "./link-syncs.ts";
 import { readPostedBatch } from "./posted-batch.ts";
-import { startsWithUnavailable, isPeerUnavailable } from "../../upstream/peer-unavailable.ts";
+import { leaveIfUnavailable } from "./member-failure.ts";
+import { UpstreamSocket } from "./upstream-socket.ts";
 import { acceptIdle, respondToKeepAlive } from "../leases/hub-renewals.ts";
 import { HttpError } from "../../http/problem.ts";
 import { paceRefusal } from "../../http/refusals.ts";
@@ -46,8 +45,6 @@ import {
   wantsSocket,
 } from "../../http/upgrade.ts";
 import { Outflow, type Carrier } from "../outflow.ts";
-import { withMember } from "../../upstream/failover.ts";
-import type { Member } from "../../upstream/members.ts";
 
 /**
  * Silence on a link after which the edge sends a frame: twice within the 60 seconds after which common
@@ -93,7 +90,7 @@ export async function proxyLink(exchange: Exchange): Promise<Response> {
   const isUnchanged = replies.length + runs.length === 0 && review === undefined;
   if (response.status !== 200 || (isUnchanged && !isShort)) return passOn(response);
   const answered = new Uint8Array(await response.arrayBuffer());
-  if (isPeerUnavailable(answered)) exchange.config.members.leave(member);
+  leaveIfUnavailable(exchange.config.members, member, answered);
   // A client that gets a `bye` takes none of its calls to have had an effect.
   const ran = beginsWithFailure(answered)
     ? []
@@ -128,11 +125,7 @@ class LinkRelay {
   /** Serializes the client's batches, since checking its token is asynchronous. */
   #arrived: Promise<void> = Promise.resolve();
   #arrivedBytes = 0;
-  /** The upstream socket, once it is open. */
-  #peer: SocketLike | undefined;
-  /** Batches that arrived while the upstream socket was connecting. */
-  #waiting: Bytes[] = [];
-  #waitingBytes = 0;
+  readonly #upstream: UpstreamSocket;
   readonly #outflow: Outflow;
   readonly #syncs: LinkSyncs;
   /** Undefined if the store has no replicas. */
@@ -148,6 +141,11 @@ class LinkRelay {
     this.#syncs = new LinkSyncs(this.#outflow.reader, (batch) => client.send(batch));
     const { config, upstream } = exchange;
     this.#reads = config.followed && new LinkReads(config, upstream.origin.region);
+    this.#upstream = new UpstreamSocket(config.members, {
+      batch: (batch) => this.#fromPeer(batch),
+      pong: () => client.send(LINK_PONG),
+      end: (code, reason) => this.#end(code, reason),
+    });
   }
 
   get #ended(): boolean {
@@ -164,58 +162,7 @@ class LinkRelay {
     this.#client.addEventListener("message", ({ data }) => this.#fromClient(data));
     this.#client.addEventListener("close", () => this.#end(1000, ""));
     this.#client.addEventListener("error", () => this.#end(1011, ""));
-    void this.#dial();
-  }
-
-  /** Connects upstream. Nothing has been sent yet, so it is safe to try every member. */
-  async #dial(): Promise<void> {
-    const { members } = this.#exchange.config;
-    try {
-      // Each attempt has a timeout of its own.
-      await withMember(members, Infinity, async (member) => this.#ended || this.#join(member));
-    } catch {
-      this.#end(1013, "no member can be reached: try again");
-    }
-  }
-
-  /** Resolves once the member's socket is open. */
-  async #join(member: Member): Promise<void> {
-    const peer = await member.dial();
-    peer.binaryType = "arraybuffer";
-    peer.addEventListener("message", ({ data }) => {
-      if (data === LINK_PONG && !this.#ended) this.#client.send(data);
-      if (!(data instanceof ArrayBuffer)) return;
-      const batch = new Uint8Array(data);
-      if (startsWithUnavailable(batch)) this.#exchange.config.members.leave(member);
-      this.#fromPeer(batch);
-    });
-    return new Promise((resolve, reject) => {
-      const off = limit({ milliseconds: LIMITS.clientConnectMilliseconds }, () => {
-        reject(new Error("timed out"));
-        peer.close();
-      });
-      const opened = (): void => {
-        off();
-        resolve();
-        this.#opened(peer);
-      };
-      const broke = (code = 1012, reason = "the link to the member broke"): void => {
-        off();
-        reject(new Error(reason));
-        if (this.#peer === peer) this.#end(code, reason);
-      };
-      if (peer.readyState === 1) opened();
-      else peer.addEventListener("open", opened);
-      peer.addEventListener("close", ({ code, reason }) => broke(code, reason));
-      peer.addEventListener("error", () => broke());
-    });
-  }
-
-  #opened(peer: SocketLike): void {
-    if (this.#ended) return peer.close();
-    this.#peer = peer;
-    for (const batch of this.#waiting) peer.send(batch);
-    this.#waiting = [];
+    void this.#upstream.open();
   }
 
   #fromPeer(batch: Bytes): void {
@@ -249,7 +196,7 @@ class LinkRelay {
   }
 
   async #handle(data: unknown): Promise<void> {
-    if (data === LINK_PING && this.#guard.greeted) return this.#peer?.send(data);
+    if (data === LINK_PING && this.#guard.greeted) return this.#upstream.ping();
     if (!(data instanceof ArrayBuffer)) throw new WireError("frames are binary messages");
     const batch = new Uint8Array(data);
     if (batch.length > LIMITS.frameBytesMax) throw new WireError("the batch is too large");
@@ -267,7 +214,7 @@ class LinkRelay {
     let frames = this.#syncs.heard(part.frames);
     if (!this.#guard.greeted) {
       const [first, ...rest] = frames;
-      this.#toPeer(joinFrames([encodeCallFrame(await this.#guard.greet(first))]));
+      this.#upstream.send([await this.#guard.greet(first)]);
       this.#outflow.expireWith(this.#guard);
       frames = rest;
     }
@@ -287,7 +234,7 @@ class LinkRelay {
       if (frame.kind !== "call") return true;
       const reading = reads.read(frame)?.then((response) => {
         if (this.#ended) return;
-        if (response === undefined) return this.#toPeer(joinFrames([encodeCallFrame(frame)]));
+        if (response === undefined) return this.#upstream.send([frame]);
         this.#fromPeer(joinFrames([encodeReplyFrame({ kind: "result", id: frame.id, response })]));
       });
       return reading === undefined;
@@ -322,12 +269,12 @@ class LinkRelay {
     const isRenewal = (frame: LinkCallFrame): boolean =>
       hubbed && frame.kind === "call" && frame.request.method === "leaseKeepAlive";
     const others = frames.filter((frame) => !isRenewal(frame));
-    if (others.length > 0) this.#toPeer(joinFrames(others.map(encodeCallFrame)));
+    if (others.length > 0) this.#upstream.send(others);
     for (const frame of frames) {
       if (!hubbed || frame.kind !== "call" || frame.request.method !== "leaseKeepAlive") continue;
       void respondToKeepAlive(this.#exchange, frame.id, frame.request.ids).then((reply) => {
         if (this.#ended) return;
-        if (reply === undefined) this.#toPeer(joinFrames([encodeCallFrame(frame)]));
+        if (reply === undefined) this.#upstream.send([frame]);
         else this.#toClient(joinFrames([encodeReplyFrame(reply)]));
       });
     }
@@ -345,31 +292,15 @@ class LinkRelay {
     this.#syncs.sent(batch.length);
   }
 
-  #toPeer(batch: Bytes): void {
-    const peer = this.#peer;
-    if (peer !== undefined) {
-      peer.send(batch);
-      // A client's socket can't be paused, and this buffer uses the shared memory of the isolate.
-      const unsent = peer.bufferedAmount ?? 0;
-      if (unsent > LIMITS.edgeReaderBytesMax) this.#end(1013, "sends faster than its member reads");
-      return;
-    }
-    this.#waiting.push(batch);
-    this.#waitingBytes += batch.length;
-    if (this.#waitingBytes > LIMITS.frameBytesMax)
-      this.#end(1013, "too much before the link opened");
-  }
-
   #end(code: number, reason: string): void {
     if (this.#ended) return;
     this.#outflow.close();
     this.#guard.close();
     this.#reads?.close();
-    this.#waiting = [];
     // 1005 and 1006 mean that no code was received; they must not be sent.
     const sendable =
       code === 1000 || (code >= 1001 && code <= 1013 && code !== 1005 && code !== 1006);
     this.#client.close(sendable ? code : 1012, reason.slice(0, 40));
-    this.#peer?.close(1000, "");
+    this.#upstream.close();
   }
 }

@@ -12,8 +12,6 @@
 import { parseStoreCluster } from "../../../shared/api/stores.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { rootStore } from "../../../shared/sdk/client/connect.ts";
-import { RemoteCore } from "../../../shared/sdk/client/core.ts";
-import { Endpoints } from "../../../shared/sdk/client/endpoints.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";
 import { planTick, work } from "../../../shared/sdk/client/functions/run-jobs.ts";
 import { get } from "../../../shared/sdk/client/operations.ts";
@@ -21,6 +19,7 @@ import { JobError } from "../../../shared/sdk/client/recipes/job.ts";
 import { formatTime, parseJobName } from "../../../shared/sdk/client/recipes/job-layout.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
+import { MemberCaller } from "../../upstream/member-caller.ts";
 import { followerConfig } from "../../upstream/store-config.ts";
 import { Role, type RoleParts } from "../role.ts";
 import type { CheckRequest, QueueState } from "./job-checks.ts";
@@ -105,13 +104,9 @@ export class JobRunnerRole extends Role {
   }
 
   #connect(transport: "socket" | "post"): Store<string> {
-    const { members, platform, settings } = this.#config;
-    const endpoints = new Endpoints(members);
-    endpoints.storeName = this.#storeName;
-    const { credentials, timeoutMilliseconds } = settings;
-    const [token, user, password] = typeof credentials === "string" ? [credentials] : credentials;
-    const how = { endpoints, platform, transport, timeoutMilliseconds };
-    return rootStore(new RemoteCore({ token, user, password }, how), {});
+    const client = new MemberCaller(this.#config, { storeName: this.#storeName });
+    const caller = transport === "socket" ? client.openLink() : client;
+    return rootStore(client.core(caller), {});
   }
 }
 

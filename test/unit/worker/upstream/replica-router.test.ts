@@ -1,12 +1,11 @@
 /** How long a watch waits for an unresponsive replica before it goes to the members. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Endpoints, endpointsAt } from "../../../../shared/sdk/client/endpoints.ts";
 import { defaultPlatform } from "../../../../shared/sdk/client/platform.ts";
-import { LinkCaller } from "../../../../shared/sdk/client/link-caller.ts";
-import { WriteLanes } from "../../../../shared/sdk/client/write-lanes.ts";
 import { watchRequest } from "../../../support/clients/watch-request.ts";
 import { FollowedRanges, rangeOf } from "../../../../worker/upstream/followed.ts";
 import { ReplicaRouter } from "../../../../worker/upstream/replica-router.ts";
+import { configOf } from "../../../../worker/upstream/edge-config.ts";
+import { MemberCaller } from "../../../../worker/upstream/member-caller.ts";
 
 beforeEach(() => {
   vi.useFakeTimers();
@@ -28,20 +27,8 @@ test("a replica that can't be reached in time is skipped for a while, and the me
     shard: 0,
     stubOf: () => ({ fetch, linkGroup: async () => undefined }),
   });
-  const options = {
-    platform,
-    role: "edge",
-    token: "",
-    endpoints: endpointsAt("http://unused", platform),
-    lanes: new WriteLanes((count) => platform.randomBytes(count)),
-    timeoutMilliseconds: 5000,
-  } as const;
-  const way = new ReplicaRouter(
-    followed,
-    options,
-    "weur",
-    (ring) => new LinkCaller({ ...options, endpoints: new Endpoints(ring) }),
-  );
+  const client = new MemberCaller({ ...configOf({ QUORATE_PEERS: "http://unused" }), platform });
+  const way = new ReplicaRouter(followed, client, "weur");
   const answers: unknown[] = [];
   const watch = async (): Promise<void> => {
     const create = watchRequest({ ...rangeOf("a/"), startRevision: 0 });

@@ -80,7 +80,7 @@ class FakeSocket implements SocketLike {
   readyState = 0;
   binaryType = "blob";
   closed: number | undefined;
-  readonly #listeners = new Map<string, (event: object) => void>();
+  readonly #listeners = new Map<string, ((event: object) => void)[]>();
 
   accept(): void {}
 
@@ -91,11 +91,12 @@ class FakeSocket implements SocketLike {
   }
 
   addEventListener(type: string, listener: (event: never) => void): void {
-    this.#listeners.set(type, listener as (event: object) => void);
+    const earlier = this.#listeners.get(type) ?? [];
+    this.#listeners.set(type, [...earlier, listener as (event: object) => void]);
   }
 
   emit(type: "open" | "close" | "error", event: object = {}): void {
-    this.#listeners.get(type)?.(event);
+    for (const listener of this.#listeners.get(type) ?? []) listener(event);
   }
 }
 
@@ -131,6 +132,7 @@ test.each(["close", "error"] as const)(
     await vi.advanceTimersByTimeAsync(LIMITS.clientConnectMilliseconds);
     const [slow, next] = peers;
     next?.emit("open");
+    await vi.advanceTimersByTimeAsync(0);
     slow?.emit(event, { code: 1006 });
     expect([slow?.closed, next?.closed, client.closed]).toEqual([1005, undefined, undefined]);
     next?.emit("close", { code: 1001 });

@@ -1,0 +1,32 @@
+/**
+ * Recognizes the errors of Cloudflare's runtime and network. Most have no code, only a message, so
+ * this is the one file that knows their texts.
+ */
+import { messageOf } from "./message-of.ts";
+
+/**
+ * Whether the error comes from an overloaded Durable Object. The runtime marks those, and its
+ * documentation asks that they not be retried.
+ */
+export function isOverloaded(error: unknown): boolean {
+  const { overloaded, cause } = Object(error) as { overloaded?: unknown; cause?: unknown };
+  return overloaded === true || (cause !== undefined && isOverloaded(cause));
+}
+
+/**
+ * Whether an overloaded object's queue has refused the call, which then had no effect. An object
+ * that was reset in the middle of a call counts as overloaded too, with another message.
+ */
+export function isRefusedAsOverloaded(error: unknown): boolean {
+  return isOverloaded(error) && messageOf(error).includes("Durable Object is overloaded");
+}
+
+/** When an origin is down, a Worker's `fetch` doesn't throw. It gets one of these statuses from Cloudflare. */
+export function isOriginFailure(status: number): boolean {
+  return (status >= 520 && status <= 526) || status === 530;
+}
+
+/** Whether the status says that Cloudflare could not connect to the origin, so that no request has arrived. */
+export function isOriginUnreached(status: number): boolean {
+  return [521, 522, 523, 525, 526].includes(status);
+}

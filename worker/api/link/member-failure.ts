@@ -1,0 +1,30 @@
+/**
+ * Detects members that respond but can't serve, because they are partitioned or shutting down.
+ * Their client will retry at the edge, which must have failed over to another member by then.
+ */
+import type { Bytes } from "../../../shared/base/bytes.ts";
+import { errorOf, isEndpointFailure } from "../../../shared/sdk/client/caller.ts";
+import { WireError } from "../../../shared/wire/cbor.ts";
+import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
+import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
+import type { Member, Members } from "../../upstream/members.ts";
+
+/** Fails over from a member that reports being unavailable in this batch. */
+export function leaveIfUnavailable(members: Members, member: Member, batch: Bytes): void {
+  for (const frame of knownFrames(batch)) {
+    // The client has chosen the timeout, so a missed deadline says nothing about the member.
+    if (!("failure" in frame) || frame.failure.status !== "unavailable") continue;
+    const error = errorOf(frame.failure);
+    if (isEndpointFailure(error)) return members.leave(member, error);
+  }
+}
+
+/** Decodes a member's batch. One that this version can't decode is left to the client. */
+export function knownFrames(batch: Bytes): readonly LinkReplyFrame[] {
+  try {
+    return decodeReplyBatch(batch);
+  } catch (error) {
+    if (error instanceof WireError) return [];
+    throw error;
+  }
+}

@@ -1,0 +1,182 @@
+/**
+ * The member's side of a client's link through the edge: one WebSocket, to the nearest member that
+ * accepts it. It never reconnects. When it ends the client connects again, and repeats what was in flight.
+ *
+ * The client sees only the edge, so it can't tell a silent member from its own slow network. The edge
+ * can, and runs the client's `FailureDetector` for it.
+ */
+import type { Bytes } from "../../../shared/base/bytes.ts";
+import { LIMITS } from "../../../shared/base/limits.ts";
+import {
+  FailureDetector,
+  type MonitoredLink,
+} from "../../../shared/sdk/client/failure-detector.ts";
+import { runtimeTimer, whenOpen, type SocketLike } from "../../../shared/sdk/client/platform.ts";
+import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
+import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";
+import { withDeadline } from "../../cluster/timers.ts";
+import { withMember } from "../../upstream/failover.ts";
+import type { Member, Members } from "../../upstream/members.ts";
+import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
+
+/** WebSocket close codes (IANA's registry), after which the client connects again. */
+const SERVICE_RESTART = 1012;
+const TRY_AGAIN_LATER = 1013;
+
+/** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
+const DETOUR_CHECK_MILLISECONDS = 5000;
+
+export interface UpstreamListener {
+  batch(batch: Bytes): void;
+  /** The member has responded to the client's ping. */
+  pong(): void;
+  /** The link can't go on. The listener closes both sides. */
+  end(code: number, reason: string): void;
+}
+
+export class UpstreamSocket {
+  readonly #members: Members;
+  readonly #listener: UpstreamListener;
+  /** The socket, once it is open. Until then batches wait. */
+  #socket: SocketLike | undefined;
+  #waiting: Bytes[] = [];
+  #waitingBytes = 0;
+  #isClosed = false;
+  #isFirstBatch = true;
+  #detector: FailureDetector | undefined;
+  /** The detector's pings in flight, whose pongs the client doesn't get. */
+  #ownPings = 0;
+  /** Responses pass undecoded, so a call counts as in flight until the next ping. */
+  #hasCalledSincePing = false;
+  #hasWatched = false;
+  #cancelDetourCheck = (): void => undefined;
+
+  constructor(members: Members, listener: UpstreamListener) {
+    this.#members = members;
+    this.#listener = listener;
+  }
+
+  /** Connects. Nothing has been sent yet, so it is safe to try every member. */
+  async open(): Promise<void> {
+    try {
+      // Each attempt has a timeout of its own.
+      await withMember(this.#members, Infinity, (member) => this.#dial(member));
+    } catch {
+      this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
+    }
+  }
+
+  send(frames: readonly LinkCallFrame[]): void {
+    this.#hasCalledSincePing ||= frames.some(({ kind }) => kind === "call");
+    this.#hasWatched ||= frames.some(({ kind }) => kind === "watchCreate");
+    this.#detector?.sent();
+    const batch = joinFrames(frames.map(encodeCallFrame));
+    if (this.#socket === undefined) return this.#hold(batch);
+    this.#socket.send(batch);
+    // A client's socket can't be paused, and this buffer uses the shared memory of the isolate.
+    if ((this.#socket.bufferedAmount ?? 0) > LIMITS.edgeReaderBytesMax) {
+      this.#listener.end(TRY_AGAIN_LATER, "sends faster than its member reads");
+    }
+  }
+
+  ping(): void {
+    this.#socket?.send(LINK_PING);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#waiting = [];
+    this.#detector?.stop();
+    this.#cancelDetourCheck();
+    this.#socket?.close(1000, "");
+  }
+
+  #hold(batch: Bytes): void {
+    this.#waiting.push(batch);
+    this.#waitingBytes += batch.length;
+    if (this.#waitingBytes > LIMITS.frameBytesMax) {
+      this.#listener.end(TRY_AGAIN_LATER, "too much before the link opened");
+    }
+  }
+
+  /** Resolves once the member's socket is open. */
+  async #dial(member: Member): Promise<void> {
+    if (this.#isClosed) return;
+    const socket = await member.dial();
+    const broke = (code = SERVICE_RESTART, reason = "the link to the member broke"): void => {
+      if (this.#socket === socket) this.#listener.end(code, reason);
+    };
+    socket.binaryType = "arraybuffer";
+    socket.addEventListener("message", ({ data }) => this.#receive(member, data));
+    socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
+    socket.addEventListener("error", () => broke());
+    try {
+      await withDeadline(whenOpen(socket), LIMITS.clientConnectMilliseconds);
+    } catch (error) {
+      socket.close();
+      throw error;
+    }
+    if (this.#isClosed) return socket.close();
+    this.#socket = socket;
+    for (const batch of this.#waiting) socket.send(batch);
+    this.#waiting = [];
+    // A serverless store's ring follows each request's origin, so it says nothing about this socket.
+    if (this.#members.isOnDetour === true && member.isServerless !== true) {
+      this.#checkDetourAfter(DETOUR_CHECK_MILLISECONDS, member);
+    }
+  }
+
+  #receive(member: Member, data: unknown): void {
+    if (this.#isClosed) return;
+    this.#detector?.received();
+    if (data === LINK_PONG) {
+      if (this.#ownPings > 0) this.#ownPings -= 1;
+      else this.#listener.pong();
+    }
+    if (!(data instanceof ArrayBuffer)) return;
+    const batch = new Uint8Array(data);
+    if (this.#isFirstBatch) this.#monitor(member, batch);
+    this.#isFirstBatch = false;
+    // Looking at the first frame lets most batches pass undecoded.
+    if (beginsWithFailure(batch)) leaveIfUnavailable(this.#members, member, batch);
+    this.#listener.batch(batch);
+  }
+
+  #monitor(member: Member, firstBatch: Bytes): void {
+    const [welcome] = knownFrames(firstBatch);
+    // Node members up to 0.2.0 take no pings. Then only the client's idle checks watch the link.
+    if (welcome?.kind !== "welcome" || welcome.respondsToPings !== true) return;
+    const link: MonitoredLink = {
+      endpoint: member,
+      ring: this.#members,
+      schedule: runtimeTimer,
+      hasCalls: () => this.#hasCalledSincePing,
+      hasWatches: () => this.#hasWatched,
+      ping: () => {
+        this.#hasCalledSincePing = false;
+        this.#ownPings += 1;
+        this.ping();
+      },
+      failed: () => {
+        this.#members.leave(member);
+        this.#listener.end(SERVICE_RESTART, "the member stopped responding");
+      },
+    };
+    this.#detector = FailureDetector.of(link, welcome);
+    this.#detector?.sent();
+  }
+
+  /** A socket may live for days, so one that was opened on a detour ends with it. */
+  #checkDetourAfter(milliseconds: number, member: Member): void {
+    const members = this.#members;
+    this.#cancelDetourCheck = runtimeTimer(milliseconds, () => {
+      if (members.isOnDetour === true) {
+        // This socket may be the isolate's only request, and then no other probes the failed member.
+        void members.locate?.(0);
+        this.#checkDetourAfter(2 * milliseconds, member);
+      } else if (members.current.name !== member.name) {
+        this.#listener.end(SERVICE_RESTART, "a nearer member is back");
+      }
+    });
+  }
+}
