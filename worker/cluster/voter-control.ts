@@ -33,6 +33,11 @@ export interface MemberSeat extends Seat {
 export interface Confirmed {
   readonly index: number;
   readonly seats: readonly MemberSeat[];
+  /**
+   * Every member up to this index has had a lower number. A voter's stored roster may have missed a
+   * learner that came and went. Absent from a read-only voter, and from one of the release before.
+   */
+  readonly nextNumber?: number;
 }
 
 export type VoterStatus = { readonly roster: Roster | undefined } & (

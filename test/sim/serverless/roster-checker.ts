@@ -83,7 +83,9 @@ export class RosterChecker {
       const returns = ({ number }: Seat): boolean =>
         number < older.nextNumber && !older.seats.some((seat) => seat.number === number);
       this.#run.check(
-        older.index < newer.index && !newer.seats.some(returns),
+        older.index < newer.index &&
+          older.nextNumber <= newer.nextNumber &&
+          !newer.seats.some(returns),
         () => `the roster ${JSON.stringify(newer)} can't follow ${JSON.stringify(older)}`,
       );
     }

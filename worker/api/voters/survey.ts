@@ -96,11 +96,11 @@ async function statusAt(
   }
 }
 
-function updated(stored: Roster, { index, seats }: Confirmed): Roster {
+function updated(stored: Roster, { index, seats, nextNumber }: Confirmed): Roster {
   return {
     ...stored,
     index,
-    nextNumber: Math.max(stored.nextNumber, ...seats.map(({ number }) => number + 1)),
+    nextNumber: nextNumber ?? Math.max(stored.nextNumber, ...seats.map(({ number }) => number + 1)),
     seats: seats.map(({ number, region, isLearner }) => ({ number, region, isLearner })),
   };
 }

@@ -2,7 +2,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { MemberTable } from "../../../shared/peer/state/member-table.ts";
-import { voterName, type Roster, type Seat } from "../../cluster/roster.ts";
+import { voterName, WITNESSES, type Roster, type Seat } from "../../cluster/roster.ts";
 import type { Confirmed, ControlCall, VoterStatus } from "../../cluster/voter-control.ts";
 import { peerUrlOf, seatAt, voterId } from "../../cluster/voter-ids.ts";
 import type { PeerNode } from "../../host/peer-node.ts";
@@ -12,9 +12,13 @@ const CONFIRM_MILLISECONDS = 2000;
 /** Each further round needs another removal during a read, and operators remove one member at a time. */
 const CONFIRM_ROUNDS_MAX = 4;
 
-export async function statusOf(node: PeerNode, roster: Roster | undefined): Promise<VoterStatus> {
+export async function statusOf(
+  node: PeerNode,
+  cluster: string,
+  roster: Roster | undefined,
+): Promise<VoterStatus> {
   const { peer, backend } = node;
-  const confirmed = await confirmMembers(node).catch((error: unknown) => {
+  const confirmed = await confirmMembers(node, cluster).catch((error: unknown) => {
     if (error instanceof RpcError) return undefined;
     throw error;
   });
@@ -46,12 +50,12 @@ export async function statusOf(node: PeerNode, roster: Roster | undefined): Prom
  * 2. In the same turn, the member applies a change.
  * 3. This function continues, and would give the old members the index of the new ones.
  */
-async function confirmMembers(node: PeerNode): Promise<Confirmed> {
+async function confirmMembers(node: PeerNode, cluster: string): Promise<Confirmed> {
   const call = { ...OWN_CALL, timeoutMilliseconds: CONFIRM_MILLISECONDS };
   for (let round = 0; round < CONFIRM_ROUNDS_MAX; round += 1) {
-    const before = appliedMembers(node);
+    const before = appliedMembers(node, cluster);
     await node.peer.services.cluster.memberList({ linearizable: true }, call);
-    const after = appliedMembers(node);
+    const after = appliedMembers(node, cluster);
     const remaining = new Set(after.seats.map(({ number }) => number));
     if (before.seats.every(({ number }) => remaining.has(number))) return after;
   }
@@ -59,14 +63,27 @@ async function confirmMembers(node: PeerNode): Promise<Confirmed> {
 }
 
 /** Reads the members and their index at one moment. */
-function appliedMembers({ backend }: PeerNode): Confirmed {
+function appliedMembers({ backend }: PeerNode, cluster: string): Confirmed {
   const table = new MemberTable(backend);
   const seats = table.members.map(({ peerUrls: [url = ""], isLearner, name }) => ({
     ...seatAt(url),
     isLearner,
     hasStarted: name !== "",
   }));
-  return { index: backend.visibleIndex, seats: seats.toSorted((a, b) => a.number - b.number) };
+  return {
+    index: backend.visibleIndex,
+    seats: seats.toSorted((a, b) => a.number - b.number),
+    nextNumber: nextNumberOf(table, cluster),
+  };
+}
+
+/** Numbers are given out in order. Only those of witnesses are skipped. */
+function nextNumberOf(table: MemberTable, cluster: string): number {
+  const isUsed = (number: number): boolean =>
+    table.isOrWasMember(voterId(voterName(cluster, number)));
+  let next = table.members.length + table.removed.length + WITNESSES.length;
+  while (next > 0 && !isUsed(next - 1)) next -= 1;
+  return next;
 }
 
 /** The caller runs one change at a time, so that none is based on an outdated membership. */
@@ -76,7 +93,7 @@ export async function changeMembers(
   { change, expected }: ControlCall<"change">,
 ): Promise<void> {
   const { peer } = node;
-  const { seats } = await confirmMembers(node);
+  const { seats } = await confirmMembers(node, cluster);
   if (peer.raftStatus().role !== "leader") throw new Error("it is no longer the leader");
   if (fingerprint(seats) !== fingerprint(expected)) throw new Error("the members have changed");
   const { cluster: members, maintenance } = peer.services;

@@ -455,7 +455,7 @@ export class Voter {
 
   async #status(): Promise<VoterStatus> {
     try {
-      return await statusOf(await this.serving(), this.#record?.roster);
+      return await statusOf(await this.serving(), this.#address.cluster, this.#record?.roster);
     } catch (error) {
       const isEmpty = error instanceof HttpError && error.status === MISDIRECTED;
       const state = this.#state.kind === "lost" ? "lost" : isEmpty ? "empty" : "unreachable";

@@ -343,4 +343,14 @@ describe("a roster describes one moment of the log", () => {
     const step = voter.control({ kind: "change", change, expected: [FIRST] });
     await expect(step).rejects.toThrow("the members have changed");
   });
+
+  test("a number stays used although no voter has stored a roster with it", async () => {
+    const { voter, ring } = await loneVoter();
+    const add = { kind: "add", seat: LEARNER } as const;
+    const remove = { kind: "remove", seat: LEARNER } as const;
+    await voter.control({ kind: "change", change: add, expected: [FIRST] });
+    await voter.control({ kind: "change", change: remove, expected: [FIRST, LEARNER] });
+    const { steps, waiting } = await changeVoters(ring, { count: 2, replace: [], regions: [] });
+    expect(steps[0], waiting).toBe("added released/4 as a learner");
+  });
 });
