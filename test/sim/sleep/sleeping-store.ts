@@ -23,7 +23,10 @@ const MINUTE = 60_000;
 const REQUESTS_MILLISECONDS = 6 * MINUTE;
 /** Longer than the longest backoff of an alarm. */
 const SETTLE_MILLISECONDS = 70 * MINUTE;
-/** An election timeout is 2500 ms. A tied election takes a few ticks. */
+/**
+ * An election timeout is 2500 ms. This time covers an election with one split vote. Voters that tick in step
+ * may split their votes again, and then back off for longer, so each further election gets as much again.
+ */
 const RESPONSE_MILLISECONDS_MAX = 2000;
 /**
  * How late a key may expire: the skew twice, the leader's scan, a commit, and either the window of
@@ -99,10 +102,30 @@ class SleepingStore {
     if (watchers.some(({ revision }) => revision < newest)) world.fail("a watcher stayed behind");
     for (const watcher of watchers) watcher.close();
     await world.run(world.now + 10 * MINUTE);
+    if (!this.#hasFaults) await this.#readBeforeAlarm();
     if (objects.length > 1) await this.#writeDuringPartition();
     await this.#expectIdle();
     const restores = watchers.reduce((sum, each) => sum + each.restores, 0);
     return { ...counts, restores, expired: this.#keys.size };
+  }
+
+  /** A key expires while the store sleeps in memory. If the alarm is late, a read is the first to wake it. */
+  async #readBeforeAlarm(): Promise<void> {
+    const { world } = this;
+    const key = "ttl/last";
+    const range = wholeRange(utf8(key), EMPTY);
+    const putAndRead = async (serializable: boolean): Promise<void> => {
+      await this.#put(key, { ttlSeconds: MINUTE / 1000 });
+      await world.sleep(MINUTE + LATE_MILLISECONDS + 1);
+      const answer = await this.#request(({ services }) =>
+        services.kv.range(range, { serializable }, OWN_CALL),
+      );
+      if (answer?.kvs.length !== 0) world.fail(`${key} was read after its expiry`);
+    };
+    for (const serializable of [false, true]) {
+      void putAndRead(serializable);
+      await world.run(world.now + 10 * MINUTE);
+    }
   }
 
   /** The voter that misses this write has no reason to wake, so the others must catch it up. */
@@ -188,14 +211,22 @@ class SleepingStore {
   async #request<Answer>(run: (peer: Peer) => Promise<Answer>): Promise<Answer | undefined> {
     const { world } = this;
     const sent = world.now;
+    let elections = 0;
     try {
-      return await world.prng.pick(this.#platform.objects).request(run);
+      return await world.prng.pick(this.#platform.objects).request(async (peer) => {
+        const { term, role } = peer.raftStatus();
+        const decidedTerm = role === "candidate" ? term - 1 : term;
+        const answer = await run(peer);
+        elections = peer.raftStatus().term - decidedTerm;
+        return answer;
+      });
     } catch (error) {
       if (!this.#hasFaults) world.fail(`a request failed: ${String(error)}`);
       return undefined;
     } finally {
       const waited = world.now - sent;
-      const isSlow = !this.#hasFaults && waited > RESPONSE_MILLISECONDS_MAX;
+      const allowed = RESPONSE_MILLISECONDS_MAX * Math.max(1, elections - 1);
+      const isSlow = !this.#hasFaults && waited > allowed;
       if (isSlow) world.fail(`a request waited ${waited} ms`);
     }
   }
