@@ -1,35 +1,36 @@
 /** The Worker and its Durable Objects on a simulated platform, in each of their protocols. */
 import { expect, test } from "vitest";
-import type { Protocol } from "./command-line.ts";
-import { expectClean, total } from "./expect-clean.ts";
+import { PROTOCOLS, type Protocol } from "./command-line.ts";
+import { expectClean, freshRuns, total } from "./expect-clean.ts";
 
-/** Each protocol, its number of seeds, and the figures that show that the runs reach its steps. */
-const PROTOCOLS: readonly (readonly [Protocol, number, readonly string[]])[] = [
-  ["rosters", 8, ["changes", "losses"]],
-  ["controller", 8, ["creations", "forks", "deletions"]],
-  ["restore", 12, ["restores", "failedRestores"]],
-  ["functions", 4, ["failedCalls", "laterAttempts"]],
-  ["relays", 3, ["relayedCalls", "innerCalls", "laterParts"]],
-  [
-    "regions",
-    4,
-    [
-      "relayedEvents",
-      "relayedGets",
-      "groupedGets",
-      "trunkFeeds",
-      "watchesFromNow",
-      "compactedWatches",
-    ],
+const FRESH_SEEDS = 12;
+/** The rarest step is in about one run of four, so it is missing from this many batches only if it is gone. */
+const BATCHES_MAX = 5;
+
+/** The figures that show that the runs of each protocol reach its steps. */
+const FIGURES: Readonly<Record<Protocol, readonly string[]>> = {
+  rosters: ["changes", "losses"],
+  controller: ["creations", "forks", "deletions"],
+  restore: ["restores", "failedRestores"],
+  functions: ["failedCalls", "laterAttempts"],
+  relays: ["relayedCalls", "innerCalls", "laterParts"],
+  regions: [
+    "relayedEvents",
+    "relayedGets",
+    "groupedGets",
+    "trunkFeeds",
+    "watchesFromNow",
+    "compactedWatches",
   ],
-];
+};
 
-test.for(PROTOCOLS)("%s: the rules hold under faults", async ([serverless, length, figures]) => {
-  const runs = Array.from({ length }, (_, index) => ({ seed: index + 1, serverless }));
-  const results = await expectClean(runs);
-  for (const figure of [...figures, "acknowledged", "strikes"]) {
-    expect(total(results, figure), figure).toBeGreaterThan(0);
+test.for(PROTOCOLS)("%s: the rules hold under the faults of fresh seeds", async (serverless) => {
+  let unreached = [...FIGURES[serverless], "acknowledged", "strikes"];
+  for (let batch = 0; batch < BATCHES_MAX && unreached.length > 0; batch += 1) {
+    const results = await expectClean(freshRuns(FRESH_SEEDS, () => ({ serverless })));
+    unreached = unreached.filter((figure) => total(results, figure) === 0);
   }
+  expect(unreached).toEqual([]);
 });
 
 test("a seed gives the same trace in any thread, and after other runs", async () => {

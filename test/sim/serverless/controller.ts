@@ -11,6 +11,8 @@ import { parseStoreCluster, storeCluster, storePath } from "../../../shared/api/
 import type { StoreOptions, StorePage } from "../../../shared/api/stores.ts";
 import type { Entry } from "../../../shared/sdk/client/values.ts";
 import type { StoreEntry } from "../../../worker/cluster/store-entry.ts";
+import { DELAY_MILLISECONDS_MAX, type Aim } from "./faults.ts";
+import type { Call } from "./platform.ts";
 import type { Run, Scenario } from "./run.ts";
 import type { SimObject } from "./sim-object.ts";
 import { storedController, storedRestore, storedVoter } from "./stored.ts";
@@ -65,7 +67,8 @@ class NamedStores {
     run.platform.onCommit = (object) => this.#committed(object);
     // Faults of every kind of call at once would leave no store time to be created.
     const favored = run.prng.pick(["control quota", "control publish", "link"]);
-    run.faults.isFavored = ({ from, label }) => label === favored && /^~\w+$/.test(from.name);
+    run.faults.isFavored = ({ from, label }) => label === favored && isController(from.name);
+    run.faults.aimAt = lateControllerCall;
   }
 
   async play(): Promise<void> {
@@ -269,6 +272,21 @@ class NamedStores {
       await this.#run.succeed("PUT", storePath(`more${next}`), { tenant: TENANT }, statuses);
     }
   }
+}
+
+function isController(name: string): boolean {
+  return /^~\w+$/.test(name);
+}
+
+/** A call arrives after its controller's next instance has set other quotas, or has deleted the store. */
+function lateControllerCall({ from, label }: Call): Aim | undefined {
+  const late = {
+    kind: "late request of a crashed caller",
+    milliseconds: DELAY_MILLISECONDS_MAX,
+  } as const;
+  if (from.name === `~${SOURCE}`) return { ...late, probability: 0.15 };
+  const enlists = isController(from.name) && label === "control publish";
+  return enlists ? { ...late, probability: 0.1 } : undefined;
 }
 
 function textOf(entries: readonly Entry<string>[]): string {

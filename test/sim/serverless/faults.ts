@@ -1,6 +1,7 @@
 /**
  * The faults of the simulated platform. Most strike at a call, so every step of a protocol is as likely
  * to be hit as any other, however short it is. Each run draws its own rates and a subset of the faults.
+ * A rule that only a rare coincidence would test gets an `Aim` from its scenario.
  */
 import type { Prng } from "../../../shared/base/prng.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
@@ -20,7 +21,15 @@ const CALL_FAULTS = [
   "outage of the callee",
 ] as const;
 
-type CallFault = (typeof CALL_FAULTS)[number];
+type CallFault = (typeof CALL_FAULTS)[number] | "late request of a crashed caller";
+
+/** A fault that a scenario wants at a certain call, whichever faults the run has drawn. */
+export interface Aim {
+  readonly kind: CallFault;
+  readonly probability: number;
+  /** The delay of a late or lost message, at most `DELAY_MILLISECONDS_MAX`. */
+  readonly milliseconds: number;
+}
 
 /** Longer than every deadline of a control call, so that a caller has moved on when its call arrives. */
 export const DELAY_MILLISECONDS_MAX = 25_000;
@@ -35,6 +44,7 @@ export class Faults {
   isActive = false;
   /** A scenario names the few calls on which its rules depend, and more of those are hit. */
   isFavored: (call: Call) => boolean = () => false;
+  aimAt: (call: Call) => Aim | undefined = () => undefined;
   readonly #world: World;
   readonly #prng: Prng;
   readonly #only: ReadonlySet<number> | undefined;
@@ -76,16 +86,14 @@ export class Faults {
   }
 
   fateOf(call: Call): Fate {
-    const { from, to, label } = call;
+    const { from, to } = call;
     const prng = this.#prng;
     const world = this.#world;
     const leg = () => ({ milliseconds: prng.between(1, this.#latencyMax) });
     const fate = { request: leg(), response: leg() };
-    const kind = prng.pick(this.#kinds);
-    const isData = !label.includes(" ") || label === "fetch link";
-    const rate = this.isFavored(call) ? FAVORED_RATE : this.#rate * (isData ? DATA_CALL_SHARE : 1);
-    if (!this.strike(`${kind}: ${from.name} > ${to.name} ${label}`, rate)) return fate;
-    const milliseconds = prng.below(prng.pick([500, 5000, DELAY_MILLISECONDS_MAX]));
+    const fault = this.#faultAt(call);
+    if (fault === undefined) return fate;
+    const { kind, milliseconds } = fault;
     // It is before, during or after the flush of what the call writes.
     const soon = (run: () => void) => () =>
       void world.schedule(prng.below(2 * this.#flushMax), run);
@@ -93,6 +101,7 @@ export class Faults {
       "lost request": { request: { milliseconds, isLost: true } },
       "lost response": { response: { milliseconds, isLost: true } },
       "late request": { request: { milliseconds } },
+      "late request of a crashed caller": { request: { milliseconds } },
       "late response": { response: { milliseconds } },
       "crash of the callee": { arrived: soon(() => to.crash()) },
       "crash of the caller": {
@@ -110,8 +119,22 @@ export class Faults {
       },
     };
     // Its call is in flight, or just answered, and may arrive after its successor's.
-    if (kind === "crash of the caller")
+    if (kind === "crash of the caller" || kind === "late request of a crashed caller") {
       world.schedule(prng.below(this.#latencyMax), () => from.kill());
+    }
     return { ...fate, ...fates[kind] };
+  }
+
+  #faultAt(call: Call): Omit<Aim, "probability"> | undefined {
+    const { from, to, label } = call;
+    const prng = this.#prng;
+    const where = `${from.name} > ${to.name} ${label}`;
+    const aim = this.aimAt(call);
+    if (aim !== undefined && this.strike(`${aim.kind}: ${where}`, aim.probability)) return aim;
+    const kind = prng.pick(this.#kinds);
+    const isData = !label.includes(" ") || label === "fetch link";
+    const rate = this.isFavored(call) ? FAVORED_RATE : this.#rate * (isData ? DATA_CALL_SHARE : 1);
+    if (!this.strike(`${kind}: ${where}`, rate)) return undefined;
+    return { kind, milliseconds: prng.below(prng.pick([500, 5000, DELAY_MILLISECONDS_MAX])) };
   }
 }

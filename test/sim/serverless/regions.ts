@@ -132,6 +132,12 @@ async function play(run: Run): Promise<void> {
   ]);
   await catchUp();
 
+  // Watchers of the same events share a catch-up, although each starts at another revision.
+  const oldest = Math.max(1, ...history.compactions);
+  for (const member of members.slice(members.length / 2)) {
+    member.watchAllFrom(prng.between(oldest, history.revision));
+  }
+
   // Without faults, the whole crowd comes back at once. The first relay and the trunk follow a voter, and
   // one more socket is the history's.
   if (prng.chance(0.5)) await compact(history.revision);

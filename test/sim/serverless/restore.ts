@@ -33,6 +33,10 @@ async function play(run: Run): Promise<void> {
   const isRunning = (): boolean => faults.isActive && !isOver;
   const hasWriter = prng.chance(0.4);
   faults.isFavored = ({ label }) => label === "fetch prepare" || label === "fetch outcome";
+  // One voter prepares late or never, while the others already ask for the outcome.
+  const kind = prng.pick(["lost request", "late request"] as const);
+  faults.aimAt = ({ label }) =>
+    label === "fetch prepare" ? { kind, probability: 0.3, milliseconds: 500 } : undefined;
   checkPrepared(run);
 
   async function restore(): Promise<void> {

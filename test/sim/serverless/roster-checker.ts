@@ -1,5 +1,6 @@
 /** Checks the rules of rosters and witnesses (`worker/cluster/roster.ts`) on what the objects store. */
 import type { Roster, Seat } from "../../../worker/cluster/roster.ts";
+import type { ControlCall } from "../../../worker/cluster/voter-control.ts";
 import type { Call } from "./platform.ts";
 import type { Run } from "./run.ts";
 import type { SimObject } from "./sim-object.ts";
@@ -20,6 +21,8 @@ export class RosterChecker {
   readonly #highest = new Map<string, number>();
   /** Every roster of the store, by its index. */
   readonly #known = new Map<number, Roster>();
+  /** The objects that have lost their storage, and that no call can have enlisted since. */
+  readonly #emptied = new Set<string>();
 
   constructor(run: Run, cluster: string, witnesses: readonly string[]) {
     this.#run = run;
@@ -42,6 +45,8 @@ export class RosterChecker {
   /** Tells the checker that a fault has emptied an object. */
   lost(name: string): void {
     this.#held.delete(name);
+    const late = [...this.#run.platform.inFlight].filter(({ to }) => to.name === name);
+    if (!late.some(enlists)) this.#emptied.add(name);
   }
 
   #committed(object: SimObject): void {
@@ -68,6 +73,7 @@ export class RosterChecker {
     }
     this.#roles.set(name, voter?.role);
     if (voter?.role === "voter") {
+      this.#run.check(!this.#emptied.has(name), () => `${name} is a voter again without its data`);
       this.#first ??= roster;
       const isSame = roster.clusterId === this.#first.clusterId;
       this.#run.check(isSame, () => `${name} is a voter of a second cluster`);
@@ -92,10 +98,13 @@ export class RosterChecker {
     this.#known.set(roster.index, roster);
   }
 
-  /** A step is taken only after a majority of the witnesses has stored the last one. */
-  #called({ label, args }: Call): void {
-    if (label !== "control change") return;
-    const { expected } = args[0] as { readonly expected: readonly Seat[] };
+  #called(call: Call): void {
+    if (enlists(call)) this.#emptied.delete(call.to.name);
+    if (call.label === "control change") this.#checkStep(call.args[0] as ControlCall<"change">);
+  }
+
+  /** A step is taken only after a majority of the witnesses has stored the last one, and adds no former voter. */
+  #checkStep({ change, expected }: ControlCall<"change">): void {
     const same = [...this.#known.values()].filter(
       ({ seats }) => textOf(seats) === textOf(expected),
     );
@@ -105,7 +114,15 @@ export class RosterChecker {
       informed.length > this.#witnesses.length / 2,
       () => `a step from ${textOf(expected)} is taken, which only [${informed.join()}] have stored`,
     );
+    if (change.kind !== "add") return;
+    const { number } = change.seat;
+    const isNew = same.some(({ nextNumber }) => number >= nextNumber);
+    this.#run.check(isNew, () => `a new voter gets the used number ${number}`);
   }
+}
+
+function enlists({ label, args }: Call): boolean {
+  return label === "control publish" && (args[0] as ControlCall<"publish">).enlist;
 }
 
 function textOf(seats: readonly Seat[]): string {

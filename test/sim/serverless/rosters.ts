@@ -7,6 +7,8 @@
  */
 import { storeCluster, storePath } from "../../../shared/api/stores.ts";
 import type { VotersGoal, VotersProgress, VotersReport } from "../../../shared/api/voters.ts";
+import type { Aim } from "./faults.ts";
+import type { Call } from "./platform.ts";
 import { RosterChecker } from "./roster-checker.ts";
 import type { Run, Scenario } from "./run.ts";
 import { StoreClients } from "./store-clients.ts";
@@ -35,6 +37,8 @@ class ChangingStore {
   #hasRival = false;
   /** The voter that stays down for good. */
   #dead: string | undefined;
+  /** The witnesses that no roster reaches until a request to change the voters ends. */
+  #unreachable: readonly string[] = [];
 
   constructor(run: Run) {
     const name = run.prng.chance(0.25) ? "named" : undefined;
@@ -46,6 +50,7 @@ class ChangingStore {
     this.#checker = new RosterChecker(run, this.#cluster, this.#witnesses);
     this.#clients = new StoreClients(run, name);
     run.faults.isFavored = ({ label }) => label === "control publish" && !this.#checker.isWitnessed;
+    run.faults.aimAt = (call) => this.#aimAt(call);
     this.#checker.onFounder = () => this.#interruptFounder();
   }
 
@@ -75,6 +80,14 @@ class ChangingStore {
       object.storage.rollBack();
       run.check(!holdsKeys(object), () => `${name} is no voter, and still holds data`);
     }
+  }
+
+  /** Witnesses miss the founder's roster, or those of a change. */
+  #aimAt({ label, to }: Call): Aim | undefined {
+    if (label !== "control publish" || !this.#witnesses.includes(to.name)) return undefined;
+    const lost = { kind: "lost request", milliseconds: 10 } as const;
+    if (this.#unreachable.includes(to.name)) return { ...lost, probability: 1 };
+    return this.#checker.isWitnessed ? undefined : { ...lost, probability: 0.2 };
   }
 
   #deployAtRandom(): void {
@@ -129,6 +142,9 @@ class ChangingStore {
       const { status, body: report } = await run.request<VotersReport>("GET", this.#path);
       if (status !== 200) continue;
       if (report.problems.length === 0) this.#strikeForGood(report);
+      const spared = prng.pick(this.#witnesses);
+      const others = this.#witnesses.filter((name) => name !== spared);
+      this.#unreachable = prng.chance(0.25) ? others : [];
       const operators = Array.from({ length: prng.pick([1, 1, 2]) }, () => this.#change(report));
       await Promise.all(operators);
     }
@@ -165,6 +181,7 @@ class ChangingStore {
     await run.pause(300);
     for (let left = prng.pick([1, 4, 8]); left > 0 && run.faults.isActive; left -= 1) {
       const { status } = await run.request<VotersProgress>("PUT", this.#path, goal);
+      this.#unreachable = [];
       if (status === 200) return run.count("changes");
     }
   }

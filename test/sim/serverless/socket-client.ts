@@ -13,9 +13,10 @@ import { observedKv, type StoreClients } from "./store-clients.ts";
 import type { SeenGet, SeenWatch, VoterHistory } from "./voter-history.ts";
 
 export const KEYS = ["a/1", "a/2", "a/3", "b/1", "b/2", "c"];
+const ALL_KEYS: KeySpan = { key: "a", end: "z" };
 /** Nobody writes the last one. */
 const SPANS: readonly KeySpan[] = [
-  { key: "a", end: "z" },
+  ALL_KEYS,
   { key: "a/", end: "a0" },
   { key: "b/", end: "b0" },
   { key: "a/1", end: undefined },
@@ -93,7 +94,7 @@ export class SocketClient {
 
   /** Replaces its watch. After a compaction it watches from now. */
   watch(mayStartEarlier = true): void {
-    const { run, clients, history, watches } = this.#crowd;
+    const { run, clients } = this.#crowd;
     const { prng } = run;
     const acknowledged = clients.acknowledgedBefore(run.world.now);
     const back = prng.below(prng.pick([5, 30, acknowledged]));
@@ -101,6 +102,16 @@ export class SocketClient {
       mayStartEarlier && prng.chance(0.5) ? Math.max(1, acknowledged + 2 - back) : undefined;
     const [span, previous] = [prng.pick(SPANS), prng.chance(0.5)];
     const only = prng.chance(0.15) ? prng.pick(["put", "delete"] as const) : undefined;
+    this.#replaceWatch({ span, previous, only, from });
+  }
+
+  watchAllFrom(from: number): void {
+    this.#replaceWatch({ span: ALL_KEYS, previous: false, only: undefined, from });
+  }
+
+  #replaceWatch({ span, previous, only, from }: Omit<SeenWatch, "name" | "events">): void {
+    const { run, clients, history, watches } = this.#crowd;
+    const acknowledged = clients.acknowledgedBefore(run.world.now);
     const name = `watch ${watches.length} of ${this.#isolate.name}`;
     const seen: SeenWatch = { name, span, previous, only, from, events: [] };
     const options = { fromRevision: from, previous, only, timeoutMilliseconds: READY_MILLISECONDS };
