@@ -8,12 +8,14 @@ import { SHRINK_MUTANTS } from "./shrink-mutants.ts";
 import { SLEEP_MUTANTS } from "./sleep/mutants.ts";
 import { STEP_MUTANTS } from "./step-mutants.ts";
 import { WATCH_AND_LEASE_MUTANTS } from "./watch-and-lease-mutants.ts";
+import { DIVERGENCE, STALE_READ, TWO_LEADERS, UNEXPLAINED_WRITE } from "./violations.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   // The log and the disk.
   {
     name: "skipFlush",
     breaks: "records of the log are written, and never flushed",
+    failsWith: /write-ahead log damaged|has lost a part of its data/,
     edits: [
       {
         file: "node-runner/wal/write-ahead-log.ts",
@@ -26,6 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "durableBeforeFlush",
     breaks: "the log reports a record as durable while its write is in flight",
+    failsWith: /write-ahead log damaged|has lost a part of its data/,
     edits: [
       {
         file: "node-runner/wal/write-ahead-log.ts",
@@ -40,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "failedFlushIgnored",
     breaks: "the log goes on after a flush has failed",
+    failsWith: /goes on after a flush has failed/,
     edits: [
       {
         file: "node-runner/wal/write-ahead-log.ts",
@@ -53,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "rotTakenForTheEnd",
     breaks: "an unreadable record ends the log, although later ones show that it was durable",
+    failsWith: /rot in .* was taken for/,
     edits: [
       {
         file: "node-runner/wal/replay.ts",
@@ -70,6 +75,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "logCutBeforeBackendFlushed",
     breaks: "the log is compacted up to the applied index, not the backend's durable index",
+    failsWith: /the log begins at \d+, \d+ is applied/,
     edits: [
       {
         file: "shared/peer/consensus/log-keeper.ts",
@@ -83,6 +89,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "appliedIndexApart",
     breaks: "the applied index isn't written with the effects: entries are applied twice",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/backend/memory-backend.ts",
@@ -98,6 +105,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "ackBeforeDurable",
     breaks: "acknowledgements and votes are sent before their state is durable",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/peer/consensus/durable-queue.ts",
@@ -111,6 +119,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "termAndVoteForgotten",
     breaks: "a restart begins with the log's term, without the term and vote that were stored",
+    failsWith: TWO_LEADERS,
     edits: [
       {
         file: "shared/peer/consensus/open-raft.ts",
@@ -125,6 +134,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "voteTwice",
     breaks: "a member votes for everyone who asks in a term",
+    failsWith: /both lead term|only a candidate is elected/,
     edits: [
       {
         file: "shared/raft/election.ts",
@@ -138,6 +148,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "voteForShorterLog",
     breaks: "a vote doesn't ask whether the candidate's log is complete",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/raft/election.ts",
@@ -145,12 +156,13 @@ export const MUTANTS: readonly Mutant[] = [
         replace: "const granted = mayVote;",
       },
     ],
-    seedsFrom: 3,
+    seedsFrom: 5,
     seedsMax: 60,
   },
   {
     name: "termNotChecked",
     breaks: "messages of older terms count like those of the current one",
+    failsWith: TWO_LEADERS,
     edits: [
       {
         file: "shared/raft/raft.ts",
@@ -166,6 +178,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "commitByMinority",
     breaks: "an entry is committed by one member too few",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/raft/quorum.ts",
@@ -179,6 +192,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "logNotMatched",
     breaks: "a follower appends entries without the log matching check",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/raft/follower.ts",
@@ -192,6 +206,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "proposalForwardedTwice",
     breaks: "a forwarded proposal enters the log twice",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/raft/raft.ts",
@@ -207,6 +222,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "forwardedInAnyTerm",
     breaks: "a forwarded proposal is taken or passed on in a later term than its own",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/raft/raft.ts",
@@ -225,6 +241,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "copiesTaken",
     breaks: "a leader takes a forwarded proposal again when it is sent again",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/consensus/forwarded-proposals.ts",
@@ -243,6 +260,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "proposedAgainTooSoon",
     breaks: "what an old leader took is proposed again before the new one's first entry is applied",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/consensus/proposals.ts",
@@ -261,6 +279,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "proposedAgainAfterSnapshot",
     breaks: "what a snapshot may have brought is proposed again",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/consensus/proposals.ts",
@@ -274,6 +293,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "anyAskerMakesAQuorum",
     breaks: "a leader answers a follower's read at once, although the two are no quorum",
+    failsWith: STALE_READ,
     edits: [
       { file: "shared/raft/reading.ts", find: " && core.tracker.isQuorumWith(from)", replace: "" },
     ],
@@ -283,6 +303,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "readWithoutQuorum",
     breaks: "a leader answers reads without asking whether it still leads",
+    failsWith: STALE_READ,
     edits: [
       {
         file: "shared/raft/reading.ts",
@@ -296,6 +317,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "readJoinsOlderRound",
     breaks: "a read joins a confirmation that began before it arrived",
+    failsWith: STALE_READ,
     edits: [
       {
         file: "shared/peer/consensus/read-index.ts",
@@ -311,6 +333,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "readBeforeApplied",
     breaks: "a confirmed read doesn't wait until its index is applied",
+    failsWith: STALE_READ,
     edits: [
       {
         file: "shared/peer/consensus/read-index.ts",
@@ -326,6 +349,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: "leaseFromTheAnswer",
     breaks:
       "a lease is counted from the heartbeat responses, not from when the heartbeats were sent",
+    failsWith: STALE_READ,
     edits: [
       {
         file: "shared/raft/leader-lease.ts",
@@ -340,6 +364,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "leaseKeptInTransfer",
     breaks: "a leader keeps reading under its lease during a leadership transfer",
+    failsWith: STALE_READ,
     edits: [
       {
         file: "shared/raft/transfer.ts",
@@ -356,6 +381,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "applyAsksTheClock",
     breaks: "what apply does depends on the member's own clock",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/peer/state/state-machine.ts",
@@ -371,6 +397,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "snapshotWithoutItsEnd",
     breaks: "a snapshot is installed without the last row of each of its parts",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/peer/consensus/snapshot-intake.ts",
@@ -385,6 +412,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "snapshotWithoutMembers",
     breaks: "Raft ignores the membership in a snapshot",
+    failsWith: /no progress after everything had healed/,
     edits: [
       {
         file: "shared/raft/follower.ts",
@@ -398,6 +426,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "jointChangeStays",
     breaks: "a joint change of the members never ends",
+    failsWith: /no progress after everything had healed: the members differ/,
     edits: [
       {
         file: "shared/raft/proposals.ts",
@@ -413,6 +442,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "blankDiskTakesPart",
     breaks: "a member takes part at once from an empty disk, whatever it was before",
+    failsWith: /takes part although it has lost its disk/,
     edits: [
       {
         file: "shared/peer/admission/admission.ts",
@@ -427,6 +457,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "otherDiskIgnored",
     breaks: "a member known with another disk id is admitted",
+    failsWith: /takes part although it has lost its disk/,
     edits: [
       {
         file: "shared/peer/admission/evidence.ts",
@@ -446,6 +477,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "retriedWriteAppliedAgain",
     breaks: "a write that was sent again is applied again",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/state/state-machine.ts",
@@ -458,6 +490,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "compactedStillRead",
     breaks: "revisions are answered although they were compacted",
+    failsWith: /was answered after its compaction/,
     edits: [
       {
         file: "shared/mvcc/mvcc-store.ts",
@@ -470,6 +503,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "compactionDropsLiveRows",
     breaks: "a compaction removes the newest row of a key when it is older than its target",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/mvcc/backend-compaction.ts",
@@ -482,6 +516,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "deletedKeyRemembered",
     breaks: "a put after a delete counts versions on, on members that have not restarted since",
+    failsWith: /a page is a part of its range|, elsewhere |not linearizable/,
     edits: [
       {
         file: "shared/mvcc/backend-transaction.ts",

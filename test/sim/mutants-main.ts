@@ -1,24 +1,35 @@
 /**
- * `npm run sim:mutants`: every mutant, or those named, until it is caught; fails if one isn't
- * within its bound of seeds.
+ * `npm run sim:mutants`: every mutant, or those named, until it is caught (`catch-mutant.ts`); fails if
+ * one isn't within its bound of seeds.
  */
+import { parseArgs } from "node:util";
 import { readOrExit } from "../support/usage.ts";
-import { catchMutant } from "./catch-mutant.ts";
-import { mutantNamed } from "./mutants.ts";
+import { catchMutant, Controls, describeVerdict } from "./catch-mutant.ts";
+import { mutantNamed, type Mutant } from "./mutants.ts";
 import { MUTANTS } from "./mutant-table.ts";
 
-const names = process.argv.slice(2);
 const chosen = readOrExit(
-  () => (names.length === 0 ? MUTANTS : names.map(mutantNamed)),
-  "npm run sim:mutants -- NAME...; without a name all of them",
+  readMutants,
+  "npm run sim:mutants -- [--from SEED] NAME...; without a name all of them",
 );
-let escaped = 0;
+const controls = new Controls();
+let caught = 0;
 for (const mutant of chosen) {
-  const { seed, failure, runs } = await catchMutant(mutant);
-  if (failure === undefined) escaped += 1;
-  const what = failure === undefined ? "NOT CAUGHT" : `caught by seed ${seed}`;
-  process.stdout.write(`${mutant.name}: ${what}, ${runs} of at most ${mutant.seedsMax} runs\n`);
-  process.stdout.write(`    ${mutant.breaks}\n    ${failure?.split("\n")[0] ?? "-"}\n`);
+  const verdict = await catchMutant(mutant, controls);
+  process.stdout.write(`${describeVerdict(mutant, verdict)}\n`);
+  if (verdict.kind === "caught") caught += 1;
+  else process.stdout.write(`    NOT CAUGHT: ${mutant.breaks}; expected ${mutant.failsWith}\n`);
 }
-process.stdout.write(`${chosen.length - escaped} of ${chosen.length} mutants caught\n`);
-process.exitCode = escaped === 0 ? 0 : 1;
+await controls.end();
+process.stdout.write(`${caught} of ${chosen.length} mutants caught\n`);
+process.exitCode = caught === chosen.length ? 0 : 1;
+
+function readMutants(): readonly Mutant[] {
+  const options = { from: { type: "string" } } as const;
+  const { values, positionals: names } = parseArgs({ options, allowPositionals: true });
+  const mutants = names.length === 0 ? MUTANTS : names.map(mutantNamed);
+  const { from } = values;
+  if (from === undefined) return mutants;
+  if (!/^\d{1,15}$/.test(from)) throw new Error(`--from takes a whole number, not ${from}`);
+  return mutants.map((mutant) => ({ ...mutant, seedsFrom: Number(from) }));
+}

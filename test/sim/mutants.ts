@@ -6,6 +6,7 @@
 import { readFileSync } from "node:fs";
 import { registerHooks } from "node:module";
 import type { Protocol } from "./command-line.ts";
+import { HOLLOW_MUTANTS } from "./hollow-mutants.ts";
 import { MUTANTS } from "./mutant-table.ts";
 
 export interface Edit {
@@ -15,11 +16,17 @@ export interface Edit {
   readonly replace: string;
 }
 
-export interface Mutant {
+export interface Bug {
   readonly name: string;
   /** Describes the bug. */
   readonly breaks: string;
+  /** Matches the violation that this bug causes. A run that fails otherwise doesn't catch it. */
+  readonly failsWith: RegExp;
   readonly edits: readonly Edit[];
+}
+
+/** A bug, and the runs that can catch it. */
+export interface Mutant extends Bug {
   /** Needs runs with reads under the leader lease. */
   readonly leaderLease?: true;
   /** Needs runs with joint consensus. */
@@ -57,7 +64,7 @@ export interface Mutant {
 const ROOT = new URL("../../", import.meta.url);
 
 export function mutantNamed(name: string): Mutant {
-  const found = MUTANTS.find((mutant) => mutant.name === name);
+  const found = [...MUTANTS, ...HOLLOW_MUTANTS].find((mutant) => mutant.name === name);
   if (found !== undefined) return found;
   throw new Error(`no mutant ${name}; there are ${MUTANTS.map((each) => each.name).join(", ")}`);
 }

@@ -48,9 +48,12 @@ interface Waiting {
   reject(error: Error): void;
 }
 
-class SeedWorker {
+/** One thread of the simulator. It takes one run at a time. */
+export class SeedWorker {
   readonly #worker: Worker;
   #waiting: Waiting | undefined;
+  /** Why the thread has died. Every later run fails with it. */
+  #death: Error | undefined;
 
   constructor(mutant: string | undefined) {
     this.#worker = new Worker(new URL("seed-worker.ts", import.meta.url), {
@@ -59,11 +62,12 @@ class SeedWorker {
       execArgv: [],
     });
     this.#worker.on("message", (result: SimulationResult) => this.#waiting?.resolve(result));
-    this.#worker.on("error", (error: Error) => this.#waiting?.reject(error));
-    this.#worker.on("exit", (code) => this.#waiting?.reject(new Error(`exit with ${code}`)));
+    this.#worker.on("error", (error: Error) => this.#died(error));
+    this.#worker.on("exit", (code) => this.#died(new Error(`exit with ${code}`)));
   }
 
   run(options: SimulationOptions): Promise<SimulationResult> {
+    if (this.#death !== undefined) return Promise.reject(this.#death);
     return new Promise((resolve, reject) => {
       this.#waiting = { resolve, reject };
       this.#worker.postMessage(options);
@@ -73,5 +77,10 @@ class SeedWorker {
   async end(): Promise<void> {
     this.#waiting = undefined;
     await this.#worker.terminate();
+  }
+
+  #died(error: Error): void {
+    this.#death ??= error;
+    this.#waiting?.reject(error);
   }
 }

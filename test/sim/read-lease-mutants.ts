@@ -12,6 +12,7 @@
  *   is safe too. A check from before the request is not: `readLeaseLookedAtBefore`.
  */
 import type { Mutant } from "./mutants.ts";
+import { STALE_LEASED_READ } from "./violations.ts";
 
 const HOLDER = "shared/replica/range-lease.ts";
 const MEMBERS = "shared/peer/state/read-leases.ts";
@@ -20,6 +21,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "writtenUnderAReadLease",
     breaks: "writes don't wait for those who read under a lease",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: "shared/peer/state/state-machine.ts",
@@ -33,6 +35,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseAfterItsRelease",
     breaks: "a replica goes on reading under a lease until it hears that it was released",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: "shared/replica/range-lease.ts",
@@ -53,6 +56,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
     name: "readLeaseFromItsAnswer",
     breaks:
       "a read lease counts from when its renewal was answered, not from when that was asked for",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -67,6 +71,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseWithoutMargin",
     breaks: "a read lease is trusted for all of its time, whatever the clocks",
+    failsWith: STALE_LEASED_READ,
     edits: [{ file: HOLDER, find: "const TRUSTED = 0.9;", replace: "const TRUSTED = 1;" }],
     readLeases: true,
     seedsFrom: 2,
@@ -75,6 +80,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseOverAStepBack",
     breaks: "a read lease goes on although the clock was set back",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -89,6 +95,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseAskedBeforeAStepBack",
     breaks: "a read lease counts from when it was asked for, by a clock that was set back since",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -103,6 +110,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseByALateClock",
     breaks: "a read lease counts while the platform holds the clock back",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -116,6 +124,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "stillClockUnnoticed",
     breaks: "a process doesn't notice that its monotonic clock is frozen",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: "shared/sdk/replica/local-clock.ts",
@@ -130,6 +139,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseNotYetHeld",
     breaks: "a replica reads under a lease before the cluster has confirmed it",
+    failsWith: STALE_LEASED_READ,
     edits: [{ file: HOLDER, find: "until, since: undefined,", replace: "until, since: 0," }],
     readLeases: true,
     seedsFrom: 6,
@@ -138,6 +148,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseAheadOfItsCopy",
     breaks: "a replica reads under a lease before it has what was written before",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -152,6 +163,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseLookedAtBefore",
     breaks: "a read reuses the previous read's lease check",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: HOLDER,
@@ -171,6 +183,7 @@ export const READ_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "readLeaseEndedByOthers",
     breaks: "whoever deletes a read lease's key need not wait for its holder",
+    failsWith: STALE_LEASED_READ,
     edits: [
       {
         file: MEMBERS,

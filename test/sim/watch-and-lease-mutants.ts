@@ -1,10 +1,12 @@
 /** The mutants of watches, leases and users: a part of the table in `mutant-table.ts`. */
 import type { Mutant } from "./mutants.ts";
+import { DIVERGENCE, EARLY_EXPIRY, UNEXPLAINED_WRITE } from "./violations.ts";
 
 export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "watchSkipsARevision",
     breaks: "an unsynced watcher resumes one revision too late",
+    failsWith: /saw another history/,
     edits: [
       {
         file: "shared/mvcc/watchers.ts",
@@ -17,6 +19,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "watchRepeatsARevision",
     breaks: "an unsynced watcher gets its last revision again",
+    failsWith: /came again or out of order/,
     edits: [
       {
         file: "shared/mvcc/watchers.ts",
@@ -29,6 +32,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "keepaliveUnconfirmed",
     breaks: "a deposed leader answers keepalives, whatever its own clock says",
+    failsWith: EARLY_EXPIRY,
     edits: [
       {
         file: "shared/peer/service/lease/lease-service.ts",
@@ -50,6 +54,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "expiryOfAnOlderTerm",
     breaks: "a deposed leader keeps expiring leases, and apply accepts it",
+    failsWith: EARLY_EXPIRY,
     edits: [
       {
         file: "shared/peer/service/lease/lease-clock.ts",
@@ -73,6 +78,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "leasesNotExtended",
     breaks: "a new leader doesn't restart the TTL of leases",
+    failsWith: /both believe that they hold the lock|before its time/,
     edits: [
       {
         file: "shared/lease/lessor.ts",
@@ -85,6 +91,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "permissionRemembered",
     breaks: "what a user may do is computed once, and not again when it changes",
+    failsWith: /without the right to it/,
     edits: [
       {
         file: "shared/auth/auth-table.ts",
@@ -98,6 +105,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "sharedLeaseEndsWithItsFirst",
     breaks: "a value that joins a shared lease ends with the first one of it",
+    failsWith: EARLY_EXPIRY,
     edits: [
       {
         file: "shared/lease/lessor.ts",
@@ -111,6 +119,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "endDespiteALaterValue",
     breaks: "a shared lease ends although a value joined it after that was decided",
+    failsWith: EARLY_EXPIRY,
     edits: [
       {
         file: "shared/peer/state/apply-revoke.ts",
@@ -125,6 +134,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "counterRestarts",
     breaks: "an addition restarts a counter's TTL",
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/state/apply-operations.ts",
@@ -138,6 +148,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "mergeForgetsValue",
     breaks: "a merge doesn't read its key's value, and so starts from its operand",
+    failsWith: DIVERGENCE,
     edits: [
       {
         file: "shared/peer/state/apply-operations.ts",
@@ -151,6 +162,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "leaseClockTooFast",
     breaks: "leases end after two thirds of their time",
+    failsWith: EARLY_EXPIRY,
     edits: [
       {
         file: "shared/lease/lessor.ts",

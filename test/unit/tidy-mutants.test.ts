@@ -1,10 +1,11 @@
 /** The mutants' edits fit today's sources. This fails in a second, where running the mutants takes minutes. */
 import { expect, test } from "vitest";
+import { HOLLOW_MUTANTS } from "../sim/hollow-mutants.ts";
 import { MUTANTS } from "../sim/mutant-table.ts";
 import { mutatedSource } from "../sim/mutants.ts";
 
 test("the text of every mutant's edit occurs once in its file", () => {
-  for (const mutant of MUTANTS) {
+  for (const mutant of [...MUTANTS, ...HOLLOW_MUTANTS]) {
     for (const { file, replace } of mutant.edits) {
       expect(mutatedSource(mutant, file)).toContain(replace);
     }
@@ -14,6 +15,6 @@ test("the text of every mutant's edit occurs once in its file", () => {
 test("an edit that no longer fits its file is refused", () => {
   const [mutant] = MUTANTS;
   const edits = mutant?.edits.map((edit) => ({ ...edit, find: "this text is nowhere" })) ?? [];
-  const outdated = { name: "outdated", breaks: "nothing", seedsMax: 1, edits };
+  const outdated = { name: "outdated", breaks: "nothing", failsWith: /never/, seedsMax: 1, edits };
   expect(() => mutatedSource(outdated, edits[0]?.file ?? "")).toThrow("0 times, not once");
 });

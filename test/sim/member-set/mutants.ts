@@ -16,52 +16,81 @@ const SEEDS_FROM: Readonly<Record<string, number>> = {
 function mutant(
   name: string,
   breaks: string,
+  failsWith: RegExp,
   memberSet: number,
   [file, find, replace]: readonly [file: string, find: string, replace: string],
 ): Mutant {
   const edits = [{ file: `node-runner/member-set/${file}`, find, replace }];
-  return { name, breaks, memberSet, edits, seedsFrom: SEEDS_FROM[name] ?? 1, seedsMax: 150 };
+  return {
+    name,
+    breaks,
+    failsWith,
+    memberSet,
+    edits,
+    seedsFrom: SEEDS_FROM[name] ?? 1,
+    seedsMax: 150,
+  };
 }
 
 export const MEMBER_SET_MUTANTS: readonly Mutant[] = [
-  mutant("setTrustsNames", "a reply counts for whichever member was asked", LAST_VOLUME, [
-    "set-protocol.ts",
-    "if (sameUrls([from], [url]))",
-    "if (true)",
-  ]),
-  mutant("setIgnoresSilence", "a restored member starts beside silent ones", OLD_VOLUMES, [
-    "restart-rules.ts",
-    "isMajority(quorum) || silent.length === 0",
-    "true",
-  ]),
-  mutant("setIgnoresRivals", "a member starts beside another cluster's data", OLD_VOLUMES, [
-    "restart-rules.ts",
-    "if (rivals.length > 0)",
-    "if (false)",
-  ]),
-  mutant("setTrustsEqualIds", "two restores with equal ids count as one cluster", OLD_VOLUMES, [
-    "restart-rules.ts",
-    "own.isUnused && !lists(own, reply.member)",
-    "false",
-  ]),
-  mutant("setSkipsBackup", "a set starts empty if its bucket fails", TOTAL_LOSS, [
-    "set-origin.ts",
-    "if (await this.#restore(identity))",
-    "if (await this.#restore(identity).catch(() => false))",
-  ]),
-  mutant("setIgnoresSurvivor", "lost members restart without the survivor", RECOVERY, [
-    "set-origin.ts",
-    "this.#pendingRecovery(replies, allies) ??",
-    "",
-  ]),
-  mutant("setStartsAtOnce", "a cold start doesn't wait for silent members", SET_OF_ONE, [
-    "set-origin.ts",
-    "performance.now() < coldUntil",
-    "false",
-  ]),
-  mutant("setAsksOnce", "a member that runs never asks the silent ones again", SET_OF_ONE, [
-    "set-keeper.ts",
-    "for (const url of parts.unheard)",
-    "for (const url of [])",
-  ]),
+  mutant(
+    "setTrustsNames",
+    "a reply counts for whichever member was asked",
+    /an empty cluster starts while db-\d+ may have data/,
+    LAST_VOLUME,
+    ["set-protocol.ts", "if (sameUrls([from], [url]))", "if (true)"],
+  ),
+  mutant(
+    "setIgnoresSilence",
+    "a restored member starts beside silent ones",
+    /two clusters have a leader/,
+    OLD_VOLUMES,
+    ["restart-rules.ts", "isMajority(quorum) || silent.length === 0", "true"],
+  ),
+  mutant(
+    "setIgnoresRivals",
+    "a member starts beside another cluster's data",
+    /two clusters have a leader|the pods don't become one cluster/,
+    OLD_VOLUMES,
+    ["restart-rules.ts", "if (rivals.length > 0)", "if (false)"],
+  ),
+  mutant(
+    "setTrustsEqualIds",
+    "two restores with equal ids count as one cluster",
+    /has failed: DataLostError/,
+    OLD_VOLUMES,
+    ["restart-rules.ts", "own.isUnused && !lists(own, reply.member)", "false"],
+  ),
+  mutant(
+    "setSkipsBackup",
+    "a set starts empty if its bucket fails",
+    /an empty cluster starts while the backup may have data/,
+    TOTAL_LOSS,
+    [
+      "set-origin.ts",
+      "if (await this.#restore(identity))",
+      "if (await this.#restore(identity).catch(() => false))",
+    ],
+  ),
+  mutant(
+    "setIgnoresSurvivor",
+    "lost members restart without the survivor",
+    /two clusters have a leader/,
+    RECOVERY,
+    ["set-origin.ts", "this.#pendingRecovery(replies, allies) ??", ""],
+  ),
+  mutant(
+    "setStartsAtOnce",
+    "a cold start doesn't wait for silent members",
+    /two clusters have a leader/,
+    SET_OF_ONE,
+    ["set-origin.ts", "performance.now() < coldUntil", "false"],
+  ),
+  mutant(
+    "setAsksOnce",
+    "a member that runs never asks the silent ones again",
+    /the old cluster stays beside the new/,
+    SET_OF_ONE,
+    ["set-keeper.ts", "for (const url of parts.unheard)", "for (const url of [])"],
+  ),
 ];
