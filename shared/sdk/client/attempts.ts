@@ -15,6 +15,12 @@ import { pause } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 
+/** The options of a call that a proxy makes for its own caller. */
+export interface SendOptions extends CallOptions {
+  /** The write's idempotency key, in place of a lane's. An earlier call may have sent it too. */
+  readonly identity?: WriteIdentity | undefined;
+}
+
 /** The settings that apply to an attempt. */
 export interface Bounds extends Pick<CallOptions, "signal" | "traceparent"> {
   /** The call's deadline, on the platform's clock. */
@@ -50,7 +56,7 @@ function isBackpressure({ code }: RpcError): boolean {
  */
 export async function callWithRetries(
   request: LinkRequest,
-  options: CallOptions,
+  options: SendOptions,
   parts: {
     readonly lanes: Lanes;
     readonly platform: ClientPlatform;
@@ -64,7 +70,7 @@ export async function callWithRetries(
   const { signal, traceparent } = options;
   const timeoutMilliseconds = options.timeoutMilliseconds ?? parts.timeoutMilliseconds;
   const deadline = platform.now() + timeoutMilliseconds;
-  const attempts = new Attempts(request, parts);
+  const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
   try {
     for (let attempt = 1; ; attempt += 1) {
@@ -124,10 +130,14 @@ export class Attempts {
   readonly request: LinkRequest;
   readonly #lanes: Lanes;
   #identity: WriteIdentity | undefined;
+  /** False if the caller has given the idempotency key, which is then never replaced. */
+  readonly #usesLane: boolean;
   /** Whether an earlier attempt may have been applied. */
   #uncertain = false;
 
-  constructor(request: LinkRequest, parts: { readonly lanes: Lanes }) {
+  constructor(request: LinkRequest, parts: { readonly lanes: Lanes }, identity?: WriteIdentity) {
+    this.#identity = identity;
+    this.#usesLane = !identity;
     this.write = isLinkWrite(request);
     this.#lanes = parts.lanes;
     this.request = request;
@@ -155,7 +165,7 @@ export class Attempts {
 
   /** Releases the idempotency key. Every call ends here, whatever its outcome. */
   end(): void {
-    if (this.#identity) this.#lanes.end(this.#identity);
+    if (this.#identity && this.#usesLane) this.#lanes.end(this.#identity);
     this.#identity = undefined;
   }
 
@@ -163,12 +173,16 @@ export class Attempts {
   failed(error: unknown): RpcError {
     if (!(error instanceof RpcError)) throw error;
     if (isOverloaded(error)) throw this.#overall(error);
-    if (error.code === "writeForgotten" && !this.#uncertain) {
+    if (this.#usesLane && error.code === "writeForgotten" && !this.#uncertain) {
       // The write was not applied and never will be: it needs a key with a newer floor.
       this.end();
       return withOutcome(error, "none");
     }
-    if (error.code === "leaseExist" && ["put", "txn", "run"].includes(this.request.method)) {
+    if (
+      this.#usesLane &&
+      error.code === "leaseExist" &&
+      ["put", "txn", "run"].includes(this.request.method)
+    ) {
       // Another client has just granted the id that the member chose for a TTL. No attempt was
       // applied, and the refusal is stored under this key, so the retry needs a new one.
       this.#uncertain = false;
