@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { answered, jsonOf, problemOf } from "./edge.ts";
 import { EventSourceReader } from "./event-source.ts";
+import { idempotencySuite } from "./idempotency-suite.ts";
 import { errorText } from "../../shared/api/errors.ts";
 import type { Edge } from "./edge.ts";
 
@@ -27,6 +28,7 @@ export function kvSuite(edgeOf: () => Edge): void {
   describe("compare-and-set by ETag", () => conditionSuite(edgeOf));
   describe("ranges", () => rangeSuite(edgeOf));
   describe("transactions", () => txnSuite(edgeOf));
+  describe("Idempotency-Key", () => idempotencySuite(edgeOf));
 }
 
 function keySuite(edgeOf: () => Edge): void {

@@ -80,6 +80,17 @@ export function retrySuite(start: StartEdge, peersOf: () => readonly string[]): 
     },
   );
 
+  test("an increment with an Idempotency-Key counts once at two edges that lose responses", async () => {
+    const init = { method: "POST", headers: { "idempotency-key": "lost" } };
+    for (let copy = 0; copy < 2; copy += 1) {
+      const { edge, loss } = await startLossy(false);
+      loss.answers = 1;
+      const response = await edge.fetch("/increment?key=keyed", init);
+      expect(await jsonOf(response)).toMatchObject({ value: "1" });
+      expect(await versionOf(edge, "/kv/keyed")).toBe(1);
+    }
+  });
+
   test("negative control: without its idempotency key a retried delete finds nothing", async () => {
     const { edge, loss } = await startLossy(true);
     await jsonOf(await edge.fetch("/kv/gone", { method: "PUT", body: "x" }));

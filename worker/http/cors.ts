@@ -2,6 +2,7 @@
  * CORS headers for pages of a listed origin. Browser credentials such as cookies are not allowed:
  * the page presents its token explicitly.
  */
+import { IDEMPOTENCY_KEY } from "./idempotency-key.ts";
 import { SESSION_HEADER } from "./read-level.ts";
 import { SERVED_HEADERS } from "./served.ts";
 
@@ -11,9 +12,11 @@ const EXPOSED = [
   ...SERVED_HEADERS,
 ].join(", ");
 
-const ALLOWED =
-  "authorization, content-type, if-match, if-none-match, last-event-id, x-quorate-secret, " +
-  SESSION_HEADER;
+const ALLOWED = [
+  "authorization, content-type, if-match, if-none-match, last-event-id, x-quorate-secret",
+  IDEMPOTENCY_KEY,
+  SESSION_HEADER,
+].join(", ");
 
 /** The headers for an actual response. */
 export function corsHeaders(origin: string): Readonly<Record<string, string>> {

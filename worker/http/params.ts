@@ -130,6 +130,11 @@ export class Params {
     this.encoding = this.oneOf("encoding", ENCODINGS) ?? "utf8";
   }
 
+  /** The decoded parameters in the order of their names. */
+  get sorted(): readonly (readonly [name: string, value: Bytes])[] {
+    return [...this.#values].sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
   has(name: string): boolean {
     return this.#values.has(name);
   }

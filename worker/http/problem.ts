@@ -11,6 +11,8 @@ import { httpStatusOfError } from "../../shared/api/http-status.ts";
 /** An error of the HTTP layer. The request was not passed to the store. */
 export class HttpError extends Error {
   override readonly name = "HttpError";
+  /** The problem's type, for an error that callers must tell from others of its status. */
+  readonly type: string = "about:blank";
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
 
@@ -58,9 +60,9 @@ function describe(error: unknown): {
   headers: Readonly<Record<string, string>>;
 } {
   if (error instanceof HttpError) {
-    const { status, message, headers } = error;
+    const { type, status, message, headers } = error;
     const title = shortened(hidePasswords(message));
-    const body = { type: "about:blank", title, status, retryable: false, outcome: "none" };
+    const body = { type, title, status, retryable: false, outcome: "none" };
     return { status, body, headers };
   }
   const known =

@@ -18,6 +18,7 @@ import { type Bytes, hexOf, utf8 } from "../../../shared/base/bytes.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody, readJson } from "../../http/body.ts";
+import { refuseIdempotencyKey } from "../../http/idempotency-key.ts";
 import { HttpError, problemOf } from "../../http/problem.ts";
 import { storeOver } from "../../upstream/upstream.ts";
 import { commit } from "./atomic-write.ts";
@@ -100,6 +101,7 @@ async function serveData(
   method: string,
 ): Promise<Response> {
   const body = await readBody(exchange.request, BODY_BYTES_MAX);
+  if (method === "atomic_write") refuseIdempotencyKey(exchange.request);
   if (method === "watch") {
     const keys = decode(wire.WatchSchema, body).keys.map(({ key }) => key);
     return respond(await watchKeys(exchange, store, keys), "application/octet-stream");

@@ -2,20 +2,17 @@
 import { utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { FunctionError, decodeOutcome } from "../../../shared/sdk/client/functions/outcome.ts";
-import type { LinkRequestOf } from "../../../shared/wire/link.ts";
 import { readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { Exchange } from "../exchange.ts";
+import { writerOf } from "../idempotency.ts";
 
 export async function callFunction(exchange: Exchange, name = ""): Promise<Response> {
-  const { request, upstream, functions } = exchange;
-  // Reading the query rejects any parameter, which may have been meant as an argument.
-  void exchange.params;
+  const { request, params } = exchange;
+  const { timeoutMilliseconds } = params;
   const body = await readBody(request, LIMITS.requestBytesMax);
   const call = { method: "run", name, args: body.length === 0 ? utf8("[]") : body } as const;
-  const { header, outcome } = await (functions === undefined
-    ? upstream.call(call)
-    : functions.call(upstream.gate.admit(call).request as LinkRequestOf<"run">));
+  const { header, outcome } = await writerOf(exchange, body).call(call, { timeoutMilliseconds });
   try {
     return Response.json({ result: decodeOutcome(outcome), revision: header.revision });
   } catch (error) {

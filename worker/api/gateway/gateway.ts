@@ -7,6 +7,7 @@ import { Gate } from "../../auth/gate.ts";
 import { authorizeGateway } from "../../auth/gateway-guard.ts";
 import type { Exchange } from "../exchange.ts";
 import { LIMIT_ADVICE, readBody } from "../../http/body.ts";
+import { refuseIdempotencyKey } from "../../http/idempotency-key.ts";
 import { HttpError } from "../../http/problem.ts";
 import { sendToPeer } from "../../upstream/peer-request.ts";
 import { untilExpiry } from "./until-expiry.ts";
@@ -52,6 +53,8 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
   const { pathname } = new URL(request.url);
   const { jsonBytesMax, itemLimit } = exchange.config.settings;
   const received = await readBody(request, jsonBytesMax, LIMIT_ADVICE);
+  const write = !READS.test(pathname);
+  if (write) refuseIdempotencyKey(request);
   // A restricted caller's body is authorized and serialized again.
   const body = gate.validGrant().admin
     ? received
@@ -68,7 +71,7 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
     path: pathname,
     headers,
     body,
-    write: !READS.test(pathname),
+    write,
     ...(isLong && { until: request.signal }),
   });
   if (!isWaiting && !STREAMS.test(pathname)) return response;

@@ -25,6 +25,7 @@ import { readJson } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
 import { selectorOf } from "../../http/selector.ts";
 import type { Exchange } from "../exchange.ts";
+import { writerOf } from "../idempotency.ts";
 import { storeOver } from "../../upstream/upstream.ts";
 
 type Members = Readonly<Record<string, unknown>>;
@@ -234,16 +235,13 @@ export function resultJson(result: OperationResult<Bytes>, encoding: Encoding): 
 }
 
 /** POST /txn: evaluates the conditions and runs one branch, at one revision. */
-export async function commitTxn({
-  request,
-  upstream,
-  params,
-  config,
-}: Exchange): Promise<Response> {
+export async function commitTxn(exchange: Exchange): Promise<Response> {
+  const { request, params, config } = exchange;
   const body = await readJson(request, config.settings.jsonBytesMax, config.settings.itemLimit);
   const transaction = transactionOf(body, params.encoding);
   const { timeoutMilliseconds } = params;
-  const result = await storeOver(upstream).txn(transaction, { timeoutMilliseconds });
+  const store = storeOver(writerOf(exchange, body));
+  const result = await store.txn(transaction, { timeoutMilliseconds });
   const { succeeded, revision } = result;
   const results = result.results.map((each) => resultJson(each, params.encoding));
   return Response.json(

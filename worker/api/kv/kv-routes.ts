@@ -20,6 +20,7 @@ import {
 } from "./conditions.ts";
 import { entryJson } from "../../http/entry-json.ts";
 import type { Exchange } from "../exchange.ts";
+import { writerOf } from "../idempotency.ts";
 import { NDJSON, listKeys, streamKeys } from "./listing.ts";
 import type { ReadRequest } from "./listing.ts";
 import { parseLease } from "../../http/params.ts";
@@ -169,7 +170,7 @@ export async function putKey(exchange: Exchange, pathKey: string | undefined): P
   const conditions = changeConditionsOf(request);
   const value = await readBody(request, config.settings.requestBytesMax, LIMIT_ADVICE);
   const { timeoutMilliseconds } = params;
-  const store = storeOver(upstream);
+  const store = storeOver(writerOf(exchange, value));
   let revision: number;
   if (isConditional(conditions)) {
     const change = { key, operation: put(key, value, { lease, ttl }), timeoutMilliseconds };
@@ -188,14 +189,16 @@ export async function putKey(exchange: Exchange, pathKey: string | undefined): P
   return Response.json({ revision }, { status: conditions.noneMatch === "*" ? 201 : 200, headers });
 }
 
-export async function incrementKey({ upstream, params }: Exchange): Promise<Response> {
+export async function incrementKey(exchange: Exchange): Promise<Response> {
+  const { upstream, params } = exchange;
   const key = params.key(undefined);
   if (key === undefined) throw new HttpError(400, "name the key: POST /increment?key=<key>");
   const by = wholeNumberOf(utf8(params.text("by") ?? "1"));
   if (by === undefined) throw new HttpError(400, "by must be a 64-bit integer");
   const { ttl, timeoutMilliseconds } = params;
   const how = { ttl, timeoutMilliseconds, adds: true, previous: true };
-  const { revision, previous } = await storeOver(upstream).as(text).put(key, `${by}`, how);
+  const store = storeOver(writerOf(exchange)).as(text);
+  const { revision, previous } = await store.put(key, `${by}`, how);
   const value = `${BigInt(previous?.value ?? 0) + by}`;
   const headers = {
     ...servedHeaders(upstream.served),
@@ -209,12 +212,12 @@ export async function deleteKeys(
   exchange: Exchange,
   pathKey: string | undefined,
 ): Promise<Response> {
-  const { request, upstream, params, config } = exchange;
+  const { request, params, config } = exchange;
   const selector = params.selector(pathKey, { deletes: true });
   const conditions = changeConditionsOf(request);
   const { timeoutMilliseconds } = params;
   const previous = params.flag("previous");
-  const store = storeOver(upstream);
+  const store = storeOver(writerOf(exchange));
   if (!isConditional(conditions)) {
     const done = await store.delete(selector, { previous, timeoutMilliseconds });
     return deletedResponse(done, params);

@@ -6,6 +6,7 @@
 import { rpcError } from "../../../shared/api/errors.ts";
 import { storePath } from "../../../shared/api/stores.ts";
 import type { Exchange } from "../exchange.ts";
+import { writerOf } from "../idempotency.ts";
 import { jsonBytes } from "../../http/encoding.ts";
 import { checkLease } from "../../auth/grant.ts";
 import { membersOf } from "../kv/json-txn.ts";
@@ -18,7 +19,7 @@ import { HttpError } from "../../http/problem.ts";
 const NO_STORE = { "cache-control": "no-store" };
 
 export async function grantLease(exchange: Exchange): Promise<Response> {
-  const { request, upstream, params, config } = exchange;
+  const { request, params, config } = exchange;
   const { timeoutMilliseconds } = params;
   const { ttl, id } = membersOf(await readJson(request), "the body", ["ttl", "id"]);
   if (typeof ttl !== "number" || !Number.isSafeInteger(ttl) || ttl < 1) {
@@ -27,7 +28,7 @@ export async function grantLease(exchange: Exchange): Promise<Response> {
   if (id !== undefined && typeof id !== "string") {
     throw new HttpError(400, "id must be a lease id as a decimal string, or absent");
   }
-  const response = await upstream.call(
+  const response = await writerOf(exchange, { ttl, id }).call(
     {
       method: "leaseGrant",
       id: id === undefined ? 0n : parseLease(id),
@@ -76,11 +77,11 @@ export async function showLease(
 }
 
 export async function revokeLease(
-  { upstream, params }: Exchange,
+  exchange: Exchange,
   idText: string | undefined,
 ): Promise<Response> {
-  const { timeoutMilliseconds } = params;
-  const id = parseLease(idText ?? "");
-  const { header } = await upstream.call({ method: "leaseRevoke", id }, { timeoutMilliseconds });
+  const { timeoutMilliseconds } = exchange.params;
+  const revoke = { method: "leaseRevoke", id: parseLease(idText ?? "") } as const;
+  const { header } = await writerOf(exchange).call(revoke, { timeoutMilliseconds });
   return Response.json({ revision: header.revision }, { headers: NO_STORE });
 }
