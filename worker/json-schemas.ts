@@ -1,9 +1,17 @@
 /**
  * The components of the OpenAPI document: JSON Schemas for request and response bodies, and the
- * response headers. The suites in `test/edge` validate every response against them.
+ * headers. The suites in `test/edge` validate every response against them.
+ *
+ * Every object has a name here, which becomes the name of its type in a generated client.
  */
+import { KEY_SYNTAX } from "./http/idempotency-key.ts";
+import { KEY_SCHEMA, LEASE_ID_SCHEMA, TTL_SCHEMA, integerFrom } from "./http/params.ts";
+import type { Parameter } from "./http/params.ts";
+import { JURISDICTION_NAMES } from "./settings/location.ts";
+import { QUOTA_BYTES_MAX, QUOTA_BYTES_MIN, VOTERS_MAX } from "./settings/variables.ts";
+
 const text = { type: "string" };
-const count = { type: "integer", minimum: 0 };
+const count = integerFrom(0);
 const texts = { type: "array", items: text };
 const flag = { type: "boolean", default: false };
 
@@ -21,18 +29,44 @@ type Name =
   | "Condition"
   | "Operation"
   | "Result"
-  | "Outcome";
+  | "Outcome"
+  | "PutOperation"
+  | "GetOperation"
+  | "DeleteOperation"
+  | "PutResult"
+  | "GetResult"
+  | "DeleteResult"
+  | "TxnResult"
+  | "Written"
+  | "Deleted"
+  | "Sum"
+  | "FunctionResult"
+  | "LeaseOptions"
+  | "LeaseKey"
+  | "WatchUrl"
+  | "Health"
+  | "VoterCounts"
+  | "Voter"
+  | "ErasedVoters"
+  | "ForkSource"
+  | "StorePage"
+  | "StoreDeletion";
 
 export const schemaOf = (name: Name): object => ({ $ref: `#/components/schemas/${name}` });
 
 const listOf = (name: Name): object => ({ type: "array", items: schemaOf(name) });
 
-export function objectOf(properties: object, required: readonly string[] = []): object {
+function objectOf(properties: object, required: readonly string[] = []): object {
   return { type: "object", ...(required.length === 0 ? {} : { required }), properties };
 }
 
+/** The edge rejects unknown fields in a request. A response may gain fields in a later release. */
+function requestOf(properties: object, required: readonly string[] = []): object {
+  return { ...objectOf(properties, required), additionalProperties: false };
+}
+
 const KEY = {
-  key: { ...text, description: "The key, in the request's encoding." },
+  key: { ...KEY_SCHEMA, description: "The key, in the request's encoding." },
   keyBase64: { ...text, description: "Replaces `key` if the key is not UTF-8." },
 };
 const VALUE = { value: text, valueBase64: text };
@@ -44,29 +78,27 @@ const SELECTOR = {
   prefixBase64: text,
   from: text,
   fromBase64: text,
-  to: { ...text, description: "The exclusive end of the range that starts at `from`." },
+  to: { ...KEY_SCHEMA, description: "The exclusive end of the range that starts at `from`." },
   toBase64: text,
   all: { ...flag, description: "All keys." },
 };
 
 const STORE_OPTIONS = {
-  voters: { type: "integer", minimum: 1, maximum: 7 },
+  voters: integerFrom(1, VOTERS_MAX),
   regions: { ...texts, description: "The voters' location hints." },
   jurisdiction: text,
   quotaBytes: count,
   tenant: { ...text, description: "The tenant whose limit the store counts against." },
-  from: {
-    ...objectOf({ store: text, revision: count }),
-    description: "The source of a fork. Without `store` it is the default store.",
-  },
+  from: schemaOf("ForkSource"),
 };
 
 const VOTER = objectOf(
   {
     name: text,
     id: { ...text, description: "The member id in hexadecimal." },
-    role: { enum: ["leader", "follower", "learner"] },
+    role: { ...text, enum: ["leader", "follower", "learner"] },
     state: {
+      ...text,
       enum: ["up", "lost", "unreachable"],
       description: "A lost voter's storage is empty, so it can never vote again.",
     },
@@ -78,11 +110,24 @@ const VOTER = objectOf(
 );
 
 export const SCHEMAS = {
-  StoreOptions: objectOf(STORE_OPTIONS),
+  StoreOptions: requestOf({
+    ...STORE_OPTIONS,
+    jurisdiction: { ...text, enum: JURISDICTION_NAMES },
+    quotaBytes: integerFrom(QUOTA_BYTES_MIN, QUOTA_BYTES_MAX),
+  }),
+  ForkSource: {
+    ...requestOf({ store: text, revision: integerFrom(1) }),
+    description: "The source of a fork. Without `store` it is the default store.",
+  },
+  StorePage: objectOf({ stores: listOf("Store"), cursor: text }, ["stores"]),
+  StoreDeletion: objectOf({ name: text, state: { ...text, enum: ["deleted", "deleting"] } }, [
+    "name",
+    "state",
+  ]),
   Store: objectOf(
     {
       name: text,
-      state: { enum: ["creating", "ready", "deleting"] },
+      state: { ...text, enum: ["creating", "ready", "deleting"] },
       generation: count,
       createdAt: { ...text, format: "date-time" },
       ...STORE_OPTIONS,
@@ -93,19 +138,20 @@ export const SCHEMAS = {
     },
     ["name", "state", "generation", "createdAt", "voters", "regions"],
   ),
+  Voter: VOTER,
   Voters: objectOf(
     {
       cluster: text,
       clusterId: { ...text, description: "The cluster id in hexadecimal." },
       jurisdiction: text,
       available: { type: "boolean", description: "Whether a quorum confirmed a read just now." },
-      voters: { type: "array", items: VOTER },
+      voters: listOf("Voter"),
       problems: { ...texts, description: "What an operator has to act on, with the remedy." },
       notes: { ...texts, description: "Warnings, such as a setting that has no effect." },
     },
     ["cluster", "clusterId", "available", "voters", "problems", "notes"],
   ),
-  VotersGoal: objectOf({
+  VotersGoal: requestOf({
     count: { ...STORE_OPTIONS.voters, description: "The default is the count that was last set." },
     replace: { ...texts, description: "The voters that must leave. Lost ones always do." },
     regions: { ...texts, description: "Location hints for new voters." },
@@ -118,6 +164,18 @@ export const SCHEMAS = {
     },
     ["done", "steps"],
   ),
+  ErasedVoters: objectOf({ erased: texts }, ["erased"]),
+  Health: objectOf(
+    {
+      healthy: { type: "boolean" },
+      revision: count,
+      raftTerm: count,
+      voters: schemaOf("VoterCounts"),
+      problems: texts,
+    },
+    ["healthy", "revision", "raftTerm"],
+  ),
+  VoterCounts: objectOf({ up: count, total: count }, ["up", "total"]),
   Problem: objectOf(
     {
       type: text,
@@ -127,6 +185,7 @@ export const SCHEMAS = {
       grpcStatus: { ...text, description: "The name of the gRPC status." },
       retryable: { type: "boolean", description: "A retry is safe and may succeed." },
       outcome: {
+        ...text,
         enum: ["none", "unknown"],
         description: "`unknown` if the write may have been applied.",
       },
@@ -174,19 +233,26 @@ export const SCHEMAS = {
     },
     ["revision", "count", "more", "kvs"],
   ),
+  Written: objectOf({ revision: count }, ["revision"]),
+  Deleted: objectOf({ revision: count, deleted: count, previous: listOf("Entry") }, [
+    "revision",
+    "deleted",
+  ]),
+  Sum: objectOf({ revision: count, value: text }, ["revision", "value"]),
+  FunctionResult: objectOf({ revision: count, result: {} }, ["revision"]),
+  WatchUrl: objectOf({ url: { ...text, format: "uri-reference" } }, ["url"]),
+  LeaseOptions: requestOf({ ttl: TTL_SCHEMA, id: LEASE_ID_SCHEMA }, ["ttl"]),
+  LeaseKey: objectOf(KEY),
   Lease: objectOf(
     {
       id: { ...text, description: "The lease id in decimal." },
-      ttl: { type: "integer", description: "The remaining TTL in seconds." },
-      grantedTtl: {
-        type: "integer",
-        description: "The TTL in seconds that each renewal restores.",
-      },
-      keys: { type: "array", items: objectOf(KEY) },
+      ttl: { ...count, description: "The remaining TTL in seconds." },
+      grantedTtl: { ...count, description: "The TTL in seconds that each renewal restores." },
+      keys: listOf("LeaseKey"),
     },
     ["id", "ttl"],
   ),
-  Transaction: objectOf({
+  Transaction: requestOf({
     if: {
       ...listOf("Condition"),
       description: "Conditions that must all hold. An empty list holds.",
@@ -196,48 +262,71 @@ export const SCHEMAS = {
     then: listOf("Operation"),
     else: { ...listOf("Operation"), description: "Runs if a condition fails." },
   }),
-  Condition: objectOf(
+  Condition: requestOf(
     {
       ...KEY,
       target: {
+        ...text,
         enum: ["version", "create", "mod", "value", "lease"],
         description: "The field to compare. A key that does not exist has `version` 0.",
       },
-      is: { enum: ["=", "!=", ">", "<"], default: "=" },
-      value: { type: ["string", "integer"], description: "The value to compare with." },
+      is: {
+        ...text,
+        enum: ["=", "!=", ">", "<"],
+        "x-enum-varnames": ["Equal", "NotEqual", "Greater", "Less"],
+        default: "=",
+      },
+      value: {
+        oneOf: [text, integerFrom(Number.MIN_SAFE_INTEGER)],
+        description: "The value to compare with.",
+      },
       valueBase64: text,
     },
     ["target"],
   ),
   Operation: {
-    ...objectOf({
-      put: objectOf({
-        ...KEY,
-        ...VALUE,
-        lease: text,
-        ttl: { type: "integer", minimum: 1, description: "The key's TTL in seconds." },
-        adds: { ...flag, description: "Adds the value, an integer, to the key's current value." },
-        previous: flag,
-      }),
-      get: objectOf({
-        ...SELECTOR,
-        limit: count,
-        revision: count,
-        keysOnly: flag,
-        countOnly: flag,
-      }),
-      delete: objectOf({ ...SELECTOR, previous: flag }),
+    ...requestOf({
+      put: schemaOf("PutOperation"),
+      get: schemaOf("GetOperation"),
+      delete: schemaOf("DeleteOperation"),
       txn: schemaOf("Transaction"),
     }),
     minProperties: 1,
     maxProperties: 1,
   },
+  PutOperation: requestOf({
+    ...KEY,
+    ...VALUE,
+    lease: LEASE_ID_SCHEMA,
+    ttl: { ...TTL_SCHEMA, description: "The key's TTL in seconds." },
+    adds: { ...flag, description: "Adds the value, an integer, to the key's current value." },
+    previous: flag,
+  }),
+  GetOperation: requestOf({
+    ...SELECTOR,
+    limit: count,
+    revision: count,
+    keysOnly: flag,
+    countOnly: flag,
+  }),
+  DeleteOperation: requestOf({ ...SELECTOR, previous: flag }),
+  PutResult: objectOf({ previous: schemaOf("Entry") }),
+  GetResult: objectOf({ kvs: listOf("Entry"), count, more: { type: "boolean" } }, [
+    "kvs",
+    "count",
+    "more",
+  ]),
+  DeleteResult: objectOf({ deleted: count, previous: listOf("Entry") }, ["deleted"]),
+  TxnResult: objectOf({ succeeded: { type: "boolean" }, results: listOf("Result") }, [
+    "succeeded",
+    "results",
+  ]),
   Result: {
     ...objectOf({
-      put: objectOf({ previous: schemaOf("Entry") }),
-      get: objectOf({ kvs: listOf("Entry"), count, more: { type: "boolean" } }),
-      delete: objectOf({ deleted: count, previous: listOf("Entry") }),
-      txn: objectOf({ succeeded: { type: "boolean" }, results: listOf("Result") }),
+      put: schemaOf("PutResult"),
+      get: schemaOf("GetResult"),
+      delete: schemaOf("DeleteResult"),
+      txn: schemaOf("TxnResult"),
     }),
     description: "One result, under the name of its operation.",
     minProperties: 1,
@@ -252,6 +341,27 @@ export const SCHEMAS = {
     ["revision", "succeeded", "results"],
   ),
 } as const satisfies Record<Name, object>;
+
+export const REQUEST_HEADERS = {
+  "idempotency-key": {
+    description:
+      "A unique key, such as a UUID. A retry with it gets the first response and has no effect. Another request with it is a 422. A store keeps only the keys of its latest writes, so retry promptly.",
+    schema: { ...text, pattern: KEY_SYNTAX.source },
+  },
+  "if-match": {
+    description: "The ETags of which the key must have one, or * if it must exist.",
+    schema: text,
+  },
+  "if-none-match": {
+    description: "The ETags that the key must not have, or * if it must not exist.",
+    schema: text,
+  },
+  "last-event-id": { description: "Resumes after this event.", schema: text },
+  "x-quorate-session": { description: "The same as the parameter `session`.", schema: text },
+  upgrade: { description: "Asks for a WebSocket.", schema: text },
+} as const satisfies Record<string, Parameter>;
+
+export type HeaderName = keyof typeof REQUEST_HEADERS;
 
 function headersOf(descriptions: Readonly<Record<string, string>>): object {
   const described = Object.entries(descriptions).map(([name, description]) => [
@@ -270,6 +380,9 @@ export const RESPONSE_HEADERS = headersOf({
   "x-quorate-age": "The maximum staleness of the response, in milliseconds.",
   "x-quorate-term": "The Raft term.",
 });
+
+/** Headers of the response to a put. */
+export const PUT_HEADERS = { ...headersOf({ etag: "The key's new ETag." }), ...RESPONSE_HEADERS };
 
 /** Headers of a response that carries one key's value. */
 export const KEY_HEADERS = {

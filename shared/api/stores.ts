@@ -8,7 +8,7 @@
 
 export const STORES_PATH = "/stores";
 
-const STORE_NAME = /^[A-Za-z\d][\w.-]{0,99}$/;
+export const STORE_NAME = /^[A-Za-z\d][\w.-]{0,99}$/;
 
 /** Returns what is wrong with a store's name, or undefined if it is valid. */
 export function storeNameFault(name: unknown): string | undefined {

@@ -15,6 +15,9 @@ interface Schema {
   readonly items?: Schema;
   readonly oneOf?: readonly Schema[];
   readonly minimum?: number;
+  readonly maximum?: number;
+  readonly minLength?: number;
+  readonly pattern?: string;
   readonly minProperties?: number;
   readonly maxProperties?: number;
 }
@@ -42,6 +45,12 @@ export function misfit(value: unknown, schema: Schema, path = "it"): string | un
   if (types.length > 0 && !types.includes(typeOf(value))) return `${path} is no ${types.join()}`;
   if (schema.enum?.includes(value) === false) return `${path} is none of ${schema.enum.join()}`;
   if (typeof value === "number" && value < minimum) return `${path} is below ${minimum}`;
+  const { maximum = Number.POSITIVE_INFINITY, minLength = 0, pattern = "" } = schema;
+  if (typeof value === "number" && value > maximum) return `${path} is above ${maximum}`;
+  if (typeof value === "string" && value.length < minLength) return `${path} is too short`;
+  if (typeof value === "string" && !new RegExp(pattern).test(value)) {
+    return `${path} doesn't match ${pattern}`;
+  }
   if (Array.isArray(value)) {
     const items = schema.items ?? {};
     const misfits = value.map((each, position) => misfit(each, items, `${path}[${position}]`));
@@ -64,7 +73,10 @@ export function misfit(value: unknown, schema: Schema, path = "it"): string | un
 }
 
 /** The document's path template for a request's path. Undefined if there is none. */
-function templateOf(pathname: string): string | undefined {
+function templateOf({ pathname, searchParams }: URL, verb: string): string | undefined {
+  // The document describes the read of one key only in its form with a path.
+  if (/^\/kv\/?$/.test(pathname))
+    return verb === "get" && searchParams.has("key") ? "/kv/{key}" : "/kv";
   if (pathname.startsWith("/kv/")) return "/kv/{key}";
   if (/^\/lease\/[^/]+$/.test(pathname)) return "/lease/{id}";
   if (/^\/lease\/[^/]+\/keepalive$/.test(pathname)) return "/lease/{id}/keepalive";
@@ -77,8 +89,8 @@ export async function checkDescribed(
   { method = "GET", body }: Pick<RequestInit, "method" | "body">,
   response: Response,
 ): Promise<void> {
-  const template = templateOf(new URL(url).pathname);
   const verb = method === "HEAD" ? "get" : method.toLowerCase();
+  const template = templateOf(new URL(url), verb);
   const operation = template === undefined ? undefined : openApi().paths[template]?.[verb];
   // The app responds with 404 to methods and paths that the document doesn't list.
   if (operation === undefined) return;
@@ -86,6 +98,8 @@ export async function checkDescribed(
   const what = `${method} ${template} answered ${response.status}`;
   if (answer === undefined) throw new Error(`${what}, which the document doesn't name`);
   const type = response.headers.get("content-type")?.replace(/;.*$/, "");
+  // Only a request that the document omits gets a listing in this form.
+  if (template === "/kv" && type === "application/x-ndjson") return;
   const types = Object.keys(answer.content ?? {});
   if (type === undefined ? types.length > 0 : !types.includes(type)) {
     throw new Error(`${what} as ${type}; the document says ${types.join(", ")}`);
@@ -94,7 +108,7 @@ export async function checkDescribed(
     content?.[contentType]?.schema;
   const given = schemaIn(answer.content, type ?? "");
   const found =
-    given === undefined || method === "HEAD"
+    given === undefined || type?.endsWith("json") !== true || method === "HEAD"
       ? undefined
       : misfit(await response.clone().json(), given);
   if (found !== undefined) throw new Error(`${what}, where the document is wrong: ${found}`);

@@ -27,5 +27,5 @@ test("concurrent first requests are verified by the published key, and others ar
   const users = ["ada", "bob", "eve", "joe"];
   expect(await Promise.all(users.map((sub) => statusFor(key, sub)))).toEqual(users.map(() => 200));
   expect(await statusFor(other, "ada")).toBe(401);
-  expect((await edge.fetch("/openapi.json")).status).toBe(401);
+  expect((await edge.fetch("/healthz")).status).toBe(401);
 });

@@ -10,7 +10,8 @@ import * as node from "../../node-runner/index.ts";
 import * as cbor from "../../shared/sdk/client/cbor.ts";
 import * as client from "../../shared/sdk/client/index.ts";
 import * as testing from "../../shared/sdk/testing/index.ts";
-import { openApi } from "../../worker/openapi.ts";
+import { COMMON_PARAMETERS } from "../../worker/http/params.ts";
+import { ROUTES } from "../../worker/routes.ts";
 import { VARIABLES } from "../../worker/settings/variables.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -68,11 +69,12 @@ function fieldsOf(type: unknown): string[] {
   return [...head.matchAll(/^\s+(\w+)\s*[;=]/gm)].map(([, name = ""]) => name);
 }
 
-/** What `export { ... }` and `export * from` of a source name, types too. */
+/** What `export { ... }`, `export function` and `export * from` of a source name, types too. */
 function typesOf(entry: string, path: string): string[] {
   const text = readFileSync(join(ROOT, path), "utf8");
   const lists = [...text.matchAll(/^export (?:type )?\{([^}]*)\}/gm)];
   const named = lists.flatMap(([, list = ""]) => list.split(",")).map((each) => each.trim());
+  named.push(...(text.match(/(?<=^export function )\w+/gm) ?? []));
   const further = [...text.matchAll(/^export \* from "([^"]+)"/gm)].map(([, from = ""]) =>
     join(dirname(path), from),
   );
@@ -90,16 +92,19 @@ function commands(): string[] {
   ]);
 }
 
+/** All that the routes accept, which is more than the OpenAPI document offers to generators. */
 function routes(): string[] {
-  const { paths } = JSON.parse(JSON.stringify(openApi())) as {
-    paths: Record<string, Record<string, { parameters?: { name?: string }[] }>>;
-  };
-  return Object.entries(paths).flatMap(([path, methods]) =>
-    Object.entries(methods).flatMap(([method, { parameters = [] }]) => [
-      `route ${method} ${path}`,
-      ...parameters.map(({ name }) => `route ${method} ${path} ${name}`),
-    ]),
-  );
+  return ROUTES.flatMap(({ id, tag, method, path, parameters, headers = [] }) => {
+    const inPath = path.match(/(?<=\{)\w+/g) ?? [];
+    const names = new Set([
+      ...inPath,
+      ...parameters,
+      ...Object.keys(COMMON_PARAMETERS),
+      ...headers,
+    ]);
+    const route = `route ${method} ${path}`;
+    return [route, `${route} as ${tag}.${id}`, ...[...names].map((name) => `${route} ${name}`)];
+  });
 }
 
 /** Variables and bindings of the Worker. */

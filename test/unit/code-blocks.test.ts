@@ -234,6 +234,10 @@ const PARSERS: Readonly<Record<string, (code: string) => unknown>> = {
 /** Diagrams and plain text aren't code. */
 const isProse = ({ language }: Block): boolean => ["mermaid", "text", ""].includes(language);
 
+/** `test/interop/generated-clients.test.ts` runs these. */
+const isRunElsewhere = ({ path, language }: Block): boolean =>
+  path === "docs/other-languages.md" && language === "python";
+
 function parseErrors({ path, line, language, code }: Block): string[] {
   const parse = PARSERS[language];
   if (parse === undefined) return [`${path}:${line}: no check for the language "${language}"`];
@@ -246,7 +250,9 @@ function parseErrors({ path, line, language, code }: Block): string[] {
 }
 
 test("commands and data parse", () => {
-  const others = blocks.filter((block) => !isProgram(block) && !isProse(block));
+  const others = blocks.filter(
+    (block) => !isProgram(block) && !isProse(block) && !isRunElsewhere(block),
+  );
   expect(others.flatMap(({ code }) => quorateCalls(code)).length).toBeGreaterThan(60);
   expect(others.flatMap(parseErrors)).toEqual([]);
 });

@@ -119,17 +119,19 @@ test("commands.md lists the commands and their flags", async () => {
 function parameterRow([name, { schema, description }]: [string, Parameter]): string[] {
   const { type = "", enum: values } = schema as { type?: string; enum?: string[] };
   if (values === undefined) return [code(name), type, prose(description)];
-  return [code(name), codes(values.filter((value) => value !== "")), prose(description)];
+  return [code(name), codes(values), prose(description)];
 }
 
 test("routes.md lists the edge's routes and their parameters", async () => {
   await expectPage("routes.md", {
     routes: table(
       ["Route", "What it does", "Query parameters", "Statuses"],
-      ROUTES.map(({ method, path, summary, parameters, responses, problems }) => [
+      ROUTES.map(({ method, path, summary, parameters, omitted, responses, problems }) => [
         code(`${method.toUpperCase()} ${path}`),
         prose(summary),
-        codes(parameters),
+        codes(
+          parameters.filter((name) => path !== "/kv/{key}" || omitted?.includes(name) !== true),
+        ),
         [...Object.keys(responses), ...problems].join(", "),
       ]),
     ),

@@ -25,6 +25,8 @@ import type { Settings } from "../settings/settings.ts";
 import type { CallerCounts } from "./caller-limits.ts";
 import type { WatchTickets } from "./watch-ticket.ts";
 
+const NEEDS_NO_TOKEN = /^\/(link|openapi\.json)\/?$/;
+
 /** What decides who may call one store, and how much. */
 export interface AccessConfig {
   readonly settings: Settings;
@@ -44,7 +46,8 @@ export function isOpen({ settings, tokens }: AccessConfig): boolean {
 
 /**
  * Returns what the caller may do, or throws 401 or 403. Returns undefined for a link that will
- * present its token in the hello frame, since browsers can't add headers to a WebSocket.
+ * present its token in the hello frame, since browsers can't add headers to a WebSocket, and for an
+ * anonymous reader of the OpenAPI document, which is the same at every edge.
  */
 export async function grantOf(request: Request, config: AccessConfig): Promise<Grant | undefined> {
   checkOrigin(request, config);
@@ -55,7 +58,7 @@ export async function grantOf(request: Request, config: AccessConfig): Promise<G
   const ticketed = await config.tickets?.grantOf(request, Date.now());
   if (ticketed !== undefined) return ticketed;
   const token = presentedToken(request) || proxyToken(request, config.settings);
-  if (token === "" && /^\/link\/?$/.test(new URL(request.url).pathname)) return undefined;
+  if (token === "" && NEEDS_NO_TOKEN.test(new URL(request.url).pathname)) return undefined;
   // The routes that manage stores check the token's stores themselves.
   const isManaging = config.store === undefined && managesStores(request);
   return isManaging ? identify(token, config) : grantOfToken(token, config);

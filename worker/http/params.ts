@@ -18,8 +18,19 @@ export interface Parameter {
 }
 
 const text = { type: "string" };
-const flag = { type: "string", enum: ["true", "false", ""] };
-const count = { type: "integer", minimum: 0 };
+const flag = { type: "boolean" };
+
+/** Returns the schema of an integer. Without the format, generators choose 32 bits. */
+export function integerFrom(minimum: number, maximum = Number.MAX_SAFE_INTEGER): object {
+  return { type: "integer", format: "int64", minimum, maximum };
+}
+
+const count = integerFrom(0);
+const LEASE_ID = /^-?[0-9]{1,19}$/;
+
+export const KEY_SCHEMA = { ...text, minLength: 1 };
+export const LEASE_ID_SCHEMA = { ...text, pattern: LEASE_ID.source };
+export const TTL_SCHEMA = integerFrom(1, LIMITS.leaseTtlSecondsMax);
 
 /** Every route accepts these two. */
 export const COMMON_PARAMETERS = {
@@ -29,19 +40,19 @@ export const COMMON_PARAMETERS = {
   },
   timeout: {
     description: "The request's timeout in milliseconds.",
-    schema: { type: "integer", minimum: 1 },
+    schema: integerFrom(1, LIMITS.edgeTimeoutMillisecondsMax),
   },
 } as const satisfies Record<string, Parameter>;
 
 export const PARAMETERS = {
-  key: { description: "One key, percent-encoded: + means a space.", schema: text },
+  key: { description: "One key, percent-encoded: + means a space.", schema: KEY_SCHEMA },
   prefix: {
     description:
       "All keys with this prefix. An empty prefix selects every key, except in a delete, which needs `all`.",
     schema: text,
   },
   from: { description: "The inclusive start of a key range.", schema: text },
-  to: { description: "The exclusive end of the range that starts at `from`.", schema: text },
+  to: { description: "The exclusive end of the range that starts at `from`.", schema: KEY_SCHEMA },
   all: { description: "All keys.", schema: flag },
   limit: {
     description: "The maximum number of keys. For a JSON page, 0 or none means 1000.",
@@ -79,12 +90,15 @@ export const PARAMETERS = {
     description: "The sort order by key.",
     schema: { type: "string", enum: ["ascend", "descend"] },
   },
-  lease: { description: "The lease to attach the key to, in decimal.", schema: text },
+  lease: { description: "The lease to attach the key to, in decimal.", schema: LEASE_ID_SCHEMA },
   ttl: {
     description: "The key's TTL in seconds. Another put replaces it.",
-    schema: { type: "integer", minimum: 1 },
+    schema: TTL_SCHEMA,
   },
-  by: { description: "The integer to add; 1 by default.", schema: { type: "integer" } },
+  by: {
+    description: "The integer to add; 1 by default.",
+    schema: { type: "integer", format: "int64" },
+  },
   keys: { description: "Includes the keys attached to the lease.", schema: flag },
   previous: { description: "Includes the previous entry of each changed key.", schema: flag },
   only: {
@@ -227,7 +241,7 @@ export function parseCount(text: string, name: string, max = Number.MAX_SAFE_INT
 
 /** Parses a lease id or another 64-bit integer, in decimal as in etcd's JSON. */
 export function parseLease(text: string, name = "a lease id"): bigint {
-  if (!/^-?\d{1,19}$/.test(text) || BigInt.asIntN(64, BigInt(text)) !== BigInt(text)) {
+  if (!LEASE_ID.test(text) || BigInt.asIntN(64, BigInt(text)) !== BigInt(text)) {
     throw new HttpError(400, `${name} must be a 64-bit integer in decimal`);
   }
   return BigInt(text);

@@ -19,9 +19,13 @@ const CONDA_PACKAGES: Readonly<Record<string, string>> = {
   helm: "kubernetes-helm",
   "docker-compose": "docker-compose",
   weed: "seaweedfs",
+  go: "go-nocgo",
 };
 
+const GENERATORS: readonly string[] = ["openapi-python-client", "oapi-codegen"];
+
 function describePackage(name: string): string {
+  if (GENERATORS.includes(name)) return "see install_generators in .ci/run";
   const conda = CONDA_PACKAGES[name];
   if (conda !== undefined) return `conda-forge package ${conda}`;
   return `Debian package ${DEBIAN_PACKAGES[name] ?? name}`;

@@ -1,9 +1,11 @@
 /** The OpenAPI document is complete, and matches the routes that the app serves. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { rpcError } from "../../../shared/api/errors.ts";
 import { createApp } from "../../../worker/app.ts";
 import { transactionOf } from "../../../worker/api/kv/json-txn.ts";
 import { openApi } from "../../../worker/openapi.ts";
 import { ROUTES } from "../../../worker/routes.ts";
+import { Upstream } from "../../../worker/upstream/upstream.ts";
 import { misfit } from "../../edge/described.ts";
 
 test("is served, and names every route once with its parameters and responses", async () => {
@@ -24,10 +26,7 @@ test("is OpenAPI 3.1 in what its readers need", () => {
   expect(openApi().openapi).toBe("3.1.0");
   for (const [path, methods] of Object.entries(openApi().paths)) {
     for (const operation of Object.values(methods)) {
-      const { parameters, responses } = operation as unknown as {
-        parameters: { name: string; in: string; required?: boolean; schema: object }[];
-        responses: Record<string, { description: string }>;
-      };
+      const { parameters, responses } = operation;
       const names = parameters.map((each) => `${each.in} ${each.name}`);
       expect(new Set(names).size).toBe(names.length);
       const inPath = [...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => `path ${name}`);
@@ -38,8 +37,61 @@ test("is OpenAPI 3.1 in what its readers need", () => {
   }
 });
 
+test("needs no token, while a wrong one and every other route are refused", async () => {
+  const env = { QUORATE_PEERS: "http://127.0.0.1:9", QUORATE_SECRET: "s3cret" };
+  const app = createApp({ basePath: "/store" });
+  const statusOf = async (path: string, headers = {}): Promise<number> =>
+    (await app.fetch(new Request(`http://127.0.0.1/store${path}`, { headers }), env)).status;
+  expect(await statusOf("/openapi.json")).toBe(200);
+  expect(await statusOf("/openapi.json", { authorization: "Bearer wrong" })).toBe(401);
+  for (const path of ["/kv/openapi.json", "/kv?key=/openapi.json", "/stores/openapi.json"]) {
+    expect([path, await statusOf(path)]).toEqual([path, 401]);
+  }
+});
+
+const OPERATIONS = Object.entries(openApi().paths).flatMap(([path, methods]) =>
+  Object.entries(methods).map(([method, operation]) => ({ path, method, ...operation })),
+);
+
+test("gives each operation its own id, and one type for all its successes", () => {
+  expect(new Set(OPERATIONS.map(({ operationId }) => operationId)).size).toBe(ROUTES.length);
+  for (const { operationId, responses } of OPERATIONS) {
+    const successes = Object.entries(responses).filter(([status]) => status.startsWith("2"));
+    const bodies = successes.flatMap(([, { content = {} }]) => Object.entries(content));
+    const types = new Set(bodies.map((body) => JSON.stringify(body)));
+    expect([...types], operationId).toEqual([expect.stringContaining('"schema":{"')]);
+  }
+});
+
+test.for([
+  ["listKeys", "/kv?all"],
+  ["getKey", "/kv/k?"],
+  ["putKey", "/kv/k?"],
+  ["deleteKey", "/kv/k?"],
+  ["increment", "/increment?key=k"],
+  ["callFunction", "/functions/f?"],
+  ["renewLease", "/lease/5/keepalive?"],
+])("%s accepts its integers up to their bounds, and none beyond", async ([id, path]) => {
+  const env = { QUORATE_PEERS: "http://127.0.0.1:9" };
+  const upstream = vi.spyOn(Upstream.prototype, "call").mockRejectedValue(rpcError("noLeader"));
+  onTestFinished(() => upstream.mockRestore());
+  const { method = "", parameters = [] } = OPERATIONS.find((each) => each.operationId === id) ?? {};
+  expect.hasAssertions();
+  for (const { name, schema } of parameters) {
+    const { minimum, maximum } = schema as { minimum?: number; maximum?: number };
+    if (minimum === undefined || maximum === undefined) continue;
+    const level = name === "maxAge" ? "&consistency=bounded" : "";
+    const statuses: number[] = [];
+    for (const value of [minimum - 1, minimum, maximum, maximum + 1]) {
+      const request = new Request(`http://127.0.0.1${path}${level}&${name}=${value}`, { method });
+      statuses.push((await createApp().fetch(request, env)).status);
+    }
+    expect(statuses, name).toEqual([400, 503, 503, 400]);
+  }
+});
+
 test("its example of a transaction is one", () => {
-  const json = ROUTES.find(({ path }) => path === "/txn")?.body?.json;
+  const json = ROUTES.find(({ path }) => path === "/txn")?.body;
   expect(misfit(json?.example, json?.schema ?? {})).toBeUndefined();
   expect(transactionOf(json?.example, "utf8")).toMatchObject({
     if: [{}],

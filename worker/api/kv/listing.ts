@@ -15,7 +15,7 @@ import { HttpError, problemOf } from "../../http/problem.ts";
 import type { ReadLevel } from "../../http/read-level.ts";
 
 /** The most keys that a caller may ask for in one JSON listing. */
-const PAGE_KEYS_MAX = 10_000;
+export const PAGE_KEYS_MAX = 10_000;
 
 export const NDJSON = "application/x-ndjson";
 

@@ -16,7 +16,7 @@ import { checkInteger, parseStoreOptions, storeSpec } from "../../upstream/store
 import { DEFAULT_STORE_ONLY, nameRanges } from "../../auth/store-patterns.ts";
 
 /** A page with usage makes one call for each store, and the platform limits a request's calls. */
-const PAGE_MAX = { withUsage: 100, withoutUsage: 1000 };
+export const PAGE_MAX = { withUsage: 100, withoutUsage: 1000 };
 
 /** All methods throw `RpcError`. */
 export class StoreManager {

@@ -111,7 +111,7 @@ test.each(Object.entries(PROVIDERS))("%s: only the app's users pass", async (nam
   const present = async (change: object): Promise<unknown> => {
     const token = await sign({ ...claims, ...change });
     const headers = header ? { [header]: token } : { authorization: `Bearer ${token}` };
-    return grantOf(new Request(ROUTE, { headers }), config).then(
+    return grantOf(new Request("http://127.0.0.1/kv", { headers }), config).then(
       (grant) => grant?.read.map(textOf),
       (error: unknown) => problemOf(error).status,
     );
@@ -126,9 +126,11 @@ test("a proxy's header counts only if it is configured, and for the app's own pa
   const { env, options } = recipeOf("Cloudflare Access");
   const token = await sign({ ...PROVIDERS["Cloudflare Access"]?.claims });
   const get = async (more: object, settings: object = {}): Promise<string> => {
-    const request = new Request(ROUTE, { headers: { "cf-access-jwt-assertion": token, ...more } });
+    // Only an authenticated caller learns that a route doesn't exist.
+    const headers = { "cf-access-jwt-assertion": token, ...more };
+    const request = new Request("http://127.0.0.1/nothing", { headers });
     const response = await createApp(options).fetch(request, { ...env, ...settings });
-    return response.ok ? "ok" : `${response.status} ${await response.text()}`;
+    return response.status === 404 ? "ok" : `${response.status} ${await response.text()}`;
   };
   expect(await get({ origin: "http://127.0.0.1" })).toBe("ok");
   expect(await get({ origin: "https://other.example.com" })).toMatch(/^403/);
