@@ -4,6 +4,7 @@ import { serveLink } from "../../shared/peer/link/link-service.ts";
 import type { LinkSession } from "../../shared/peer/link/link-service.ts";
 import type { Services } from "../../shared/peer/services.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { decodeReplyBatch } from "../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG } from "../../shared/wire/link.ts";
 import type { Fence } from "../sql/fence.ts";
 import type { LinkRoom, RoomLink } from "./link-room.ts";
@@ -35,6 +36,8 @@ export interface LinkSocketOptions {
 export const CLOSE_RESTART = 1012;
 /** How often a slow reader's socket is checked. */
 const SLOW_POLL_MILLISECONDS = 50;
+/** A longer batch has more than a welcome, and isn't decoded to find that out. */
+const WELCOME_BYTES_MAX = 64;
 
 export class SocketLink implements RoomLink {
   readonly session: LinkSession;
@@ -45,6 +48,7 @@ export class SocketLink implements RoomLink {
   #queuedBytes = 0;
   /** The fence's count of writes when the last message arrived. */
   #writes: number | undefined;
+  #hasSent = false;
   #isFull = false;
   #isOpen = true;
 
@@ -121,7 +125,9 @@ export class SocketLink implements RoomLink {
   #send(batch: Bytes): boolean {
     // Sending on a closed socket throws, and the caller may be the state machine.
     if (!this.#isOpen) return false;
-    this.#node.fence.pass(this.#writes);
+    // A welcome says nothing that a successor could make wrong, and a client's first read waits for it.
+    if (this.#hasSent || !isSoleWelcome(batch)) this.#node.fence.pass(this.#writes);
+    this.#hasSent = true;
     this.#queuedBytes = 0;
     this.#socket.send(batch);
     if (this.#buffered > LIMITS.linkUnsentBytesMax) this.end();
@@ -140,4 +146,9 @@ export class SocketLink implements RoomLink {
       this.session.drained();
     });
   }
+}
+
+function isSoleWelcome(batch: Bytes): boolean {
+  if (batch.length > WELCOME_BYTES_MAX) return false;
+  return decodeReplyBatch(batch).every(({ kind }) => kind === "welcome");
 }

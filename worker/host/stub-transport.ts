@@ -3,6 +3,9 @@
  * A batch of Raft messages is one call, and its result carries the receiver's immediate responses,
  * because every call is billed. A snapshot is one call a chunk, so the receiver sets the pace.
  * Messages that have to wait for a call (`voter-calls.ts`) share one.
+ *
+ * A response to what arrived as a call's argument needs no fence row (`fence.ts`). A response to what
+ * arrived as a call's result does, because a superseded instance still gets its results.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
@@ -52,6 +55,9 @@ export interface StubTransportOptions {
   readonly timers: ObjectTimers;
 }
 
+/** How a message arrived. `writes` is the fence's count at that moment. */
+type Arrival = { readonly kind: "call" } | { readonly kind: "result"; readonly writes: number };
+
 /** A snapshot that is being received. */
 interface Intake {
   readonly chunks: PushedChunks;
@@ -70,8 +76,8 @@ export class StubTransport implements PeerTransport {
   readonly #unsent = new Map<NodeId, number>();
   readonly #intakes = new Map<NodeId, Intake>();
   readonly #versions = new Map<NodeId, number>();
-  /** The fence's count of writes when a member's last message arrived. */
-  readonly #writesAt = new Map<NodeId, number>();
+  /** How each member's last message arrived. What covers that one covers the earlier ones too. */
+  readonly #arrivals = new Map<NodeId, Arrival>();
   /** Resolves a member's `deliver` call that waits for a response. */
   readonly #responders = new Map<NodeId, (frames: readonly Bytes[]) => void>();
   /**
@@ -167,25 +173,28 @@ export class StubTransport implements PeerTransport {
   /**
    * A superseded instance must not count towards a quorum. What a leader or proposer merely asks of
    * the others is as harmless as a delayed message, and needs no write.
+   *
+   * A forwarded read also vouches for its sender's term, but only for that read, as a leader counts
+   * itself for its own. In both cases the client's call, or its socket's fence, is the proof.
    */
   #passFence(to: NodeId, messages: readonly Message[]): void {
-    const { fence } = this.#options;
-    // A forwarded read vouches for its sender's term after the client's request, not after a message.
-    if (messages.some(({ type }) => type === "readIndex")) fence.pass();
-    else if (!messages.every(({ type }) => UNFENCED.has(type))) fence.pass(this.#writesAt.get(to));
+    if (messages.every(({ type }) => UNFENCED.has(type))) return;
+    const arrival = this.#arrivals.get(to);
+    if (arrival?.kind !== "call") this.#options.fence.pass(arrival?.writes);
   }
 
   #delivered(from: NodeId, [version, ...frames]: Delivery): void {
     this.#versions.set(from, version);
     // The refusal of a removed member's response must not read as this member's own removal.
     if (this.inbox.isRemoved(from)) return;
-    for (const frame of frames) this.#takeMessages(from, frame);
+    const arrival: Arrival = { kind: "result", writes: this.#options.fence.writes };
+    for (const frame of frames) this.#takeMessages(from, frame, arrival);
   }
 
-  #takeMessages(from: NodeId, bytes: Bytes): readonly Message[] {
+  #takeMessages(from: NodeId, bytes: Bytes, arrival: Arrival): readonly Message[] {
     const frame = this.#received(from, bytes);
     if (frame.kind !== "messages") throw new Error(`a ${frame.kind} frame for messages`);
-    this.#writesAt.set(from, this.#options.fence.writes);
+    this.#arrivals.set(from, arrival);
     this.#batcher.received(from, frame.messages);
     this.inbox.messages(from, frame.messages);
     return frame.messages;
@@ -204,6 +213,7 @@ export class StubTransport implements PeerTransport {
     });
   }
 
+  /** A request counts towards no quorum and states only what is durable, so it needs no fence. */
   async call(to: NodeId, call: PeerCall, timeoutMilliseconds: number): Promise<PeerReply> {
     const asked = encodePeerFrame({ kind: "call", id: 1, call });
     const reply = await this.#called(to, timeoutMilliseconds, (stub, depth) =>
@@ -216,6 +226,8 @@ export class StubTransport implements PeerTransport {
 
   async sendSnapshot(to: NodeId, mark: SnapshotMark, chunks: AsyncIterable<Bytes>): Promise<void> {
     const pass = (frame: PeerFrame): Promise<void> => {
+      // A superseded sender would mix its chunks into its successor's snapshot.
+      this.#options.fence.pass();
       const bytes = encodePeerFrame(frame);
       return this.#called(to, CHUNK_MILLISECONDS, (stub, depth) =>
         stub.stream(this.#self, bytes, depth),
@@ -241,7 +253,7 @@ export class StubTransport implements PeerTransport {
       this.#options.depth?.calledByVoter(depth);
       const tooOld = tooOldReason(version);
       if (tooOld !== undefined) throw new Error(tooOld);
-      const messages = this.#takeMessages(from, bytes);
+      const messages = this.#takeMessages(from, bytes, { kind: "call" });
       this.#versions.set(from, version);
       return [PEER_VERSION, ...(messages.some(expectsResponse) ? await this.#response(from) : [])];
     },
@@ -250,7 +262,6 @@ export class StubTransport implements PeerTransport {
       const frame = this.#received(from, bytes);
       if (frame.kind !== "call") throw new Error(`a ${frame.kind} frame for a call`);
       const reply = await this.inbox.call(from, frame.call);
-      this.#options.fence.pass();
       return encodePeerFrame({ kind: "reply", id: frame.id, reply });
     },
     stream: async (from, bytes, depth) => {
@@ -271,7 +282,6 @@ export class StubTransport implements PeerTransport {
         await intake.chunks.finish();
       } else throw new Error(`a ${frame.kind} frame within a snapshot`);
       if (this.#intakes.get(from) === intake) intake.cancelLook = this.#cutLater(from);
-      this.#options.fence.pass();
     },
   };
 
@@ -301,7 +311,6 @@ export class StubTransport implements PeerTransport {
     milliseconds: number,
     call: (stub: PeerStub, depth: number | undefined) => Promise<Reply>,
   ): Promise<Reply> {
-    this.#options.fence.pass();
     let cancelTimeout = (): void => {};
     return new Promise<Reply>((resolve, reject) => {
       const start = async (stub: PeerStub, depth: number | undefined): Promise<void> => {
@@ -368,6 +377,7 @@ const UNFENCED: ReadonlySet<Message["type"]> = new Set([
   "append",
   "heartbeat",
   "propose",
+  "readIndex",
   "preVote",
   "preVoteReply",
 ]);

@@ -1,12 +1,18 @@
 /**
  * The fence keeps a superseded instance of a Durable Object from responding out of its memory.
  *
- * The platform checks that an instance is the only one only when an event starts and when storage
- * is accessed. A superseded instance's writes never become durable, and the output gate holds back
- * every output until all earlier writes are durable. So each output of a member (a vote, an
- * acknowledgement, a heartbeat, a response) must follow a write that was made after the input that
- * it responds to arrived. The fence writes a row of its own if there was no such write.
- * The response to a POSTed call is exempt; `link-post.ts` says why.
+ * The rule: an instance responds to an input only if it was the current one at some moment after that
+ * input was sent. The response then holds at that moment, and whatever a successor does is concurrent
+ * with it. The platform gives two proofs of such a moment:
+ *
+ * 1. A call reaches only the current instance. So the response to a call's argument needs nothing more:
+ *    `link-post.ts` has the clients' calls, and `stub-transport.ts` those between voters.
+ * 2. A superseded instance's writes never become durable, and the output gate holds back every output
+ *    until all earlier writes are. So any write after the input's arrival is a proof.
+ *
+ * A message on an open socket, the result of the instance's own call and a timer prove nothing. Their
+ * responses pass the fence, which writes a row if nothing else was written. That takes as long as any
+ * durable write, and holds back all other outputs too.
  */
 import { consume, type Sql } from "./sql.ts";
 

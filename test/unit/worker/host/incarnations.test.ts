@@ -1,7 +1,8 @@
 /**
  * Tests two live instances of one voter. The platform may let a superseded instance run on from
  * memory. Its writes never become durable, and the output gate holds back whatever follows them,
- * but not what is sent without a write. So every message that counts passes the fence. The negative
+ * but not what is sent without a write. It gets no new calls, but still the results of its own. So every
+ * response to one of those passes the fence. The negative
  * controls, whose fence writes nothing, show what would happen otherwise.
  */
 import { copyFileSync } from "node:fs";
@@ -68,6 +69,8 @@ interface Incarnation {
   readonly storage: Storage;
   /** The Raft messages that were sent, as "type term to". */
   readonly sent: string[];
+  /** The messages that it gets in the result of its next call to their sender. */
+  readonly results: Message[];
 }
 
 interface Setup {
@@ -88,12 +91,15 @@ function newStorage(): Storage {
  */
 function start(storage: Storage, { voters, fenced }: Setup): Incarnation {
   const sent: string[] = [];
+  const results: Message[] = [];
   const members = votersOf("c", voters);
   const self = String(members.members[0]?.id);
   const stub = (to: string): PeerStub => ({
     async deliver(_from, frame) {
       if (storage.isGateShut) throw new Error("the output gate is shut");
       sent.push(...describeFrame(frame, { from: self, to }));
+      if (results[0]?.from !== to) return undefined;
+      return [PEER_VERSION, encodePeerFrame({ kind: "messages", messages: results.splice(0) })];
     },
     // The other voter knows this one, which may then participate.
     async ask(_from, frame) {
@@ -125,7 +131,7 @@ function start(storage: Storage, { voters, fenced }: Setup): Incarnation {
   });
   if (!fenced) node.fence.pass = () => {};
   nodes.push(node);
-  return { node, storage, sent };
+  return { node, storage, sent, results };
 }
 
 /** Returns the response as a caller sees it: undefined if the output gate holds it back. */
@@ -214,25 +220,15 @@ describe("a superseded voter", () => {
     ["confirms no leader", true, 0],
     ["would confirm one, were its answer not to pass the fence", false, 1],
   ])("%s", async (_, fenced, confirmations) => {
-    const [old, successor, [leader = "", , self = ""]] = await twoOfThree(fenced);
-    const heartbeat = (term: number, round: number): Message => ({
-      type: "heartbeat",
-      from: leader,
-      to: self,
-      term,
-      commit: 0,
-      round,
-    });
-    // Both know of the term; what follows changes nothing that would be written.
-    await deliver(old, heartbeat(TERM, 1));
-    await expect.poll(() => old.node.peer.raftStatus().term).toBe(TERM);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    old.sent.length = 0;
-    if (!fenced) old.storage.isGateShut = false;
-    await deliver(old, heartbeat(TERM, 2));
-    await deliver(successor, heartbeat(TERM, 2));
-    await expect.poll(() => sentOf(successor, "heartbeatReply")).toHaveLength(1);
-    await expect.poll(() => sentOf(old, "heartbeatReply")).toHaveLength(confirmations);
+    const { voter, heartbeat } = await follower(fenced);
+    voter.storage.supersede();
+    // Its leader is silent, so it soon asks for votes.
+    voter.results.push(heartbeat);
+    const hasResponded = (): boolean =>
+      voter.storage.isGateShut || sentOf(voter, "heartbeatReply").length > 0;
+    await expect.poll(hasResponded).toBe(true);
+    expect(voter.results).toEqual([]);
+    expect(sentOf(voter, "heartbeatReply")).toHaveLength(confirmations);
   });
 });
 
@@ -262,7 +258,27 @@ describe("a voter that is superseded after a POST has arrived", () => {
   });
 });
 
+test("a voter that is superseded after a heartbeat's call has arrived confirms it without a row", async () => {
+  const { voter, heartbeat } = await follower(true);
+  const call = deliver(voter, heartbeat);
+  voter.storage.supersede();
+  await call;
+  expect(sentOf(voter, "heartbeatReply")).toHaveLength(1);
+});
+
 const TERM = 50;
+
+/** Returns a follower that has stored its leader's term, and a heartbeat that changes nothing. */
+async function follower(fenced: boolean): Promise<{ voter: Incarnation; heartbeat: Message }> {
+  const voter = start(newStorage(), { voters: 3, fenced });
+  await takesPart(voter);
+  const [to = "", from = ""] = votersOf("c", 3).members.map(({ id }) => String(id));
+  const heartbeat = { type: "heartbeat", from, to, term: TERM, commit: 0, round: 1 } as const;
+  await deliver(voter, heartbeat);
+  await expect.poll(() => sentOf(voter, "heartbeatReply")).toHaveLength(1);
+  voter.sent.length = 0;
+  return { voter, heartbeat };
+}
 
 /** A voter of three, superseded while it lives: the old, the new, and the ids of the others and its own. */
 async function twoOfThree(fenced: boolean): Promise<[Incarnation, Incarnation, string[]]> {
