@@ -220,6 +220,7 @@ class RunningPeer implements Peer {
       snapshot: () => (this.#outgoing.canSend ? state.mark : undefined),
     });
     return new Consensus({
+      takesPart: () => this.#admission.takesPart,
       host,
       state,
       raft,

@@ -3,8 +3,8 @@
  *
  * There is no handshake about sleeping: each member decides alone. Because no heartbeats flow, a
  * message often reaches a member that knows better than its sender. These rules let it say so at
- * once, where ordinary Raft would wait for a timeout. They only start elections and send
- * heartbeats, which is safe at any time.
+ * once, where ordinary Raft would wait for a timeout. They only start elections, give up
+ * pre-votes and send heartbeats, which is safe at any time.
  */
 import type { Core } from "./core.ts";
 import { startElection } from "./election.ts";
@@ -78,16 +78,18 @@ function probe(core: Core, to: NodeId): void {
 
 function respondToPreCandidate(
   core: Core,
-  { from, lastIndex, lastTerm }: Extract<Message, { type: "vote" | "preVote" }>,
+  { from, term, lastIndex, lastTerm }: Extract<Message, { type: "vote" | "preVote" }>,
 ): void {
   const progress = core.tracker.progress.get(from);
   if (core.role === "leader" && progress !== undefined) return sendHeartbeat(core, progress);
   // The leader itself asks for votes, so it has restarted.
   if (from === core.leader) core.becomeFollower(core.term);
+  const isElectable = core.log.isUpToDate(lastIndex, lastTerm);
   // The sender needs a leader but can't be elected with its log.
-  if (isLeaderlessFollower(core) && !core.log.isUpToDate(lastIndex, lastTerm)) {
-    startElection(core, "timeout");
-  }
+  if (isLeaderlessFollower(core) && !isElectable) startElection(core, "timeout");
+  // No random timeout separates members that wake together, so they would split the vote.
+  const isRival = isElectable && term > core.term && core.tracker.isVoter(from);
+  if (core.role === "preCandidate" && isRival && from < core.id) core.becomeFollower(core.term);
 }
 
 function isLeaderlessFollower(core: Core): boolean {

@@ -73,6 +73,8 @@ export interface ConsensusListener {
 }
 
 export interface ConsensusOptions {
+  /** False until the member is admitted (`admission.ts`). */
+  readonly takesPart: () => boolean;
   readonly host: Host;
   readonly state: StateMachine;
   readonly raft: RaftNode;

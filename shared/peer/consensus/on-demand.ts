@@ -20,6 +20,8 @@ export interface OnDemandParts {
   readonly config: Pick<PeerConfig, "tickMilliseconds" | "electionTicks">;
   /** True while proposals or reads wait. Each of them has a deadline. */
   hasRequests(): boolean;
+  /** False until the member is admitted. None of its messages leave until then. */
+  takesPart(): boolean;
   confirm(owner: ConfirmationOwner, timeoutMilliseconds: number): void;
 }
 
@@ -29,6 +31,11 @@ export interface OnDemandParts {
  */
 const LEADER_PATIENCE = 3;
 const FOLLOWER_PATIENCE = 5;
+/**
+ * The least backoff, in ticks, once votes are requested. A vote takes two durable writes in a row, the
+ * candidate's and the voter's, and a new campaign would discard it.
+ */
+const VOTE_TICKS = 5;
 
 export class OnDemand {
   readonly #parts: OnDemandParts;
@@ -40,6 +47,8 @@ export class OnDemand {
   /** Since when requests have been waiting for a known leader. */
   #waitingSince: number | undefined;
   #campaigns = 0;
+  /** The last term in which this member was a candidate. */
+  #candidateTerm = 0;
   #campaignAt = Number.NEGATIVE_INFINITY;
   /** A check is a linearizable read without a caller. It is repeated until one succeeds. */
   #check: "none" | "wanted" | "inFlight" = "none";
@@ -83,7 +92,7 @@ export class OnDemand {
       // No ticks run during a sleep, so only the clock shows whether the leader has gone silent.
       const isSilent = now - this.#leaderHeardAt > this.#electionMilliseconds;
       if (raft.leader !== undefined && isSilent) raft.forgetLeader();
-      if (type === "vote") this.#postponeCampaign(now);
+      if (type === "vote") this.#postponeCampaign(now, VOTE_TICKS);
       return;
     }
     if (type === "append" || type === "heartbeat" || from === raft.leader) {
@@ -106,11 +115,15 @@ export class OnDemand {
     if (this.#check === "wanted" && this.#hasPatience(host.now())) this.#startCheck();
     this.#forgetSilentLeader();
     if (raft.leader !== undefined) return this.#endSearch();
-    if (!this.isCampaignDue) return;
     const now = host.now();
+    if (raft.role === "candidate" && raft.term > this.#candidateTerm) {
+      this.#candidateTerm = raft.term;
+      this.#postponeCampaign(now, VOTE_TICKS);
+    }
+    if (!this.isCampaignDue) return;
     this.#soughtSince ??= now;
     this.#postponeCampaign(now);
-    this.#campaigns += 1;
+    if (this.#parts.takesPart()) this.#campaigns += 1;
     // A lone candidate only waits for its own disk.
     if (raft.role !== "candidate" || raft.status().membership.voters.length > 1) raft.campaign();
   }
@@ -143,12 +156,10 @@ export class OnDemand {
   }
 
   /** Exponential backoff with jitter breaks ties, and gives an election across regions its time. */
-  #postponeCampaign(now: number): void {
+  #postponeCampaign(now: number, ticksMin = 1): void {
     const { host, config } = this.#parts;
-    const base = Math.min(
-      config.tickMilliseconds * 2 ** this.#campaigns,
-      this.#electionMilliseconds,
-    );
+    const ticks = Math.max(ticksMin, 2 ** this.#campaigns);
+    const base = Math.min(config.tickMilliseconds * ticks, this.#electionMilliseconds);
     this.#campaignAt = now + base * (0.5 + (host.randomBytes(1)[0] as number) / 256);
   }
 

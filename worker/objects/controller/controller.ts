@@ -215,8 +215,8 @@ export class StoreController {
     if (replica !== undefined) this.#options.storage.kv.put(REPLICA_PREFIX + replica, true);
     if (roster !== undefined && roster.index >= entry.roster.index) {
       const record = { ...this.#record, entry: { ...entry, roster } };
-      if (membersText(roster) === membersText(entry.roster)) this.#save(record);
-      else this.#change(record);
+      if (membersText(roster) !== membersText(entry.roster)) this.#change(record);
+      else if (JSON.stringify(roster) !== JSON.stringify(entry.roster)) this.#save(record);
     }
     return this.entry;
   }

@@ -13,6 +13,12 @@ import { sleepPolicy } from "../../sleep-policy.ts";
 const QUIET_MILLISECONDS = 200;
 const QUIET_MILLISECONDS_PER_LEASE = 0.1;
 /**
+ * The pause also lasts this many times as long as the last drop took to commit, within a bound. Otherwise
+ * slow storage makes every gap between renewals a pause, and each waits for a checkpoint and its drop.
+ */
+const QUIET_COMMITS = 4;
+const COMMIT_MILLISECONDS_MAX = 500;
+/**
  * If renewals never pause, leases that weren't renewed for this long are checkpointed this often.
  * Otherwise daily deploys of a busy store would keep an abandoned lease of a week alive.
  */
@@ -28,6 +34,7 @@ export class Checkpointer {
   #changedAt = 0;
   #triedAt = 0;
   #lastSize = 0;
+  #commitMilliseconds = 0;
   /** The checkpoint that is in the log but not applied yet. */
   #proposed: { readonly index: number; readonly ids: ReadonlySet<bigint> } | undefined;
   /** Renewals that wait until an index is applied, in the order of the log. */
@@ -51,13 +58,18 @@ export class Checkpointer {
 
   /** Drops the leases from the checkpoint. Resolves to whether that was committed in this term. */
   drop(ids: readonly bigint[]): Promise<boolean> {
-    const { consensus } = this.#context;
+    const { consensus, host } = this.#context;
+    const proposedAt = host.now();
     const { term } = consensus.leadership;
     const isTaken = consensus.proposeAsLeader({ kind: "leaseCheckpointDrop", ids }, term);
     const index = consensus.raft.lastIndex;
     // A refusal waits too, so that its caller doesn't retry in a busy loop.
     return new Promise((resolve) => {
-      this.#waiting.push({ index, done: (isApplied) => resolve(isTaken && isApplied) });
+      const done = (isApplied: boolean): void => {
+        this.#commitMilliseconds = Math.min(host.now() - proposedAt, COMMIT_MILLISECONDS_MAX);
+        resolve(isTaken && isApplied);
+      };
+      this.#waiting.push({ index, done });
     });
   }
 
@@ -83,7 +95,8 @@ export class Checkpointer {
     const { consensus, state } = this.#context;
     const changes = state.lessor.deadlineChanges;
     if (changes !== this.#seenChanges) [this.#seenChanges, this.#changedAt] = [changes, now];
-    const pause = QUIET_MILLISECONDS + this.#lastSize * QUIET_MILLISECONDS_PER_LEASE;
+    const pauseMin = Math.max(QUIET_MILLISECONDS, QUIET_COMMITS * this.#commitMilliseconds);
+    const pause = pauseMin + this.#lastSize * QUIET_MILLISECONDS_PER_LEASE;
     const isQuiet = now - this.#changedAt >= pause;
     if (!isQuiet && now - this.#triedAt < BUSY_INTERVAL_MILLISECONDS) return;
     // An entry in flight may grant a lease again under an id whose old deadline is in memory.
