@@ -130,6 +130,18 @@ test("the output gate and the network take their time", async () => {
   expect(performance.now() - began).toBeGreaterThan(195);
 });
 
+test("a write during a flush waits for that one, and then for its own", async () => {
+  await edge.platform.set({ outputGateMilliseconds: 200 });
+  await edge.platform.clear();
+  const began = performance.now();
+  const first = call("gate", "insert", 1, 1);
+  const rows = async (): Promise<number> => (await edge.platform.report()).bill.rowsWritten;
+  await expect.poll(rows, { interval: 5 }).toBeGreaterThan(0);
+  await new Promise((resolve) => setTimeout(resolve, 20));
+  await Promise.all([first, call("gate", "insert", 1, 1)]);
+  expect(performance.now() - began).toBeGreaterThan(395);
+});
+
 test("an object may lack its name, or have the last deployment's variables", async () => {
   const oldVariables = { objects: "^old$", variables: { COLOR: "old" } };
   await edge.platform.set({ nameless: "^anonymous$", oldVariables });

@@ -6,6 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { ClampedClock } from "./clamped-clock.ts";
 import type { RealTime } from "./clamped-clock.ts";
 import type { Depth } from "./rules.ts";
+import { SlowDisk } from "./slow-disk.ts";
 import { exceeds, notePeak, platform } from "./state.ts";
 
 const { setTimeout: realSetTimeout, clearTimeout: realClearTimeout } = globalThis;
@@ -101,8 +102,7 @@ export class ObjectInstance extends Invocation {
   #firedAt = 0;
   #awakeSince: number | undefined;
   #isWatchingEvent = false;
-  #gate: Promise<void> | undefined;
-  #gateOpensAt = 0;
+  readonly #disk = new SlowDisk(REAL);
 
   constructor(context: DurableObjectState) {
     super();
@@ -205,18 +205,11 @@ export class ObjectInstance extends Invocation {
   }
 
   noteWrite(): void {
-    const { outputGateMilliseconds } = platform.rules;
-    const opensAt = REAL.now() + outputGateMilliseconds;
-    if (outputGateMilliseconds === 0 || opensAt === this.#gateOpensAt) return;
-    this.#gateOpensAt = opensAt;
-    const gate = Promise.all([this.#gate, realPause(outputGateMilliseconds)]).then(() => {
-      if (this.#gate === gate) this.#gate = undefined;
-    });
-    this.#gate = gate;
+    this.#disk.write(platform.rules.outputGateMilliseconds);
   }
 
   override outputGate(): Promise<void> | undefined {
-    return this.#gate;
+    return this.#disk.gate;
   }
 
   /** Cancels its timers and closes its sockets, so that local workerd agrees to evict it. */

@@ -2,15 +2,18 @@
 import { afterEach, beforeEach, vi } from "vitest";
 import { OWN_CALL, type Services } from "../../../../shared/peer/services.ts";
 import type { Store } from "../../../../shared/sdk/client/index.ts";
+import { timer } from "../../../../shared/sdk/client/platform.ts";
 import {
   type PeerNode,
   type PeerNodeOptions,
   startPeerNode,
 } from "../../../../worker/host/peer-node.ts";
 import type { StorageSettings } from "../../../../worker/host/storage-config.ts";
+import type { Sql } from "../../../../worker/sql/sql.ts";
 import { votersOf } from "../../../support/fixed-voters.ts";
 import { NodeSql } from "../../../support/disks/node-sql.ts";
 import { connectTo } from "../../../support/peers/memory-link.ts";
+import { SlowDisk } from "../../../worker/platform/slow-disk.ts";
 import { deleteOp, putOp, rangeOp } from "../../peer/driven-cluster.ts";
 
 export function useFakeTimers(): void {
@@ -39,6 +42,10 @@ export class StoredVoters {
   readonly wakeAt: (number | undefined)[] = [];
   /** It takes effect at the next start. */
   backup: PeerNodeOptions["backup"];
+  tickMilliseconds = 50;
+  /** How long a write holds back its voter's calls and their results. */
+  flushMilliseconds = 0;
+  disks: readonly SlowDisk[] = [];
   readonly #cluster: string;
 
   constructor(databases: number | readonly NodeSql[], cluster = "c") {
@@ -57,19 +64,28 @@ export class StoredVoters {
     const voters = votersOf(this.#cluster, this.databases.length);
     const nodes: PeerNode[] = [];
     this.nodes = nodes;
-    const receiverOf = (name: string): PeerNode["receiver"] => {
-      const node = nodes[voters.members.findIndex((member) => member.name === name)];
+    this.disks = this.databases.map(() => new SlowDisk({ after: timer }));
+    const call = async <Result>(
+      from: number,
+      name: string,
+      send: (receiver: PeerNode["receiver"]) => Promise<Result>,
+    ): Promise<Result> => {
+      const to = voters.members.findIndex((member) => member.name === name);
+      if (this.flushMilliseconds > 0) await this.#leave(from);
+      const node = nodes[to];
       if (node === undefined || this.nodes !== nodes) throw new Error("it is not running");
-      return node.receiver;
+      const result = await send(node.receiver);
+      if (this.flushMilliseconds > 0) await this.#leave(to);
+      return result;
     };
     for (const [position, { name }] of voters.members.entries()) {
       const node = startPeerNode({
-        sql: this.databases[position] as NodeSql,
+        sql: this.#sqlOf(position),
         voters,
         name,
         storage,
         backup: this.backup,
-        tickMilliseconds: 50,
+        tickMilliseconds: this.tickMilliseconds,
         sleep: {
           setAlarm: (time) => void (this.wakeAt[position] = time),
           failures: 0,
@@ -78,10 +94,10 @@ export class StoredVoters {
         stubOf: (to) => ({
           deliver: async (...frame) => {
             this.deliveries += 1;
-            return receiverOf(to).deliver(...frame);
+            return call(position, to, (receiver) => receiver.deliver(...frame));
           },
-          ask: async (...frame) => receiverOf(to).ask(...frame),
-          stream: async (...frame) => receiverOf(to).stream(...frame),
+          ask: async (...frame) => call(position, to, (receiver) => receiver.ask(...frame)),
+          stream: async (...frame) => call(position, to, (receiver) => receiver.stream(...frame)),
         }),
         report: () => undefined,
         onFatal: (error) => {
@@ -92,6 +108,27 @@ export class StoredVoters {
     }
     await this.get("any");
     return this;
+  }
+
+  /** Waits for the voter's output gate, and for a short trip. */
+  async #leave(position: number): Promise<void> {
+    await this.disks[position]?.gate;
+    await new Promise((resolve) => setTimeout(resolve, 2));
+  }
+
+  /** Returns the voter's database, whose writes go to its disk. */
+  #sqlOf(position: number): Sql {
+    const database = this.databases[position] as NodeSql;
+    if (this.flushMilliseconds === 0) return database;
+    return {
+      exec: (...statement) => {
+        if (!/^\s*SELECT/i.test(statement[0])) this.disks[position]?.write(this.flushMilliseconds);
+        return database.exec(...statement);
+      },
+      get databaseSize() {
+        return database.databaseSize;
+      },
+    };
   }
 
   /** The services of a follower if there is one, since it has the longer path. */
