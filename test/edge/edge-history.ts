@@ -2,6 +2,7 @@
  * Records histories through the edge for the linearizability checker: several clients send random
  * requests and log the responses.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../shared/base/prng.ts";
 import type { Answer, ObservedKv, Operation, Request } from "../sim/history.ts";
 import type { Edge } from "./edge.ts";
@@ -86,7 +87,12 @@ function invent(prng: Prng, known: ReadonlyMap<string, number>, value: string): 
 
 export async function takeHistory(
   edge: Pick<Edge, "fetch">,
-  options: { seed: number; until: () => boolean; operationsEach: number },
+  options: {
+    seed: number;
+    until: () => boolean;
+    operationsEach: number;
+    pauseMilliseconds?: number;
+  },
 ): Promise<Operation[]> {
   const operations: Operation[] = [];
   const client = async (number: number): Promise<void> => {
@@ -108,6 +114,7 @@ export async function takeHistory(
       for (const kv of (operation.outcome as Partial<Answer>).kvs ?? []) {
         known.set(kv.key, kv.modRevision);
       }
+      if (options.pauseMilliseconds !== undefined) await sleep(options.pauseMilliseconds);
     }
   };
   await Promise.all(Array.from({ length: CLIENTS }, (_, number) => client(number)));

@@ -2,8 +2,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { AwsClient } from "aws4fetch";
-import { expect, vi } from "vitest";
 import { Child } from "../processes/child.ts";
+import { eventually } from "../processes/eventually.ts";
 import { freePorts } from "../processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../processes/temp-dir.ts";
 import { findTool } from "../processes/tools.ts";
@@ -53,15 +53,14 @@ export async function startSeaweed(bucket: string) {
     service: "s3",
     retries: 0,
   });
-  const put = async (path: string): Promise<number> => {
+  const put = async (path: string, statuses: readonly number[]): Promise<void> => {
     const response = await client.fetch(`${endpoint}/${path}`, { method: "PUT", body: "" });
     await response.arrayBuffer();
-    return response.status;
+    if (!statuses.includes(response.status)) throw new Error(`HTTP ${response.status}`);
   };
   try {
-    const patient = { timeout: 90_000, interval: 200 };
-    await vi.waitFor(async () => expect(await put(bucket)).toBeOneOf([200, 409]), patient);
-    await vi.waitFor(async () => expect(await put(`${bucket}/ready`)).toBe(200), patient);
+    await eventually("the bucket exists", () => put(bucket, [200, 409]));
+    await eventually("the bucket takes writes", () => put(`${bucket}/ready`, [200]));
   } catch (cause) {
     await stop();
     throw new Error(`SeaweedFS didn't start: ${child.log.slice(-2000)}`, { cause });

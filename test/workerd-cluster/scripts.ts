@@ -1,0 +1,41 @@
+/** Bundles the cluster's Worker from today's sources, and from the last release's in git's history. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { copyFileSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { bundle } from "../../node-runner/start/edge.ts";
+import { ROOT } from "../runner/plan.ts";
+import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+
+export const LAST_RELEASE = "f892446";
+
+/** `entry` is relative to the project's root. */
+export function currentScript(entry: string): Promise<string> {
+  return bundle(join(ROOT, entry));
+}
+
+/** False in a shallow clone. */
+export function hasLastRelease(): boolean {
+  return spawnSync("git", ["cat-file", "-e", LAST_RELEASE], { cwd: ROOT }).status === 0;
+}
+
+export async function releasedScript(entry: string): Promise<string> {
+  const folder = makeTempDir("release");
+  const archive = join(folder, "sources.tar");
+  const paths = ["shared", "worker", "test/worker", "test/support", "tsconfig.base.json"];
+  try {
+    execFileSync("git", ["archive", "--output", archive, LAST_RELEASE, ...paths], { cwd: ROOT });
+    execFileSync("tar", ["-xf", archive], { cwd: folder });
+    symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+    copyFileSync(join(ROOT, entry), join(folder, entry));
+    return await bundle(join(folder, entry));
+  } finally {
+    removeTempDir(folder);
+  }
+}
+
+/** Gives voters room for two sockets, so that the third client of a store is at a regional relay. */
+export function withFewSockets(script: string): string {
+  const parts = script.split(/\bVOTER_SOCKETS_MAX = \w+;/);
+  if (parts.length !== 2) throw new Error(`the bundle sets the limit ${parts.length - 1} times`);
+  return parts.join("VOTER_SOCKETS_MAX = 2;");
+}
