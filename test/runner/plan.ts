@@ -70,6 +70,7 @@ export const LONG_FILES: readonly string[] = [
   "test/sim/simulation.test.ts",
   "test/package/install.test.ts",
   "test/serverless/sleep.test.ts",
+  "test/workerd-cluster/faults.test.ts",
   "test/browser/event-source.test.ts",
   "test/process/lost-disk.test.ts",
   "test/api/etcd.test.ts",
