@@ -3,6 +3,7 @@ import edge from "quorate/edge";
 
 export { LeaseHub, PeerObject, Replica } from "quorate/edge";
 
+// oxlint-disable-next-line import/no-default-export -- workerd calls the default export
 export default {
   fetch(request, env, context) {
     // The edge trusts this header, because Cloudflare sets it. Here a caller could claim to be on loopback.

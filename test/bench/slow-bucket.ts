@@ -5,6 +5,7 @@
  *
  * `--delay` is what a durable write gains, in milliseconds. `--released` runs the last release.
  */
+// oxlint-disable-next-line import/no-unassigned-import -- it clears the machine's AWS variables
 import "../support/no-cloud.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
