@@ -43,7 +43,7 @@ export interface Rules {
   readonly alarmDelayMilliseconds: number;
   /** Whether each alarm is delivered twice. */
   readonly areAlarmsRepeated: boolean;
-  /** How long a write holds back its object's results, calls and socket messages. */
+  /** How long a flush takes (`slow-disk.ts`). It holds back its object's results, calls and socket messages. */
   readonly outputGateMilliseconds: number;
   /** The latency of a call from one object to another, each way. */
   readonly latencyMilliseconds: number;
