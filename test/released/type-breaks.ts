@@ -26,9 +26,12 @@ interface Pair<T> {
 /** The description of a break, or undefined if there is none. */
 type Break = string | undefined;
 
-/** Returns the first break of each export. Exports that share a break list it once. */
-export function typeBreaks(graphs: Pair<TypeGraph>): string[] {
-  const comparison = new Comparison(graphs);
+/**
+ * Returns the first break of each export. Exports that share a break list it once. The properties and
+ * parameters at the paths in `retyped` must still exist, but may have another type.
+ */
+export function typeBreaks(graphs: Pair<TypeGraph>, retyped: readonly string[] = []): string[] {
+  const comparison = new Comparison(graphs, retyped);
   const breaks = new Set<Break>();
   for (const [name, before] of Object.entries(graphs.before.values)) {
     const after = graphs.after.values[name];
@@ -52,11 +55,13 @@ export function typeBreaks(graphs: Pair<TypeGraph>): string[] {
  */
 class Comparison {
   readonly #graphs: Pair<TypeGraph>;
+  readonly #retyped: readonly string[];
   readonly #results = new Map<string, Break>();
   /** The keys of `#results` that have no break, oldest first. */
   readonly #accepted: string[] = [];
 
-  constructor(graphs: Pair<TypeGraph>) {
+  constructor(graphs: Pair<TypeGraph>, retyped: readonly string[]) {
+    this.#retyped = retyped;
     this.#graphs = graphs;
   }
 
@@ -159,6 +164,7 @@ class Comparison {
     if (flow === "output" && wasRequired && after.isOptional) return `${path} can now be missing`;
     if (before === undefined) return undefined;
     if (isRest(before) !== isRest(after)) return `${path} has become ${after.name}`;
+    if (this.#retyped.includes(path)) return undefined;
     return this.compare({ before: before.type, after: after.type }, flow, path);
   }
 

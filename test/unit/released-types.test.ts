@@ -11,6 +11,20 @@ import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
 const RELEASED = join(import.meta.dirname, "..", "released");
 
+/**
+ * Types that were changed on purpose after a release. A query's bounds have got their index's types, and
+ * `client/recipes/collection/bounds.test.ts` has the programs that must still compile.
+ */
+const RETYPED: Readonly<Record<string, readonly string[]>> = {
+  f892446: [
+    "CollectionOptions.indexes",
+    "Records.query(index)",
+    "Records.query(options)",
+    "TxRecords.query(index)",
+    "TxRecords.query(options)",
+  ],
+};
+
 describe("the package", () => {
   const releases = globSync(`*/${TYPES_FILE}`, { cwd: RELEASED }).map(dirname);
   let offered: TypeGraph;
@@ -26,7 +40,7 @@ describe("the package", () => {
 
   test.each(releases)("breaks no type of %s", (release) => {
     const before = recordedTypes(join(RELEASED, release));
-    expect(typeBreaks({ before, after: offered })).toEqual([]);
+    expect(typeBreaks({ before, after: offered }, RETYPED[release])).toEqual([]);
   });
 });
 

@@ -398,13 +398,15 @@ export function viewOf(
   throw invalid(`a transaction cannot span stores: a view of ${theirs} is used in ${ours}`);
 }
 
+export const PUT_OPTIONS = ["lease", "keepLease", "previous", "ttl", "adds"] as const;
+
 export function putOp<Value>(
   view: View<Value>,
   key: Key,
   value: Value,
   options: PutOptions,
 ): Op & { readonly kind: "put" } {
-  checkOptions(options, ["lease", "keepLease", "previous", "ttl", "adds"]);
+  checkOptions(options, PUT_OPTIONS);
   const { keepLease, lease, previous, ttl, adds } = options;
   const leaseId = lease instanceof Object ? lease.id : (lease ?? 0n);
   if (typeof leaseId !== "bigint") refuse("lease", "a Lease or a bigint", lease);

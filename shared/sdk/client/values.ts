@@ -40,15 +40,24 @@ export const relayedBytes: Codec<Bytes> = {
   decode: (value) => new Uint8Array(value),
 };
 
+/** The codecs that can decode all that they encode. `json` adds its own, which a bundle may lack. */
+const alwaysReadable = new Set<Codec<unknown>>([text, bytes, relayedBytes]);
+
 /**
  * Encodes a value into a buffer that the caller owns. Errors of the codec are wrapped in a
- * `ValueError`.
+ * `ValueError`. A value that the codec can't read back is refused, since no reader could use it.
  */
 export function encodeValue<Value>(codec: Codec<Value>, value: Value): Bytes {
+  let encoded: Bytes | undefined;
   try {
-    return bytesFrom(codec.encode(value), "a value");
+    encoded = bytesFrom(codec.encode(value), "a value");
+    if (!alwaysReadable.has(codec)) codec.decode(encoded);
+    return encoded;
   } catch (cause) {
-    throw cause instanceof RpcError ? cause : new ValueError(messageOf(cause), { cause });
+    if (!encoded && cause instanceof RpcError) throw cause;
+    const fault = encoded ? "the codec can't read the value back: " : "";
+    const { issues } = Object(cause) as Partial<ValueError>;
+    throw new ValueError(fault + messageOf(cause), { cause, issues });
   }
 }
 
@@ -66,6 +75,7 @@ export function encodeValue<Value>(codec: Codec<Value>, value: Value): Bytes {
  * ```
  */
 export function json<Value>(): Codec<Value> {
+  alwaysReadable.add(JSON_CODEC);
   return JSON_CODEC as Codec<Value>;
 }
 

@@ -250,7 +250,7 @@ describe("keys and names", () => {
   test("an access that a transaction's function doesn't await fails instead of being lost", async () => {
     let late: Promise<unknown> | undefined;
     await atomically(store, (tx) => {
-      late = tx.get("a/1").then(() => tx.put("a/1", "lost"));
+      late = store.get("a/1").then(() => tx.put("a/1", "lost"));
     });
     await expect(late).rejects.toThrow("must await");
   });

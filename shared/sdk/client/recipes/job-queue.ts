@@ -126,8 +126,9 @@ export class JobQueue<Value> {
     checkDeduplication(options);
     const { id, idTtl = MARKER_SECONDS, debounce } = options;
     const call = pickCallOptions(options);
+    const encoded = encodeValue(this.#jobs.codec, value);
     if (options.delaySeconds !== undefined) await this.#clock.ask(call);
-    const { key, name, encoded } = this.#prepare(value, options);
+    const { key, name } = this.#prepare(encoded, options);
     const added = { id: name.id, key: this.#prefix + key, isDuplicate: false };
     const keys = this.#jobs.as(bytes);
     const delay = Math.max(0, Math.ceil((name.time / 1000 - this.#clock.now()) / 1000));
@@ -177,12 +178,18 @@ export class JobQueue<Value> {
    */
   job(value: Value, options: JobOptions = {}): BoundPut<Value> {
     checkOptions(options, JOB_OPTIONS);
-    return this.#store.op.put(this.#prefix + this.#prepare(value, options).key, value);
+    const { codec } = this.#jobs;
+    const encoded = encodeValue(codec, value);
+    // The operation keeps the value as it is now, even if the app changes the object before the commit.
+    const pinned = this.#store.as<Value>({
+      encode: (given) => (given === value ? encoded : codec.encode(given)),
+      decode: (stored) => codec.decode(stored),
+    });
+    return pinned.op.put(this.#prefix + this.#prepare(encoded, options).key, value);
   }
 
   /** Validates a new job and chooses its key. */
-  #prepare(value: Value, options: AddOptions): { key: string; name: JobName; encoded: Bytes } {
-    const encoded = encodeValue(this.#jobs.codec, value);
+  #prepare(encoded: Bytes, options: AddOptions): { key: string; name: JobName } {
     const size = encoded.length;
     // Workers rewrite the value along with other keys, so it must leave room in a request.
     if (size > LIMITS.clientTxnBytes) {
@@ -214,7 +221,7 @@ export class JobQueue<Value> {
       isAlone: false,
     };
     const isReady = delaySeconds === undefined && at === undefined;
-    return { key: isReady ? readyKey(name) : `later/${formatJobName(name)}`, name, encoded };
+    return { key: isReady ? readyKey(name) : `later/${formatJobName(name)}`, name };
   }
 
   /**

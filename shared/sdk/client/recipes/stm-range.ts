@@ -7,7 +7,7 @@ import type { Selector } from "../keys.ts";
 import { get } from "../operations.ts";
 import { fitting } from "../shrink-page.ts";
 import { keyValueOf } from "../values.ts";
-import { added, encoded, isIncrement } from "./stm-state.ts";
+import { added, isIncrement } from "./stm-state.ts";
 import type { RunState } from "./stm-state.ts";
 
 /** The half-open range [from, to) of names. Without `to`, it has no upper bound. */
@@ -39,8 +39,8 @@ export async function readRange(
     if (write.kind === "remove") found.delete(name);
     else {
       const value = isIncrement(write)
-        ? added((await state.stored(name))?.value, write)
-        : encoded(write);
+        ? added((await state.stored(name))?.value, write.value)
+        : write.value;
       found.set(name, { key: fromBinaryString(name), value, ...UNCOMMITTED });
     }
   }

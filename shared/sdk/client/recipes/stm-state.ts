@@ -8,16 +8,20 @@ import { fromBinaryString, toBinaryString } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../base/key-value.ts";
 import { sumOf } from "../../../base/sums.ts";
+import { checkOptions } from "../arguments.ts";
 import type { BasicStore } from "../basic-store.ts";
 import type { CallOptions } from "../caller.ts";
 import { KeySpace } from "../keys.ts";
 import type { Key, Selector } from "../keys.ts";
-import { get, key as keyIs } from "../operations.ts";
-import type { BoundPut, BoundRemove, View } from "../operations.ts";
+import { PUT_OPTIONS, get, key as keyIs, put, remove } from "../operations.ts";
+import type { BoundPut, BoundRemove, PutOperation, RemoveOperation, View } from "../operations.ts";
 import { bytes, encodeValue, keyValueOf } from "../values.ts";
 import { Snapshot } from "./stm-snapshot.ts";
 
 export type Write = BoundPut<unknown> | BoundRemove<unknown>;
+
+/** A write as it was at its call, with its whole key and its encoded value. */
+type Buffered = PutOperation<Bytes> | RemoveOperation;
 
 export class RunState {
   /** The store without a namespace or a codec. */
@@ -28,9 +32,7 @@ export class RunState {
   readonly read = new Map<string, KeyValue | undefined>();
   /** The ranges that were read, by name. No key may enter them. */
   readonly ranges = new Map<string, Selector>();
-  readonly written = new Map<string, Write>();
-  /** Work that will still write to this run, such as a collection's put. */
-  readonly unfinished = new Set<Promise<unknown>>();
+  readonly written = new Map<string, Buffered>();
   /** What a failed commit has read, as the snapshot for an immediate retry. */
   reread: Snapshot | undefined;
   /** See `RunHost`. */
@@ -74,25 +76,26 @@ export class RunState {
   write(write: Write): void {
     const key = write.kind === "put" ? write.key : write.selector;
     const name = this.nameOf(write.view, key as Key);
+    const whole = fromBinaryString(name);
+    if (write.kind === "remove") {
+      this.written.set(name, remove(whole));
+      return;
+    }
+    let value = encodeValue(write.view.codec, write.value);
+    checkOptions(write.options, PUT_OPTIONS);
+    let options = { ...write.options };
     const earlier = this.written.get(name);
-    if (earlier === undefined || !isIncrement(write)) return void this.written.set(name, write);
-    const wasPut = earlier.kind === "put";
-    const sum = added(wasPut ? encoded(earlier) : undefined, write);
-    const options = wasPut ? earlier.options : { ...write.options, adds: false };
-    this.written.set(name, {
-      ...write,
-      value: sum,
-      options,
-      view: { ...write.view, codec: bytes },
-    });
+    if (earlier !== undefined && options.adds === true) {
+      const wasPut = earlier.kind === "put";
+      value = added(wasPut ? earlier.value : undefined, value);
+      options = wasPut ? earlier.options : { ...options, adds: false };
+    }
+    this.written.set(name, put(whole, value, options));
   }
 
   /** Commits the writes. Returns undefined on a conflict. */
   async commit(): Promise<{ readonly revision: number } | undefined> {
     this.#isOver = true;
-    // The caller gets the error, and so the forgotten promises must not end the process with it.
-    for (const work of this.unfinished) work.catch(() => undefined);
-    if (this.unfinished.size > 0) throw notAwaited();
     const { snapshot, read, written } = this;
     const { revision = 0 } = snapshot;
     if (written.size === 0) return { revision };
@@ -122,18 +125,12 @@ function notAwaited(): RpcError {
   return new RpcError("failedPrecondition", text);
 }
 
-export function isIncrement(
-  write: Write,
-): write is BoundPut<unknown> & { options: { adds: true } } {
+export function isIncrement(write: Buffered): boolean {
   return write.kind === "put" && write.options.adds === true;
 }
 
-export function encoded({ view, value }: BoundPut<unknown>): Bytes {
-  return encodeValue(view.codec, value);
-}
-
-export function added(current: Bytes | undefined, increment: BoundPut<unknown>): Bytes {
-  const sum = sumOf(current, encoded(increment));
+export function added(current: Bytes | undefined, increment: Bytes): Bytes {
+  const sum = sumOf(current, increment);
   if (typeof sum === "string") throw sumError(sum);
   return sum;
 }

@@ -13,8 +13,9 @@ import type { WaitOptions } from "./signals.ts";
 import { readRange } from "./stm-range.ts";
 import { runUntilCommitted } from "./stm-retry.ts";
 import type { RunHost } from "./stm-retry.ts";
-import { RunState, added, encoded, isIncrement } from "./stm-state.ts";
+import { RunState, added, isIncrement } from "./stm-state.ts";
 import type { Write } from "./stm-state.ts";
+import { workOf } from "./stm-work.ts";
 
 /** The order and the limit of `StmRun.list`, and of a collection's query. */
 export interface ListOptions {
@@ -29,6 +30,8 @@ export class StmRun<Value> {
   readonly #store: BasicStore<Value>;
   readonly #view: View<Value>;
   #state: RunState;
+  /** False in a view for a recipe's own reads, whose promises never reach the app. */
+  #isTracked = true;
   /** The entries that this view has returned, so that a value is decoded once. */
   readonly #entries = new Map<string, Entry<Value>>();
 
@@ -63,23 +66,42 @@ export class StmRun<Value> {
     return run;
   }
 
+  /** @internal Returns the same view for a recipe, which may leave a read unawaited. */
+  static untracked<Value>({ state, store }: StmRun<Value>): StmRun<Value> {
+    const run = StmRun.over(state, store);
+    run.#isTracked = false;
+    return run;
+  }
+
+  #tracked<Result>(read: Promise<Result>): Promise<Result> {
+    return this.#isTracked ? workOf(this.#state).track("read", read) : read;
+  }
+
   /**
    * Returns a key's value, including this run's own writes; undefined if the key does not exist.
    */
-  async get(key: string): Promise<Value | undefined> {
+  get(key: string): Promise<Value | undefined> {
+    return this.#tracked(this.#get(key));
+  }
+
+  async #get(key: string): Promise<Value | undefined> {
     const name = this.#nameOf(key);
     const written = this.#state.written.get(name);
-    if (written === undefined) return (await this.entry(key))?.value;
+    if (written === undefined) return (await this.#entry(key))?.value;
     if (written.kind === "remove") return undefined;
     const { codec } = this.#view;
     if (isIncrement(written)) {
-      return codec.decode(added((await this.#state.stored(name))?.value, written));
+      return codec.decode(added((await this.#state.stored(name))?.value, written.value));
     }
-    return written.view.codec === codec ? (written.value as Value) : codec.decode(encoded(written));
+    return codec.decode(written.value.slice());
   }
 
   /** Returns a key's entry in the snapshot, ignoring this run's writes. */
-  async entry(key: string): Promise<Entry<Value> | undefined> {
+  entry(key: string): Promise<Entry<Value> | undefined> {
+    return this.#tracked(this.#entry(key));
+  }
+
+  async #entry(key: string): Promise<Entry<Value> | undefined> {
     const kv = await this.#state.stored(this.#nameOf(key));
     if (kv === undefined) return undefined;
     const entry = this.#entries.get(key) ?? new Entry(kv, this.#view.space, this.#view.codec);
@@ -100,9 +122,16 @@ export class StmRun<Value> {
    * });
    * ```
    */
-  async list(
+  list(
     selector: Selector,
     options: ListOptions = {},
+  ): Promise<Pick<Listing<Value>, "entries" | "more">> {
+    return this.#tracked(this.#list(selector, options));
+  }
+
+  async #list(
+    selector: Selector,
+    options: ListOptions,
   ): Promise<Pick<Listing<Value>, "entries" | "more">> {
     this.#state.access();
     checkOptions(options, ["limit", "reverse"], []);
@@ -113,7 +142,7 @@ export class StmRun<Value> {
     return { entries: kvs.map((kv) => new Entry(kv, space, codec)), more };
   }
 
-  /** Buffers a put until the commit. */
+  /** Buffers a put until the commit. It encodes the value at once. */
   put(key: string, value: Value, options: PutOptions = {}): void {
     this.do(put(textFrom(key, "a key"), value, options));
   }
@@ -147,7 +176,8 @@ export class StmRun<Value> {
   }
 
   /** @internal Commits the writes. Returns undefined on a conflict. */
-  commit(): Promise<{ readonly revision: number } | undefined> {
+  async commit(): Promise<{ readonly revision: number } | undefined> {
+    await workOf(this.#state).check();
     return this.#state.commit();
   }
 
@@ -200,7 +230,7 @@ export class StmRun<Value> {
  * });
  * ```
  * @throws {RpcError} `aborted`, which is retryable, after 100 conflicts. An error of `body` is
- *   passed on.
+ *   passed on. `failedPrecondition` if `body` has not awaited its reads and writes.
  */
 export async function atomically<Value, Result>(
   store: BasicStore<Value>,
@@ -219,5 +249,10 @@ export function hostedRun<Value, Result>(
   options: WaitOptions,
   host: RunHost,
 ): Promise<{ readonly result: Result; readonly revision: number }> {
-  return runUntilCommitted(store, (state) => body(StmRun.over(state, store)), options, host);
+  const checkedBody = async (state: RunState): Promise<Result> => {
+    const result = await body(StmRun.over(state, store));
+    await workOf(state).check();
+    return result;
+  };
+  return runUntilCommitted(store, checkedBody, options, host);
 }

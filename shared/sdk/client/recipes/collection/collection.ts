@@ -7,7 +7,7 @@ import { checkOptions, refuse } from "../../arguments.ts";
 import type { Caller } from "../../caller.ts";
 import type { ExpiryOptions } from "../../operations.ts";
 import type { Store } from "../../store.ts";
-import { bytes } from "../../values.ts";
+import { bytes, encodeValue } from "../../values.ts";
 import { MemberClock } from "../member-clock.ts";
 import { boundedWait } from "../signals.ts";
 import type { WaitOptions } from "../signals.ts";
@@ -23,6 +23,7 @@ import { RECORDS, checkId, checkIndexName } from "./layout.ts";
 import { Query, planOf } from "./query.ts";
 import type { QueryOptions, RecordReadOptions } from "./query.ts";
 import { TxRecords, recordAt } from "./tx-records.ts";
+import type { QueriesOf, Untyped } from "./typed-query.ts";
 import type { Clock } from "./writer.ts";
 
 /**
@@ -41,15 +42,15 @@ import type { Clock } from "./writer.ts";
  * const { entries } = await tasks.in(store).query("byOwner", { equals: "ada", limit: 10 }).list();
  * ```
  */
-export function collection<Value, Index extends string = never>(
+export function collection<Value, Index extends string = never, Indexes = unknown>(
   prefix: string,
-  options: CollectionOptions<Value, Index> = {},
-): Collection<Value, Index> {
+  options: CollectionOptions<Value, Index, Indexes> = {},
+): Collection<Value, Index, QueriesOf<Indexes>> {
   return new Collection(new Declaration(prefix, options));
 }
 
 /** A declared collection, as `collection` returns it. */
-export class Collection<Value, Index extends string = string> {
+export class Collection<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
   /** The prefix of all its keys, within the namespace of the store or transaction. */
   readonly prefix: string;
   readonly #declared: Declaration<Value>;
@@ -61,10 +62,12 @@ export class Collection<Value, Index extends string = string> {
   }
 
   /** Returns the collection in a store, where each write is a transaction. */
-  in<Any>(store: Store<Any>): Records<Value, Index>;
+  in<Any>(store: Store<Any>): Records<Value, Index, Queries>;
   /** Returns it in a run of `atomically` or of a function, with which its writes commit. */
-  in<Any>(tx: StmRun<Any>): TxRecords<Value, Index>;
-  in(where: Store<unknown> | StmRun<unknown>): Records<Value, Index> | TxRecords<Value, Index> {
+  in<Any>(tx: StmRun<Any>): TxRecords<Value, Index, Queries>;
+  in(
+    where: Store<unknown> | StmRun<unknown>,
+  ): Records<Value, Index, Queries> | TxRecords<Value, Index, Queries> {
     const { prefix } = this;
     if ("namespace" in Object(where)) {
       return new Records(this.#declared, (where as Store<unknown>).namespace(prefix).as(bytes));
@@ -98,7 +101,7 @@ function clockOf(store: Store<Bytes>, options: WaitOptions): Clock {
  * codec or an index rejects the record, with a `UniqueError`, and as `failedPrecondition` if the
  * store has an index that the collection doesn't declare. Then it has written nothing.
  */
-export class Records<Value, Index extends string = string> {
+export class Records<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
   readonly #declared: Declaration<Value>;
   /** The store, in the collection's namespace. */
   readonly #keys: Store<Bytes>;
@@ -117,8 +120,9 @@ export class Records<Value, Index extends string = string> {
   }
 
   /** Writes a record. Without `ttl` or `lease` it never expires. */
-  put(id: string, record: Value, options: ExpiryOptions & WaitOptions = {}): Promise<void> {
-    return this.#write(options, (records, expiry) => records.put(id, record, expiry));
+  async put(id: string, record: Value, options: ExpiryOptions & WaitOptions = {}): Promise<void> {
+    const stored = encodeValue(this.#declared.codec, record);
+    return this.#write(options, (records, expiry) => records.putEncoded(id, () => stored, expiry));
   }
 
   /**
@@ -126,8 +130,15 @@ export class Records<Value, Index extends string = string> {
    *
    * @throws {ConflictError} If the record exists.
    */
-  create(id: string, record: Value, options: ExpiryOptions & WaitOptions = {}): Promise<void> {
-    return this.#write(options, (records, expiry) => records.create(id, record, expiry));
+  async create(
+    id: string,
+    record: Value,
+    options: ExpiryOptions & WaitOptions = {},
+  ): Promise<void> {
+    const stored = encodeValue(this.#declared.codec, record);
+    return this.#write(options, (records, expiry) =>
+      records.createEncoded(id, () => stored, expiry),
+    );
   }
 
   /**
@@ -155,12 +166,19 @@ export class Records<Value, Index extends string = string> {
    *
    * @example
    * ```ts
-   * const overdue = tasks.in(store).query("byOwner", { equals: "ada", lt: Date.now(), limit: 20 });
+   * // `gt: null` leaves out the tasks without a due date.
+   * const overdue = tasks.in(store).query("byOwner", { equals: "ada", gt: null, lt: Date.now() });
    * const { entries, cursor } = await overdue.list();
    * ```
    */
-  query(index: Index, options: QueryOptions = {}): Query<Value> {
-    return new Query(this.#keys, planOf(this.#declared, this.#declared.index(index).name, options));
+  query<Name extends Index = Index, Options extends QueryOptions = never>(
+    index: Name,
+    options?: Queries[Name & keyof Queries] | Untyped<Options>,
+  ): Query<Value> {
+    return new Query(
+      this.#keys,
+      planOf(this.#declared, this.#declared.index(index).name, options as QueryOptions),
+    );
   }
 
   /** Returns a query of all records, ordered by ID. */

@@ -10,25 +10,31 @@ import type { IndexKey } from "./index-key.ts";
 import { checkIndexName, indexPrefix } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
 
+/** The empty tuple adds no value. It makes the compiler infer a tuple for `[owner, due]`. */
+type InferredKey = IndexKey | readonly [];
+
 /**
  * An index: a pure function from a record to its key, or to undefined for a record that the index
  * leaves out. `keys` gives a record any number of keys, such as its tags. A `unique` index allows
  * each key to one record, except for keys that contain null.
  */
 export type IndexDefinition<Value> =
-  | ((record: Value) => IndexKey | undefined)
-  | { readonly key: (record: Value) => IndexKey | undefined; readonly unique?: boolean | undefined }
+  | ((record: Value) => InferredKey | undefined)
   | {
-      readonly keys: (record: Value) => readonly IndexKey[] | undefined;
+      readonly key: (record: Value) => InferredKey | undefined;
+      readonly unique?: boolean | undefined;
+    }
+  | {
+      readonly keys: (record: Value) => readonly InferredKey[] | undefined;
       readonly unique?: boolean | undefined;
     };
 
 /** Options of `collection`. */
-export interface CollectionOptions<Value, Index extends string> {
+export interface CollectionOptions<Value, Index extends string, Indexes = unknown> {
   /** Encodes and validates the records; `json()` by default. */
   readonly codec?: Codec<Value> | undefined;
   /** The indexes by name. An index whose function changes needs a new name. */
-  readonly indexes?: Readonly<Record<Index, IndexDefinition<Value>>> | undefined;
+  readonly indexes?: (Readonly<Record<Index, IndexDefinition<Value>>> & Indexes) | undefined;
 }
 
 export interface DeclaredIndex<Value> {

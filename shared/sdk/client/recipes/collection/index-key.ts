@@ -30,7 +30,8 @@ export type IndexKey = IndexPart | readonly (IndexPart | undefined)[];
 
 /**
  * Selects index keys. `equals` fixes the leading parts of a tuple, and the other fields apply to the
- * part that follows them.
+ * part that follows them. A bound selects only parts of its own type, and null unless a lower bound
+ * excludes it.
  */
 export interface IndexRange {
   /** The whole key, or the leading parts of a tuple. */
@@ -53,6 +54,13 @@ export const RANGE_FIELDS = ["equals", "gt", "gte", "lt", "lte", "startsWith"] a
 export const ID_MARK = "#";
 
 const NULL = "a/";
+/** The first letters of booleans, numbers, strings and bytes. */
+const TYPE_LETTERS: readonly Span[] = [
+  { from: "b", to: "c" },
+  { from: "m", to: "q" },
+  { from: "s", to: "t" },
+  { from: "x", to: "y" },
+];
 const PART = /^(?:s(?:[^!]|![\da-f])*!|[abmopx][^/]*)\//;
 /** A number's decimal exponent is stored in three digits, with this added. */
 const EXPONENT_BIAS = 500;
@@ -126,8 +134,20 @@ export function hasNull(encoded: string): boolean {
   return split(encoded).parts.includes(NULL);
 }
 
-/** Returns the range of the keys below `prefix` that `range` selects. */
-export function boundsOf(prefix: string, range: IndexRange): RangeSelector {
+/** The half-open range [from, to) of keys. */
+export interface Span {
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface Selection {
+  readonly range: RangeSelector;
+  /** The part of the range that is not selected: other types, which sort between null and the bound's. */
+  readonly gap?: Span | undefined;
+}
+
+/** Returns the keys below `prefix` that `range` selects. */
+export function boundsOf(prefix: string, range: IndexRange): Selection {
   const { equals, gt, gte, lt, lte, startsWith } = range;
   // A variable that was never set must not select everybody's records, or nobody's.
   if ("equals" in range && [equals].flat().includes(undefined)) {
@@ -140,7 +160,7 @@ export function boundsOf(prefix: string, range: IndexRange): RangeSelector {
   if (twice) throw invalid(`${twice.map(([name]) => name).join(" and ")} exclude each other`);
   if (startsWith !== undefined) {
     if (typeof startsWith !== "string") refuse("startsWith", "a string", startsWith);
-    return { prefix: base + openString(startsWith) };
+    return { range: { prefix: base + openString(startsWith) } };
   }
   const before = (key: IndexKey, name: string): string => base + encodeKey(key, name);
   // "~" sorts after every type's letter.
@@ -150,5 +170,26 @@ export function boundsOf(prefix: string, range: IndexRange): RangeSelector {
   if (gt !== undefined) from = after(gt, "gt");
   if (lte !== undefined) to = after(lte, "lte");
   if (lt !== undefined) to = before(lt, "lt");
-  return { from, to };
+  return withinType(base, { from, to });
+}
+
+/** Narrows a span to the type of its bounds. Bounds of two types select nothing. */
+function withinType(base: string, { from, to }: Span): Selection {
+  const lower = typeSpanOf(base, from);
+  const upper = typeSpanOf(base, to);
+  if (lower === undefined) {
+    if (upper === undefined) return { range: { from, to } };
+    const includesNull = from < `${base}${NULL}~`;
+    if (!includesNull) return { range: { from: upper.from, to } };
+    return { range: { from, to }, gap: { from: `${base}b`, to: upper.from } };
+  }
+  if (upper === undefined) return { range: { from, to: to < lower.to ? to : lower.to } };
+  return { range: { from, to: lower.from === upper.from ? to : from } };
+}
+
+/** Returns all keys of a bound's type; undefined for null, and for an open end. */
+function typeSpanOf(base: string, bound: string): Span | undefined {
+  const letter = bound.charAt(base.length);
+  const type = TYPE_LETTERS.find(({ from, to }) => letter >= from && letter < to);
+  return type && { from: base + type.from, to: base + type.to };
 }

@@ -15,9 +15,10 @@ import type { LiveQuery } from "../live-query.ts";
 import { readPage } from "../pages.ts";
 import type { WaitOptions } from "../signals.ts";
 import type { ListOptions, StmRun } from "../stm.ts";
+import { workOf } from "../stm-work.ts";
 import type { Declaration } from "./declaration.ts";
 import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
-import type { IndexRange } from "./index-key.ts";
+import type { IndexRange, Selection } from "./index-key.ts";
 import { CATALOG, RECORDS, decodeCatalog, indexPrefix } from "./layout.ts";
 
 /** What a query of an index selects, in which order, and how many. */
@@ -45,10 +46,9 @@ export interface QueryPage<Value> extends Omit<Listing<Value>, "count"> {
 const ANY_KEY = { limit: 1, keysOnly: true, skipsCount: true };
 
 /** A validated query. Without `index` it reads the records themselves. */
-interface Plan<Value> {
+interface Plan<Value> extends Selection {
   readonly declared: Declaration<Value>;
   readonly index: string | undefined;
-  readonly range: RangeSelector;
   readonly limit: number | undefined;
   readonly reverse: boolean;
 }
@@ -56,13 +56,14 @@ interface Plan<Value> {
 export function planOf<Value>(
   declared: Declaration<Value>,
   index: string | undefined,
-  options: QueryOptions,
+  options: QueryOptions = {},
 ): Plan<Value> {
   checkOptions(options, [...(index === undefined ? [] : RANGE_FIELDS), "limit", "reverse"], []);
   const limit = options.limit ?? undefined;
   if ((limit ?? 1) < 1) refuse("limit", "at least 1", limit);
-  const range = index === undefined ? { prefix: RECORDS } : boundsOf(indexPrefix(index), options);
-  return { declared, index, range, limit, reverse: Boolean(options.reverse) };
+  const selection =
+    index === undefined ? { range: { prefix: RECORDS } } : boundsOf(indexPrefix(index), options);
+  return { declared, index, ...selection, limit, reverse: Boolean(options.reverse) };
 }
 
 /** Presents a stored record or index entry under the record's ID. */
@@ -72,6 +73,28 @@ function recordOf<Value>({ declared, index }: Plan<Value>, entry: Entry<Bytes>):
       ? entry.key.slice(RECORDS.length)
       : (idAfterKey(entry.key.slice(indexPrefix(index).length)) ?? entry.key);
   return new Entry({ ...keyValueOf(entry), key: utf8(id) }, new KeySpace(), declared.codec);
+}
+
+/** Presents a page of stored entries without those in the plan's gap, which its cursor jumps over. */
+function pageOf<Value>(plan: Plan<Value>, read: Omit<Listing<Bytes>, "count">): QueryPage<Value> {
+  const { gap, reverse } = plan;
+  const { more, revision } = read;
+  const isInGap = (key: string): boolean => gap !== undefined && key >= gap.from && key < gap.to;
+  const selected = read.entries.filter(({ key }) => !isInGap(key));
+  const entries = selected.map((entry) => recordOf(plan, entry));
+  const last = more ? read.entries.at(-1) : undefined;
+  if (last === undefined) return { entries, more, revision, cursor: undefined };
+  let passed = last.keyBytes;
+  if (gap !== undefined && isInGap(last.key)) passed = utf8(reverse ? gap.from : gap.to);
+  return { entries, more, revision, cursor: cursorAfter(passed, { revision, reverse }) };
+}
+
+/** Returns the options of a read at another's revision, which the serving member must have reached. */
+function atRevision(
+  revision: number,
+  options: RecordReadOptions,
+): RecordReadOptions & { revision: number; serializable: false } {
+  return { ...options, revision, consistency: "session", serializable: false };
 }
 
 /** Throws unless the index is complete. One that no write has registered yet is, without records. */
@@ -126,7 +149,9 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
   /** Reads the first record; undefined if there is none. */
   async first(options: RecordReadOptions = {}): Promise<Entry<Value> | undefined> {
     checkOptions(options, []);
-    for await (const { entries } of this.#pages(options, 1)) return entries[0];
+    for await (const { entries } of this.#pages(options, 1)) {
+      if (entries.length > 0) return entries[0];
+    }
     return undefined;
   }
 
@@ -134,7 +159,14 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
   async count(options: RecordReadOptions = {}): Promise<number> {
     checkOptions(options, []);
     const counting = this.#keys.list(this.watched, { ...options, countOnly: true });
-    return (await this.#checked(counting, options)).count;
+    const { count, revision } = await this.#checked(counting, options);
+    const { gap } = this.#plan;
+    if (gap === undefined || count === 0) return count;
+    const others = await this.#keys.list(gap, {
+      ...atRevision(revision, options),
+      countOnly: true,
+    });
+    return count - others.count;
   }
 
   /** Iterates over the records at one revision, holding one page in memory at a time. */
@@ -165,11 +197,10 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
       const shape = { cursor, reverse, limit: left === Infinity ? undefined : left };
       const reading = readPage(this.#keys, range, { ...how, ...shape }, true);
       // A cursor's revision was checked with its first page.
-      const page = await (cursor ? reading : this.#checked(reading, how));
-      const entries = page.entries.map((entry) => recordOf(this.#plan, entry));
+      const page = pageOf(this.#plan, await (cursor ? reading : this.#checked(reading, how)));
       ({ cursor } = page);
-      left -= entries.length;
-      yield { entries, more: page.more, revision: page.revision, cursor };
+      left -= page.entries.length;
+      yield page;
     } while (cursor !== undefined && left > 0);
   }
 
@@ -185,8 +216,7 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
       keys.list(CATALOG, { ...options, limit: 1 }),
     ]);
     const { revision } = read;
-    // Another member may serve these, and it must have reached the revision.
-    const then = { ...options, revision, consistency: "session", serializable: false } as const;
+    const then = atRevision(revision, options);
     let [catalog] = beside.entries;
     if (beside.revision < revision || (catalog?.modRevision ?? 0) > revision) {
       catalog = await keys.get(CATALOG, then);
@@ -213,19 +243,20 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
   }
 
   /** Reads the records, up to the limit. A `cursor` continues in this transaction's snapshot. */
-  async list(options: Continued = {}): Promise<QueryPage<Value>> {
-    checkOptions(options, ["cursor"], []);
-    return this.#read(this.#plan.limit, options);
+  list(options: Continued = {}): Promise<QueryPage<Value>> {
+    return workOf(this.#run.state).track("read", this.#read(this.#plan.limit, options));
   }
 
   /** Reads the first record; undefined if there is none. */
-  async first(): Promise<Entry<Value> | undefined> {
-    return (await this.#read(1)).entries[0];
+  first(): Promise<Entry<Value> | undefined> {
+    const reading = this.#read(1).then(({ entries }) => entries[0]);
+    return workOf(this.#run.state).track("read", reading);
   }
 
   /** Counts the matches, whatever the limit. It reads them all, so that the commit can compare them. */
-  async count(): Promise<number> {
-    return (await this.#read(undefined)).entries.length;
+  count(): Promise<number> {
+    const counting = this.#read(undefined).then(({ entries }) => entries.length);
+    return workOf(this.#run.state).track("read", counting);
   }
 
   /** Iterates over the result of `list`. */
@@ -233,7 +264,9 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
     yield* (await this.list()).entries;
   }
 
-  async #read(limit: number | undefined, { cursor }: Continued = {}): Promise<QueryPage<Value>> {
+  async #read(limit: number | undefined, options: Continued = {}): Promise<QueryPage<Value>> {
+    checkOptions(options, ["cursor"], []);
+    const { cursor } = options;
     const run = this.#run;
     const { range, reverse, index } = this.#plan;
     const rest = cursor ? restOf(range, decodeCursor(cursor).place, reverse) : range;
@@ -245,12 +278,11 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
       (await run.list({ prefix: RECORDS }, { limit: 1 })).entries.length > 0;
     await checkReady(this.#plan, catalog, hasRecords);
     const { revision = 0 } = run;
-    const last = more ? entries.at(-1) : undefined;
-    return {
-      entries: entries.map((entry) => recordOf(this.#plan, entry)),
-      more,
-      revision,
-      cursor: last && cursorAfter(last.keyBytes, { revision, reverse }),
-    };
+    const page = pageOf(this.#plan, { entries, more, revision });
+    const skipped = entries.length - page.entries.length;
+    if (skipped === 0 || !more) return page;
+    // The cursor is past the gap, so one more read fills the page.
+    const next = await this.#read(skipped, { cursor: page.cursor });
+    return { ...next, entries: [...page.entries, ...next.entries] };
   }
 }

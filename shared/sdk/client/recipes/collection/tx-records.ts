@@ -10,11 +10,14 @@ import { KeySpace } from "../../keys.ts";
 import type { ExpiryOptions } from "../../operations.ts";
 import { Entry, encodeValue } from "../../values.ts";
 import { ConflictError } from "../one-key.ts";
-import type { ListOptions, StmRun } from "../stm.ts";
+import { StmRun } from "../stm.ts";
+import type { ListOptions } from "../stm.ts";
+import { workOf } from "../stm-work.ts";
 import type { Declaration } from "./declaration.ts";
 import { RECORDS, checkId } from "./layout.ts";
 import { TxQuery, planOf } from "./query.ts";
 import type { QueryOptions } from "./query.ts";
+import type { Untyped } from "./typed-query.ts";
 import { CollectionWriter } from "./writer.ts";
 import type { Clock } from "./writer.ts";
 
@@ -32,7 +35,7 @@ export function recordAt<Value>(
  * A collection in a run of `atomically` or of a function. Its methods are those of `Records`, and
  * see the run's earlier writes. Each must be awaited. A write that fails has buffered nothing.
  */
-export class TxRecords<Value, Index extends string = string> {
+export class TxRecords<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
   readonly #declared: Declaration<Value>;
   /** The run, in the collection's namespace. */
   readonly #run: StmRun<Bytes>;
@@ -41,19 +44,28 @@ export class TxRecords<Value, Index extends string = string> {
   /** @internal */
   constructor(declared: Declaration<Value>, run: StmRun<Bytes>, clock: Clock) {
     this.#declared = declared;
-    this.#run = run;
+    this.#run = StmRun.untracked(run);
     this.#writer = new CollectionWriter(declared, run, clock);
   }
 
   /** Reads a record; undefined if it does not exist. */
-  async get(id: string): Promise<Value | undefined> {
+  get(id: string): Promise<Value | undefined> {
+    return workOf(this.#run.state).track("read", this.#get(id));
+  }
+
+  async #get(id: string): Promise<Value | undefined> {
     return recordAt(this.#declared, id, await this.#run.get(RECORDS + checkId(id)));
   }
 
   /** Writes a record. Without `ttl` or `lease` it never expires. */
   put(id: string, record: Value, options: ExpiryOptions = {}): Promise<void> {
+    return this.putEncoded(id, () => encodeValue(this.#declared.codec, record), options);
+  }
+
+  /** @internal `put` for a caller that may have encoded the record before this run. */
+  putEncoded(id: string, encode: () => Bytes, options: ExpiryOptions): Promise<void> {
     return this.#inTurn(id, options, () => {
-      const stored = encodeValue(this.#declared.codec, record);
+      const stored = encode();
       this.#writer.prefetch(id, stored);
       return () => this.#writer.put(id, stored, options);
     });
@@ -65,8 +77,13 @@ export class TxRecords<Value, Index extends string = string> {
    * @throws {ConflictError} If the record exists.
    */
   create(id: string, record: Value, options: ExpiryOptions = {}): Promise<void> {
+    return this.createEncoded(id, () => encodeValue(this.#declared.codec, record), options);
+  }
+
+  /** @internal The same for `create`. */
+  createEncoded(id: string, encode: () => Bytes, options: ExpiryOptions): Promise<void> {
     return this.#inTurn(id, options, () => {
-      const stored = encodeValue(this.#declared.codec, record);
+      const stored = encode();
       this.#prefetch(id, stored);
       return async () => {
         if (!(await this.#exists(id))) return this.#writer.put(id, stored, options);
@@ -85,10 +102,10 @@ export class TxRecords<Value, Index extends string = string> {
       if (typeof change !== "function") refuse("change", "a function of the record", change);
       this.#prefetch(id);
       return async () => {
-        const before = await this.get(id);
+        const before = await this.#get(id);
         const record = change(before);
         // `change` may have modified its argument.
-        if (record === undefined) return this.get(id);
+        if (record === undefined) return this.#get(id);
         if (kindOf(record) === "Promise") refuse("the result of change", "the record", record);
         const stored = encodeValue(this.#declared.codec, record);
         const isKept = (options.ttl ?? options.lease) === undefined && before !== undefined;
@@ -111,9 +128,12 @@ export class TxRecords<Value, Index extends string = string> {
   }
 
   /** Returns a query of an index. Records with equal keys are ordered by ID. */
-  query(index: Index, options: QueryOptions = {}): TxQuery<Value> {
+  query<Name extends Index = Index, Options extends QueryOptions = never>(
+    index: Name,
+    options?: Queries[Name & keyof Queries] | Untyped<Options>,
+  ): TxQuery<Value> {
     const { name } = this.#declared.index(index);
-    return new TxQuery(this.#run, planOf(this.#declared, name, options));
+    return new TxQuery(this.#run, planOf(this.#declared, name, options as QueryOptions));
   }
 
   /** Returns a query of all records, ordered by ID. */
@@ -137,8 +157,8 @@ export class TxRecords<Value, Index extends string = string> {
     options: ExpiryOptions,
     prepare: () => () => Promise<Result>,
   ): Promise<Result> {
-    const { unfinished } = this.#run.state;
-    const earlier = Promise.allSettled([...unfinished].slice(-1));
+    const work = workOf(this.#run.state);
+    const earlier = Promise.allSettled([work.lastWrite]);
     const perform = async (): Promise<Result> => {
       let write: () => Promise<Result>;
       try {
@@ -151,8 +171,8 @@ export class TxRecords<Value, Index extends string = string> {
       }
       return write();
     };
-    const work: Promise<Result> = perform().finally(() => unfinished.delete(work));
-    unfinished.add(work);
-    return work;
+    const writing = perform();
+    work.lastWrite = writing;
+    return work.track("write", writing);
   }
 }

@@ -9,7 +9,7 @@ import type { Bytes } from "../../../../base/bytes.ts";
 import { putOp } from "../../operations.ts";
 import type { ExpiryOptions, PutOptions } from "../../operations.ts";
 import { json } from "../../values.ts";
-import type { StmRun } from "../stm.ts";
+import { StmRun } from "../stm.ts";
 import type { Declaration, IndexEntry } from "./declaration.ts";
 import { CATALOG, MANIFESTS, RECORDS } from "./layout.ts";
 import { decodeCatalog, decodeManifest, encodeCatalog } from "./layout.ts";
@@ -47,7 +47,7 @@ export class CollectionWriter<Value> {
 
   constructor(declared: Declaration<Value>, run: StmRun<Bytes>, clock: Clock) {
     this.#declared = declared;
-    this.#run = run;
+    this.#run = StmRun.untracked(run);
     this.#clock = clock;
   }
 
