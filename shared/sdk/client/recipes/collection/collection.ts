@@ -50,7 +50,11 @@ export function collection<Value, Index extends string = never, Indexes = unknow
 }
 
 /** A declared collection, as `collection` returns it. */
-export class Collection<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
+export class Collection<
+  Value,
+  Index extends string = string,
+  Queries = Record<string, QueryOptions>,
+> {
   /** The prefix of all its keys, within the namespace of the store or transaction. */
   readonly prefix: string;
   readonly #declared: Declaration<Value>;

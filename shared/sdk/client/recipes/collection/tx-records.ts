@@ -35,7 +35,11 @@ export function recordAt<Value>(
  * A collection in a run of `atomically` or of a function. Its methods are those of `Records`, and
  * see the run's earlier writes. Each must be awaited. A write that fails has buffered nothing.
  */
-export class TxRecords<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
+export class TxRecords<
+  Value,
+  Index extends string = string,
+  Queries = Record<string, QueryOptions>,
+> {
   readonly #declared: Declaration<Value>;
   /** The run, in the collection's namespace. */
   readonly #run: StmRun<Bytes>;

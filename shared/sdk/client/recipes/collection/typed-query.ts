@@ -8,7 +8,6 @@ export type QueriesOf<Indexes> = unknown extends Indexes
   ? Record<string, QueryOptions>
   : { [Name in keyof Indexes]: ListOptions & RangeOf<KeyOf<Indexes[Name]>> };
 
-
 /** Admits options that are declared with the general types, such as a `QueryOptions` that is passed on. */
 export type Untyped<Options> = Options &
   (IndexPart extends Options[keyof Options] ? unknown : never);
@@ -41,7 +40,7 @@ type Bounds<Bound> = {
   readonly lt?: Bound | undefined;
   readonly lte?: Bound | undefined;
   readonly startsWith?: Extract<Bound, string> | undefined;
-}
+};
 
 type RangeOf<Key> = unknown extends Key
   ? QueryOptions

@@ -5,6 +5,7 @@ import type {
   Collection,
   CollectionOptions,
   IndexKey,
+  Query,
   QueryOptions,
   Records,
   TxQuery,
@@ -95,8 +96,10 @@ test("the compiler accepts bounds of the index's types, and untyped options", ()
   const passOn = (options?: QueryOptions): unknown => records.query("byDue", options);
   const inAny = <Name extends string>(any: Records<Task, Name>, name: Name): unknown =>
     any.query(name, { lt: 5 });
-  const newest = <Name extends "byDue" | "byTime">(name: Name): unknown =>
-    records.query(name, { limit: 1 });
+  const newest = <Name extends "byDue" | "byTime">(name: Name): [Name, unknown] => [
+    name,
+    records.query(name, { limit: 1 }),
+  ];
   expect([passOn(), inAny(records, "byDue"), newest("byDue")]).not.toContain(undefined);
   expectTypeOf(tasks).toExtend<Collection<Task, "byDue">>();
   expectTypeOf(tasks).toExtend<Collection<Task>>();
@@ -107,7 +110,7 @@ test("the compiler accepts bounds of the index's types, and untyped options", ()
   collection<Task, "byDue">("b/", declared).in(cases.connect()).query("byDue", { lt: 5 });
   const annotated = collection("c/", { indexes: { byDue: (task: Task): IndexKey => [task.due] } });
   annotated.in(cases.connect()).query("byDue", { equals: 1, lt: 5 });
-  const byOwner = <Row extends { owner: string }>(): unknown =>
+  const byOwner = <Row extends { owner: string }>(): Query<Row> =>
     collection("d/", { codec: json<Row>(), indexes: { byOwner: (row) => row.owner } })
       .in(cases.connect())
       .query("byOwner", { equals: "ada" });
