@@ -35,6 +35,8 @@ export interface LoadOptions extends Windows {
   readonly connections: number;
   readonly workload: Workload;
   readonly seed: number;
+  /** Whether an earlier run with this seed has written the keys that the workload reads. */
+  readonly isPreloaded?: boolean;
 }
 
 /** One client. It starts its next call when the previous one ends. */
@@ -177,7 +179,7 @@ export async function runLoad(options: LoadOptions): Promise<LoadResult> {
   const first = options.addresses[0] as string;
   const run = new Run(seed);
   const value = Uint8Array.from({ length: VALUE_BYTES }, () => run.prng.below(256));
-  await preload(options);
+  if (options.isPreloaded !== true) await preload(options);
   const leases = workload === "keepalive" ? await grantLeases(first, clients) : [];
   const scripts = Array.from({ length: clients }, (_, client) =>
     scriptOf(workload, { run, value, lease: leases[client] ?? 0n }),

@@ -1,7 +1,7 @@
 /**
  * The entry point of `npm run bench`, which compares Quorate with etcd on this machine. `--help`
  * lists the options, and docs/performance.md explains the figures. It exits with 1 if a call failed
- * or a write was lost.
+ * or a write was lost, or if `--against` finds a use that has become slower.
  */
 import { parseArgs } from "node:util";
 import { writeFileSync } from "node:fs";
@@ -63,6 +63,10 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
                         (of a value, beside etcd) and members; all, or no list: these six, ten minutes. Not among them:
                         mebibytes (of a database), which writes up to 20 GB
   --largest N           the largest size of --growth (1000000); 10000000 keys take 5 GB of disk and half an hour
+  --against COMMIT      instead of the comparison: ordinary uses beside a commit of this repository, in turns: serverless,
+                        through the edge and on Node. It marks what is slower by more than the noise, and then exits with 1.
+                        The commit uses this checkout's dependencies; to compare those too, name an installed checkout's folder
+  --only REGEXP         for --against, the rows to measure, such as "1 voter.*put"; --rounds is its only other option
   --sides etcd,quorate  which sides run
   --etcd PATH           the etcd to compare with, instead of the one in PATH
   --tool PATH           etcd's own load tool (benchmark, a name in PATH or a path) makes the load; it doesn't check responses
@@ -133,6 +137,16 @@ function program(name: string, flag: string): string {
   return path;
 }
 
+/** Refuses the flags that would have no effect with `--against`, or without it. */
+function checkAgainst(flags: readonly string[]): void {
+  if (flags.includes("against")) {
+    const other = flags.find((flag) => !["against", "only", "rounds", "help"].includes(flag));
+    if (other !== undefined) throw new Error(`--against takes only --only and --rounds: leave --${other} out`);
+  } else if (flags.includes("only")) {
+    throw new Error("--only needs --against");
+  }
+}
+
 function readOptions() {
   const string = { type: "string" } as const;
   const boolean = { type: "boolean" } as const;
@@ -153,6 +167,8 @@ function readOptions() {
       keys: string,
       seed: string,
       growth: string,
+against: string,
+only: string,
       largest: string,
       rows: string,
       voters: string,
@@ -183,7 +199,10 @@ function readOptions() {
   if (values.write === true && isPartial) {
     throw new Error("--write needs every row and no profiler: leave --rows and --profile out");
   }
+  checkAgainst(Object.keys(values));
   return {
+against: values.against,
+only: new RegExp(values.only ?? ""),
     serverless,
     help: values.help ?? false,
     write: values.write ?? false,
@@ -356,6 +375,13 @@ async function main(): Promise<number> {
   if (options.help) {
     console.log(HELP);
     return 0;
+  }
+  if (options.against !== undefined) {
+    console.log(`${machineLine()}, ${loadLine()}`);
+    const { compareAgainst } = await import("./against/against.ts");
+    const { against: other, only, compare } = options;
+    const slower = await compareAgainst({ other, only, rounds: compare.rounds });
+    return slower > 0 ? 1 : 0;
   }
   console.log(`${conditionsOf(options.compare)}\nseed ${options.compare.seed}, ${loadLine()}`);
   if (options.growth.length > 0) {

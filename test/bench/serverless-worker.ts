@@ -20,8 +20,10 @@ export const KEYS = 20;
 const TIMEOUT_MILLISECONDS = 30_000;
 
 export interface Subject {
-  /** Undefined: the plain Durable Object. */
+  /** Undefined: the plain Durable Object, or an edge with `peers`. */
   readonly voters: number | undefined;
+  /** The URLs of the Node members behind it. */
+  readonly peers?: readonly string[] | undefined;
   /** Counts calls and rows, which costs CPU: not for timed runs. */
   readonly metered: boolean;
   readonly inspected?: boolean;
@@ -31,6 +33,8 @@ export interface Subject {
   readonly root?: string;
   /** The Worker's module within it, if that is not the production one. */
   readonly entry?: string;
+  /** A finished bundle to run instead. */
+  readonly script?: string;
 }
 
 export interface Totals {
@@ -43,6 +47,8 @@ export interface Totals {
 export interface Load {
   readonly requests: number;
   readonly callers: number;
+  /** No request starts after this time. */
+  readonly milliseconds?: number;
   readonly storeAt?: (request: number) => string;
   /** The size of a put's value; `VALUE_BYTES` by default. */
   readonly valueBytes?: number;
@@ -77,7 +83,7 @@ export class BenchWorker implements AsyncDisposable {
 
   /** Starts the Worker and writes every key. Start one at a time: the new process is found by comparing pids. */
   static async start(subject: Subject): Promise<BenchWorker> {
-    const worker = new BenchWorker(subject, await bundleOf(subject));
+    const worker = new BenchWorker(subject, subject.script ?? await bundleOf(subject));
     try {
       await worker.restart();
       await worker.load("put", { requests: KEYS, callers: 1 });
@@ -92,7 +98,7 @@ export class BenchWorker implements AsyncDisposable {
   async restart(): Promise<void> {
     await this.#stop();
     [this.#port = 0, this.#inspectorPort = 0] = await freePorts(2);
-    const { voters, inspected } = this.#subject;
+    const { voters, peers, inspected } = this.#subject;
     const before = new Set(workerdPids());
     this.#runtime = new Miniflare(
       convertV4MiniflareOptions({
@@ -111,9 +117,9 @@ export class BenchWorker implements AsyncDisposable {
             modules: [{ type: "ESModule", path: "index.js", contents: this.#script }],
             compatibilityDate: "2026-11-02",
             compatibilityFlags: ["nodejs_compat"],
-            durableObjects: { PEER: { className: "PeerObject", useSQLite: true } },
+            durableObjects: peers === undefined ? { PEER: { className: "PeerObject", useSQLite: true } } : { LEASE_HUB: { className: "LeaseHub", useSQLite: true } },
             bindings: {
-              QUORATE_VOTERS: `${voters ?? 1}`,
+              ...(peers === undefined ? { QUORATE_VOTERS: `${voters ?? 1}` } : { QUORATE_PEERS: peers.join(",") }),
               QUORATE_TIMEOUT_MS: `${TIMEOUT_MILLISECONDS}`,
             },
           },
@@ -130,13 +136,13 @@ export class BenchWorker implements AsyncDisposable {
   /** Sends requests from concurrent callers and checks every response. `storeAt` names each request's store. */
   async load(
     operation: Operation,
-    { requests, callers, storeAt, valueBytes = VALUE_BYTES }: Load,
-  ): Promise<{ seconds: number; cpuSeconds: number }> {
+    { requests, callers, milliseconds = Infinity, storeAt, valueBytes = VALUE_BYTES }: Load,
+  ): Promise<{ sent: number; seconds: number; cpuSeconds: number }> {
     const cpuBefore = usageOfAll([this.#pid]).cpuSeconds;
     const began = performance.now();
     let sent = 0;
     const caller = async (): Promise<void> => {
-      while (sent < requests) {
+      while (sent < requests && performance.now() - began < milliseconds) {
         sent += 1;
         const key = `key-${storeAt === undefined ? sent % KEYS : 0}.`;
         const base = storePath(storeAt?.(sent - 1));
@@ -151,7 +157,14 @@ export class BenchWorker implements AsyncDisposable {
     };
     await Promise.all(Array.from({ length: callers }, caller));
     const seconds = (performance.now() - began) / 1000;
-    return { seconds, cpuSeconds: usageOfAll([this.#pid]).cpuSeconds - cpuBefore };
+    return { sent, seconds, cpuSeconds: usageOfAll([this.#pid]).cpuSeconds - cpuBefore };
+  }
+
+  /** Returns the body of a route's response. Throws unless its status is 200. */
+  async get(path: string): Promise<string> {
+    const { status, body } = await this.#send(path);
+    if (status !== 200) throw new Error(`${path} failed with HTTP ${status}: ${body}`);
+    return body;
   }
 
   /** Evicts the first voter, and waits for that. */
