@@ -141,7 +141,8 @@ function program(name: string, flag: string): string {
 function checkAgainst(flags: readonly string[]): void {
   if (flags.includes("against")) {
     const other = flags.find((flag) => !["against", "only", "rounds", "help"].includes(flag));
-    if (other !== undefined) throw new Error(`--against takes only --only and --rounds: leave --${other} out`);
+    if (other !== undefined)
+      throw new Error(`--against takes only --only and --rounds: leave --${other} out`);
   } else if (flags.includes("only")) {
     throw new Error("--only needs --against");
   }
@@ -167,8 +168,8 @@ function readOptions() {
       keys: string,
       seed: string,
       growth: string,
-against: string,
-only: string,
+      against: string,
+      only: string,
       largest: string,
       rows: string,
       voters: string,
@@ -201,8 +202,8 @@ only: string,
   }
   checkAgainst(Object.keys(values));
   return {
-against: values.against,
-only: new RegExp(values.only ?? ""),
+    against: values.against,
+    only: new RegExp(values.only ?? ""),
     serverless,
     help: values.help ?? false,
     write: values.write ?? false,

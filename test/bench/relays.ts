@@ -4,11 +4,10 @@
  * model with those costs (`test/sim/relay-model.ts`).
  */
 import { connect } from "../../shared/sdk/client/index.ts";
-import { GROUP_CALLS_MAX } from "../../worker/cluster/call-group.ts";
 import { RELAY_SOCKETS_MAX } from "../../worker/host/occupancy.ts";
 import { platformAt } from "../edge/strict-platform.ts";
 import type { Costs } from "../sim/modelled-store.ts";
-import { modelRelays, type Load } from "../sim/relay-model.ts";
+import { modelRelays, type Load, type Modelled } from "../sim/relay-model.ts";
 import { modelWatchers, type Crowd } from "../sim/watcher-model.ts";
 import { PRICES } from "./metered-store.ts";
 import { machineLine } from "./report.ts";
@@ -16,40 +15,35 @@ import { BenchWorker } from "./serverless-worker.ts";
 import { PREFIX, Watchers } from "./watcher-clients.ts";
 
 const GROUP = 100;
-const CALLERS = 200;
+const CALLERS = 1000;
+const WRITES_PER_CALLER = 5;
+/** An object that spends this share of its time on calls has none left for their events. */
+const SATURATED = 0.95;
 const CROWD = 4000;
 const DELIVERED_PUTS = 10;
 const MONTH_MILLISECONDS = 30 * 86_400_000;
 
 /** The groups of one turn: each kind takes a few tenths of a second, since the kernel's CPU clock is coarse. */
 const KINDS = {
-  put: "kind=put&size=1&count=200",
-  get: "kind=get&size=1&count=500",
-  puts: `kind=put&size=${GROUP}&count=30`,
-  gets: `kind=get&size=${GROUP}&count=40`,
-  // A relay passes a full group on at once. Waiting for its timer would count as the calls' CPU.
-  fullGets: `kind=get&size=${GROUP_CALLS_MAX}&count=30`,
-  relayedGets: `kind=get&size=${GROUP_CALLS_MAX}&count=30&via=relay`,
+  put: "/groups?kind=put&size=1&count=200",
+  get: "/groups?kind=get&size=1&count=500",
+  puts: `/groups?kind=put&size=${GROUP}&count=30`,
+  gets: `/groups?kind=get&size=${GROUP}&count=40`,
+  relayed: `/relayed?size=${GROUP}&count=1000`,
 };
 type Kind = keyof typeof KINDS;
-
-async function ask(worker: BenchWorker, path: string): Promise<void> {
-  const response = await fetch(worker.url + path);
-  const text = await response.text();
-  if (!response.ok) throw new Error(`${path} failed with HTTP ${response.status}: ${text}`);
-}
 
 /** Returns the microseconds of CPU for each call. The first turn warms up. */
 async function measureCpu(turns: number): Promise<Record<Kind, number>> {
   const entry = "test/worker/group-costs.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: false, entry });
-  const cpu = { put: 0, get: 0, puts: 0, gets: 0, fullGets: 0, relayedGets: 0 };
+  const cpu = { put: 0, get: 0, puts: 0, gets: 0, relayed: 0 };
   for (let turn = 0; turn <= turns; turn += 1) {
     console.log(`  CPU, turn ${turn + 1} of ${turns + 1}`);
-    for (const [kind, query] of Object.entries(KINDS) as [Kind, string][]) {
+    for (const [kind, path] of Object.entries(KINDS) as [Kind, string][]) {
       const before = worker.cpuSeconds;
-      await ask(worker, `/groups?${query}`);
-      const parameters = new URLSearchParams(query);
+      await worker.get(path);
+      const parameters = new URL(path, worker.url).searchParams;
       const calls = Number(parameters.get("size")) * Number(parameters.get("count"));
       if (turn > 0) cpu[kind] += (1e6 * (worker.cpuSeconds - before)) / (calls * turns);
     }
@@ -57,7 +51,7 @@ async function measureCpu(turns: number): Promise<Record<Kind, number>> {
   return cpu;
 }
 
-/** Returns the voter's events for 3000 increments: from a quiet store, and once the tree has grown. */
+/** Returns the voter's events for a crowd's increments: from a quiet store, and once the tree has grown. */
 async function countEvents(): Promise<number[]> {
   const entry = "test/worker/crowd-app.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: true, entry });
@@ -66,7 +60,9 @@ async function countEvents(): Promise<number[]> {
   for (const round of ["cold", "grown"]) {
     console.log(`  events, ${round}`);
     await platform.clear();
-    await Promise.all(Array.from({ length: CALLERS }, () => ask(worker, "/crowd/increments/15")));
+    await Promise.all(
+      Array.from({ length: CALLERS }, () => worker.get(`/crowd/increments/${WRITES_PER_CALLER}`)),
+    );
     const calls = Object.entries((await platform.report()).attempts);
     events.push(
       calls.reduce((sum, [call, count]) => sum + (call.startsWith("quorate/0 ") ? count : 0), 0),
@@ -115,14 +111,24 @@ function costsOf(alone: number, grouped: number, relayCall: number): Costs {
   return { event: alone - voterCall, voterCall, relayCall };
 }
 
+function latencyOf({ failures, utilization, p50, p99 }: Modelled): string {
+  if (failures > 0) return "calls fail";
+  return utilization >= SATURATED ? "saturated" : `${p50.toFixed(0)}, ${p99.toFixed(0)} ms`;
+}
+
 async function modelRow(name: string, costs: Costs, load: Load): Promise<string> {
   console.log(`  model, ${name}`);
-  const { relays, failures, objectCalls, utilization, p50, p99 } = await modelRelays(costs, load);
+  const modelled = await modelRelays(costs, load);
+  const doubled = {
+    event: 2 * costs.event,
+    voterCall: 2 * costs.voterCall,
+    relayCall: 2 * costs.relayCall,
+  };
+  const latencies = [modelled, await modelRelays(doubled, load)].map(latencyOf).join(" | ");
+  const { relays, objectCalls, utilization } = modelled;
   const awakeMilliseconds = (1000 * (relays + 1)) / load.perSecond;
   const dollars = objectCalls * PRICES.calls + awakeMilliseconds * PRICES.awakeMilliseconds;
-  const isOverloaded = failures > 0 || utilization >= 1;
-  const latency = isOverloaded ? "overloaded" : `${p50.toFixed(0)}, ${p99.toFixed(0)} ms`;
-  return `| ${name} | ${relays} | ${(100 * utilization).toFixed(0)} % | ${latency} | $${dollars.toFixed(2)} |`;
+  return `| ${name} | ${relays} | ${(100 * utilization).toFixed(0)} % | ${latencies} | $${dollars.toFixed(2)} |`;
 }
 
 /** Returns the tables, after a line that gives the method. */
@@ -131,11 +137,8 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
   const [cold, grown] = await countEvents();
   const cpu = await measureCpu(turns);
   const { delivery, atVoter } = await measureWatchers();
-  const relayCall = Math.max(1, cpu.relayedGets - cpu.fullGets);
-  const [puts, gets] = [
-    costsOf(cpu.put, cpu.puts, relayCall),
-    costsOf(cpu.get, cpu.gets, relayCall),
-  ];
+  const puts = costsOf(cpu.put, cpu.puts, cpu.relayed);
+  const gets = costsOf(cpu.get, cpu.gets, cpu.relayed);
   const long = { milliseconds: quick ? 200 : 1000 };
   const hot = { keys: 100, milliseconds: quick ? 20 : 50 };
   const rows = [
@@ -144,6 +147,7 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
     await modelRow("8000 puts", puts, { ...long, perSecond: 8000 }),
     await modelRow("15 000 gets of different keys", gets, { ...long, perSecond: 15_000 }),
     await modelRow("100 000 gets of 100 keys", gets, { ...hot, perSecond: 100_000 }),
+    await modelRow("100 000 gets of 1000 keys", gets, { ...long, keys: 1000, perSecond: 100_000 }),
     ...(quick
       ? []
       : [await modelRow("1 000 000 gets of 100 keys", gets, { ...hot, perSecond: 1e6 })]),
@@ -155,19 +159,19 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
     "",
     "| Counted and measured | |",
     "| --- | --- |",
-    `| counted: the voter's events for 3000 writes of ${CALLERS} callers, from a quiet store | ${cold} |`,
+    `| counted: the voter's events for ${CALLERS * WRITES_PER_CALLER} writes of ${CALLERS} callers, from a quiet store | ${cold} |`,
     `| counted: the same once the tree has grown | **${grown}** |`,
     `| measured: CPU of a put alone, in a batch of ${GROUP} | ${pair(cpu.put, cpu.puts)} |`,
     `| measured: CPU of a linearizable get alone, in a batch of ${GROUP} | ${pair(cpu.get, cpu.gets)} |`,
-    `| measured: CPU that a relay adds to a call in a full batch | ${relayCall.toFixed(0)} µs |`,
+    `| measured: CPU of a relay's code for a get in a batch of ${GROUP} | ${cpu.relayed.toFixed(1)} µs |`,
     `| counted: the voter's sockets for ${CROWD} watchers | ${atVoter} |`,
     `| measured: CPU of an event for each of a regional relay's ${RELAY_SOCKETS_MAX} sockets | ${delivery.toFixed(0)} µs |`,
     "",
-    "| Modelled, a second | Relays | Busiest object | Latency: p50, p99 | A million: calls and duration |",
-    "| --- | --- | --- | --- | --- |",
+    "| Modelled, a second | Relays | Busiest object's time for calls | Latency: p50, p99 | The same at twice the CPU | A million: objects' calls and duration |",
+    "| --- | --- | --- | --- | --- | --- |",
     ...rows,
     "",
-    "| Modelled watchers of one key | Relays and trunks | Feeds at the voter | The last one hears of a write after | A month: duration |",
+    "| Modelled watchers of one key | Relays and trunks | Feeds at the voter | The last one hears of a write after | A month: duration alone |",
     "| --- | --- | --- | --- | --- |",
     watchersRow("1000", delivery, { watchers: 1000, regions: 1 }),
     watchersRow("10 000 in one region", delivery, { watchers: 10_000, regions: 1 }),

@@ -83,7 +83,7 @@ export class BenchWorker implements AsyncDisposable {
 
   /** Starts the Worker and writes every key. Start one at a time: the new process is found by comparing pids. */
   static async start(subject: Subject): Promise<BenchWorker> {
-    const worker = new BenchWorker(subject, subject.script ?? await bundleOf(subject));
+    const worker = new BenchWorker(subject, subject.script ?? (await bundleOf(subject)));
     try {
       await worker.restart();
       await worker.load("put", { requests: KEYS, callers: 1 });
@@ -117,9 +117,14 @@ export class BenchWorker implements AsyncDisposable {
             modules: [{ type: "ESModule", path: "index.js", contents: this.#script }],
             compatibilityDate: "2026-11-02",
             compatibilityFlags: ["nodejs_compat"],
-            durableObjects: peers === undefined ? { PEER: { className: "PeerObject", useSQLite: true } } : { LEASE_HUB: { className: "LeaseHub", useSQLite: true } },
+            durableObjects:
+              peers === undefined
+                ? { PEER: { className: "PeerObject", useSQLite: true } }
+                : { LEASE_HUB: { className: "LeaseHub", useSQLite: true } },
             bindings: {
-              ...(peers === undefined ? { QUORATE_VOTERS: `${voters ?? 1}` } : { QUORATE_PEERS: peers.join(",") }),
+              ...(peers === undefined
+                ? { QUORATE_VOTERS: `${voters ?? 1}` }
+                : { QUORATE_PEERS: peers.join(",") }),
               QUORATE_TIMEOUT_MS: `${TIMEOUT_MILLISECONDS}`,
             },
           },

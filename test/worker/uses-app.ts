@@ -15,7 +15,11 @@ const app = edge.createApp();
 export const PeerObject: unknown = functions ? edge.withFunctions(functions) : edge.PeerObject;
 
 export default {
-  async fetch(request: Request, env: EdgeEnv & edge.StoreEnv, context: ExecutionContext): Promise<Response> {
+  async fetch(
+    request: Request,
+    env: EdgeEnv & edge.StoreEnv,
+    context: ExecutionContext,
+  ): Promise<Response> {
     const [, use, number, milliseconds] = /\/uses\/(\w+)\/(\d+)\/(\d+)$/.exec(request.url) ?? [];
     if (use === undefined) return app.fetch(request, env, context);
     const caller = { client, number: Number(number), milliseconds: Number(milliseconds) };
