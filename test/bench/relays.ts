@@ -17,7 +17,7 @@ import { PREFIX, Watchers } from "./watcher-clients.ts";
 const GROUP = 100;
 const CALLERS = 1000;
 const WRITES_PER_CALLER = 5;
-/** An object that spends this share of its time on calls has none left for their events. */
+/** An object that needs this share of its time has none left for its relays' events. */
 const SATURATED = 0.95;
 const CROWD = 4000;
 const DELIVERED_PUTS = 10;
@@ -167,7 +167,7 @@ export async function measureRelays({ quick }: { readonly quick: boolean }): Pro
     `| counted: the voter's sockets for ${CROWD} watchers | ${atVoter} |`,
     `| measured: CPU of an event for each of a regional relay's ${RELAY_SOCKETS_MAX} sockets | ${delivery.toFixed(0)} µs |`,
     "",
-    "| Modelled, a second | Relays | Busiest object's time for calls | Latency: p50, p99 | The same at twice the CPU | A million: objects' calls and duration |",
+    "| Modelled, a second | Relays | Busiest object | Latency: p50, p99 | The same at twice the CPU | A million: objects' calls and duration |",
     "| --- | --- | --- | --- | --- | --- |",
     ...rows,
     "",

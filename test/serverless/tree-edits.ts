@@ -6,7 +6,7 @@ import type { Edit } from "../sim/mutants.ts";
 export function treeAfter(directCalls: number, leafCalls: number): Edit[] {
   return [
     ...edits("worker/upstream/caller-count.ts", {
-      "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 0",
+      "isNew ? this.#weight : 0": "1",
     }),
     ...edits("worker/objects/relay/tree-sizer.ts", {
       "WINDOW_MILLISECONDS = 1000": "WINDOW_MILLISECONDS = 1e15",

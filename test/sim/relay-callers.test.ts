@@ -89,6 +89,19 @@ test.for([
   expect(gains.at(-1)).toBeGreaterThan(3);
 });
 
+test.for([
+  { callers: 200, isolates: 1, hasTree: false },
+  { callers: 600, isolates: 1, hasTree: true },
+  { callers: 600, isolates: 600, hasTree: true },
+])(
+  "a voter that serves only 200 calls a second still counts its callers: %j",
+  async ({ callers, isolates, hasTree }) => {
+    const store = new ModelledStore({ ...COSTS, event: 4850 });
+    await loop(store, isolatesOf(store, isolates), callers);
+    expect(store.relays.size > 0).toBe(hasTree);
+  },
+);
+
 test("after a crowd, a lone caller waits for no timer, and leaves the tree within two seconds", async () => {
   const [direct = 0] = await loopWithoutRelays(1);
   const store = new ModelledStore(COSTS);

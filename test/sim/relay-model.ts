@@ -24,7 +24,7 @@ export interface Modelled {
   readonly failures: number;
   /** Calls of objects for each call of a client. */
   readonly objectCalls: number;
-  /** The share of its time that the busiest object spends on calls. Events may fill the rest. */
+  /** The share of its time that the busiest object needs. Relays' events adapt to the rest, and don't count. */
   readonly utilization: number;
   /** The latency in milliseconds, without the trip between the edge and the first object. */
   readonly p50: number;
@@ -81,13 +81,15 @@ export async function modelRelays(costs: Costs, load: Load): Promise<Modelled> {
   const busiest = Math.max(...objects.map((object) => object.callMilliseconds));
   await world.run(to + DRAIN_MILLISECONDS, () => counts.open === 0);
 
+  const entryCost = costs.event + (width === 0 ? costs.voterCall : costs.relayCall);
+  const entryShare = (entryCost * load.perSecond) / Math.max(1, width) / 1e6;
   latencies.sort((one, other) => one - other);
   const quantile = (share: number): number => latencies[Math.floor(share * latencies.length)] ?? 0;
   return {
     relays: [...store.relays.values()].filter((relay) => relay.events > 0).length,
     failures: counts.failures + counts.open,
     objectCalls: events / latencies.length,
-    utilization: busiest / load.milliseconds,
+    utilization: Math.max(busiest / load.milliseconds, entryShare),
     p50: quantile(0.5),
     p99: quantile(0.99),
   };

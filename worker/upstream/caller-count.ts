@@ -8,21 +8,27 @@
  *   call 1   |---|            new
  *   call 2     |-------|      new
  *   call 3         |---|      follows call 1
+ *
+ * If calls take three seconds, only a third of the callers report in each second. So each then counts as three.
  */
 
 /** The voter adds up the reports of the same length of time. */
 const WINDOW_MILLISECONDS = 1000;
+/** A call may also be slow by itself, so a few long ones must not pass for a crowd. */
+const WEIGHT_MAX = 5;
 
 export class CallerCount {
   readonly #now: () => number;
   /** `idle` counts this window's callers with no call in flight. A call that never ends affects no later window. */
   #window = { start: Number.NEGATIVE_INFINITY, idle: 0 };
+  /** The windows that the last call has taken: `1 <= weight <= WEIGHT_MAX`. */
+  #weight = 1;
 
   constructor(now: () => number) {
     this.#now = now;
   }
 
-  /** Runs a call, and tells it how many new callers to report: 0 or 1. */
+  /** Runs a call, and tells it how many new callers to report. */
   async during<Result>(call: (callers: number) => Promise<Result>): Promise<Result> {
     const now = this.#now();
     if (Math.abs(now - this.#window.start) >= WINDOW_MILLISECONDS) {
@@ -32,9 +38,11 @@ export class CallerCount {
     const isNew = window.idle === 0;
     if (!isNew) window.idle -= 1;
     try {
-      return await call(isNew ? 1 : 0);
+      return await call(isNew ? this.#weight : 0);
     } finally {
       window.idle += 1;
+      const windows = Math.round((this.#now() - now) / WINDOW_MILLISECONDS);
+      this.#weight = Math.min(Math.max(1, windows), WEIGHT_MAX);
     }
   }
 }
