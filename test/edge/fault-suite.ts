@@ -148,9 +148,14 @@ export function faultSuite(start: StartEdge, peersOf: () => readonly string[]): 
     let milliseconds = LONG_MILLISECONDS;
     beforeEach(async () => {
       const lost = await holding(leaderlessPeer());
-      // Edges with identical settings would share their knowledge of which member is healthy.
-      milliseconds += 1;
-      edge = await startEdge([lost.url, ...peersOf()], milliseconds);
+      // On a busy machine, another member may win the race for the nearest. Only this one has no version.
+      const versionAtNewEdge = async (): Promise<string> => {
+        // Edges with identical settings would share their knowledge of which member is healthy.
+        milliseconds += 1;
+        edge = await startEdge([lost.url, ...peersOf()], milliseconds);
+        return (await edge.fetch("/version")).text();
+      };
+      await expect.poll(versionAtNewEdge, { timeout: 120_000 }).toBe("{}");
     });
 
     test("by the client", () =>

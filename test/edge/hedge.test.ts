@@ -21,6 +21,8 @@ class HeldPeer {
   readonly services: MemoryServices;
   readonly #server: Server = createServer();
   readonly #linkListener: LinkListener;
+  /** While it is set, new connections are reset. */
+  isAway = false;
   #release: () => void = () => undefined;
 
   private constructor(memberId: bigint) {
@@ -33,6 +35,9 @@ class HeldPeer {
       origins: [],
     };
     this.#linkListener = attachLink(this.#server, this.services, options);
+    this.#server.on("connection", (socket) => {
+      if (this.isAway) socket.destroy();
+    });
   }
 
   static async start(name: string, memberId: bigint): Promise<HeldPeer> {
@@ -105,6 +110,11 @@ describe.each<[string, StartEdge, boolean]>([
     peers.push(near, far);
     const urls = [near, far].slice(0, count).map(({ url }) => url);
     edge = await start(urls, { ...PATIENT, ...variables });
+    // Both are equally near, so the far one is away while the edge looks for its nearest member.
+    far.isAway = true;
+    await (await edge.fetch("/kv/first", { method: "PUT", body: "x" })).text();
+    far.isAway = false;
+    near.services.calls.length = 0;
     return { near, far, edge };
   }
 
