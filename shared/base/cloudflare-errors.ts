@@ -30,3 +30,23 @@ export function isOriginFailure(status: number): boolean {
 export function isOriginUnreached(status: number): boolean {
   return [521, 522, 523, 525, 526].includes(status);
 }
+
+/** During a gradual deployment, an object may still run a release without `link` or `linkGroup`. */
+export function isMethodMissing(error: unknown): boolean {
+  return messageOf(error).includes('does not implement the method "link');
+}
+
+/** Whether a write failed because the free plan's rows of the day are used up. The text is from users' reports. */
+export function isOutOfRows(error: unknown): boolean {
+  return messageOf(error).includes("Exceeded allowed rows written");
+}
+
+/** Whether a write failed because the object has reached its plan's limit of storage. */
+export function isStorageFull(error: unknown): boolean {
+  return messageOf(error).includes("SQLITE_FULL");
+}
+
+/** Whether local workerd has refused a feature that only Cloudflare has, such as jurisdictions. */
+export function isUnimplementedLocally(error: unknown): boolean {
+  return messageOf(error).includes("not implemented in workerd");
+}

@@ -48,7 +48,7 @@ function callOf(request: LinkRequest, identity?: ReturnType<typeof lanes.begin>)
   return { batch: joinFrames([HELLO, encodeCallFrame({ ...call, identity, request })]), tenant: 0 };
 }
 
-function check(outcome: Outcome): void {
+function check(outcome: Outcome | undefined): asserts outcome is Bytes {
   const [welcome, reply] = outcome instanceof Uint8Array ? decodeReplyBatch(outcome) : [];
   if (welcome?.kind !== "welcome" || reply?.kind !== "result") throw new Error("a call has failed");
   lanes.heard(welcome.appliedIndex);

@@ -54,8 +54,16 @@ export interface CallFailure {
   readonly isOverloaded: boolean;
 }
 
-/** The batch of replies, a failure, or undefined if the voter has declined the call (`ControlStub.link`). */
-export type Outcome = Bytes | undefined | CallFailure;
+/**
+ * The call was declined without effect, so even a write may be sent again another way: usually as a
+ * POST, whose response says what is wrong. A stub declines with `undefined`, and a packed outcome with null.
+ */
+export const DECLINED: unique symbol = Symbol("declined");
+
+/** What an RPC makes of a call that it doesn't lose: the batch of replies, or `DECLINED`. */
+export type RpcResult = Bytes | typeof DECLINED;
+
+export type Outcome = RpcResult | CallFailure;
 
 export type PlacedOutcome = readonly [position: number, outcome: Outcome];
 
@@ -97,17 +105,18 @@ export function unpackCalls(packed: Bytes): GroupedCall[] {
 }
 
 export function packOutcomes(outcomes: readonly PlacedOutcome[]): Bytes {
-  const itemOf = (outcome: Outcome): unknown =>
-    outcome === undefined || outcome instanceof Uint8Array
-      ? (outcome ?? null)
-      : [outcome.at, outcome.message, outcome.isOverloaded];
+  const itemOf = (outcome: Outcome): unknown => {
+    if (outcome === DECLINED) return null;
+    if (outcome instanceof Uint8Array) return outcome;
+    return [outcome.at, outcome.message, outcome.isOverloaded];
+  };
   return encodeCbor(outcomes.map(([position, outcome]) => [position, itemOf(outcome)]));
 }
 
 function unpackOutcomes(packed: Bytes): PlacedOutcome[] {
   type Item = Bytes | null | [CallFailure["at"], string, boolean];
   return (decodeCbor(packed) as [number, Item][]).map(([position, item]) => {
-    if (!Array.isArray(item)) return [position, item ?? undefined];
+    if (!Array.isArray(item)) return [position, item ?? DECLINED];
     const [at, message, isOverloaded] = item;
     return [position, { at, message, isOverloaded }];
   });

@@ -6,7 +6,7 @@
  * option: Raft resends what still matters, the edge tries the next member, and a renewal bypasses the
  * hub. Messages between members must also arrive in order.
  */
-import { messageOf } from "../../shared/base/message-of.ts";
+import { isUnimplementedLocally } from "../../shared/base/cloudflare-errors.ts";
 
 export interface ObjectOptions {
   readonly locationHint?: string;
@@ -81,7 +81,7 @@ function restricted<Stub>(objects: ObjectNamespace<Stub>, name: string): ObjectN
     return objects.jurisdiction(name);
   } catch (error) {
     // Only the local runtime throws this. It keeps all objects on one machine.
-    if (!messageOf(error).includes("not implemented in workerd")) throw error;
+    if (!isUnimplementedLocally(error)) throw error;
     if (!hasWarned) console.warn(`local workerd does not enforce QUORATE_JURISDICTION=${name}`);
     hasWarned = true;
     return objects;

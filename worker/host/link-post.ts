@@ -22,7 +22,7 @@ import { exchangeLink } from "../../shared/peer/link/link-exchange.ts";
 import type { Connection } from "../../shared/peer/services.ts";
 import { WireError } from "../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinBatches, joinFrames } from "../../shared/wire/link-codec.ts";
-import { unpackCalls } from "../cluster/call-group.ts";
+import { DECLINED, unpackCalls, type RpcResult } from "../cluster/call-group.ts";
 import type { CallGroup, GroupPart, Outcome, VoterNews } from "../cluster/call-group.ts";
 import { readBody } from "../http/body.ts";
 import { HttpError } from "../http/problem.ts";
@@ -51,7 +51,7 @@ export async function serveBatch(
   return joinBatches(await exchangeLink(peer.services, batch, options).response);
 }
 
-/** Like `serveBatch`, but declines a malformed batch. Its POST then says what is wrong. */
+/** Like `serveBatch`, but declines a malformed batch as a stub does. Its POST then says what is wrong. */
 export async function serveCall(
   node: PostNode,
   batch: Bytes,
@@ -74,7 +74,7 @@ export function serveGroup(
   group: CallGroup,
   timers: Pick<ObjectTimers, "after">,
   news: () => VoterNews,
-  serveHttp = async (_call: Bytes): Promise<Bytes | undefined> => undefined,
+  serveHttp = async (_call: Bytes): Promise<RpcResult> => DECLINED,
 ): Promise<GroupPart> {
   const calls = unpackCalls(group.calls);
   const response = new GroupResponse(calls.length, {
@@ -98,8 +98,9 @@ export function serveGroup(
       },
     };
     connections.set(tenant, connection);
-    serveCall(node, batch, connection).then(settle, (error: unknown) =>
-      settle(failureBatch(error)),
+    serveCall(node, batch, connection).then(
+      (replies) => settle(replies ?? DECLINED),
+      (error: unknown) => settle(failureBatch(error)),
     );
   }
   return response.first(group.withinMilliseconds);

@@ -7,6 +7,7 @@
  * each attempt. So the constructor never throws: an object that can't start reports why when it is
  * called, keeps its alarm, and tries again.
  */
+import { isOutOfRows } from "../../shared/base/cloudflare-errors.ts";
 import { readableNames } from "../../shared/api/stores.ts";
 import { DurableObject } from "cloudflare:workers";
 import type { Bytes } from "../../shared/base/bytes.ts";
@@ -37,7 +38,7 @@ import { NAMELESS, ObjectName } from "./object-name.ts";
 import { RegionalRole } from "./relay/regional-role.ts";
 import { RelayRole } from "./relay/relay-role.ts";
 import { Role, type ObjectApp, type RoleParts } from "./role.ts";
-import { isOutOfRows, ReadOnlyRole } from "./voter/read-only-role.ts";
+import { ReadOnlyRole } from "./voter/read-only-role.ts";
 import { VoterRole } from "./voter/voter-role.ts";
 
 /** The delay before a failed start is retried. A store with one voter is unavailable meanwhile. */

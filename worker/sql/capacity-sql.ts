@@ -9,7 +9,7 @@
  * A compaction must write before it frees anything. So a large database of unknown capacity holds a
  * ballast, which is dropped once it is full.
  */
-import { messageOf } from "../../shared/base/message-of.ts";
+import { isStorageFull } from "../../shared/base/cloudflare-errors.ts";
 import { consume, numberOfColumn, type Sql, type SqlValue } from "./sql.ts";
 
 /** No plan has less. A smaller database that is full has another cause, which may pass. */
@@ -59,7 +59,7 @@ export class CapacitySql implements Sql {
     try {
       return this.#sql.exec(query, ...bindings);
     } catch (error) {
-      if (messageOf(error).includes("SQLITE_FULL")) foundFull.add(this.#options.object);
+      if (isStorageFull(error)) foundFull.add(this.#options.object);
       throw error;
     }
   }

@@ -4,6 +4,7 @@
  * Durable Object named `replica:<cluster>:<location hint>:<prefix>`. With several shards, all but
  * the first have `.<number>` after the hint, and each isolate of the edge sticks to one shard.
  */
+import { isMethodMissing } from "../../shared/base/cloudflare-errors.ts";
 import { prefixEnd, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { KeyRange } from "../../shared/base/key-value.ts";
@@ -17,8 +18,8 @@ import { misconfigured } from "../settings/parsers.ts";
 import { settingsOf, type Settings } from "../settings/settings.ts";
 import type { EdgeEnv, ReplicaStub } from "./bindings.ts";
 import { Gatherer, sendReads } from "./gatherer.ts";
-import { isMethodMissing } from "./group-sender.ts";
 import { objectMember, type Member } from "./members.ts";
+import { DECLINED } from "../cluster/call-group.ts";
 
 /** A Durable Object with a longer name isn't told its name by the platform. */
 const OBJECT_NAME_BYTES_MAX = 1024;
@@ -132,12 +133,12 @@ export class FollowedRanges {
 /** The reads that a request makes together share one call, and keep their own deadlines. One alone is a POST. */
 function replicaMember(name: string, stub: () => ReadStub): Member {
   const gatherer = new Gatherer(async (calls) => {
-    if (calls.length === 1) calls[0]?.resolve(undefined);
+    if (calls.length === 1) calls[0]?.resolve(DECLINED);
     else await sendReads(calls, (group) => stub().linkGroup(group));
   });
   return objectMember(name, stub, (call) =>
     gatherer.add(call).catch((error: unknown) => {
-      if (isMethodMissing(error)) return undefined;
+      if (isMethodMissing(error)) return DECLINED;
       throw error;
     }),
   );

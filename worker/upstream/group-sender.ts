@@ -6,9 +6,9 @@
  * other leaves or to its parent, and so reaches the voter in batches as before. An overloaded relay is not
  * avoided, since that would pass the overload on.
  */
+import { isOverloaded, isMethodMissing } from "../../shared/base/cloudflare-errors.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { isOverloaded } from "../../shared/sdk/client/caller.ts";
-import { packCalls, readParts } from "../cluster/call-group.ts";
+import { DECLINED, packCalls, readParts } from "../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../cluster/call-group.ts";
 import { leafOf, parentOf, type RelayPlace } from "../cluster/relay-tree.ts";
@@ -72,14 +72,14 @@ export class GroupSender {
     };
     const fail = (error: unknown): void => {
       const failure = { message: messageOf(error), isOverloaded: isOverloaded(error) };
-      if (to === undefined && isMethodMissing(error)) return settleOpen(undefined);
+      if (to === undefined && isMethodMissing(error)) return settleOpen(DECLINED);
       if (to !== undefined && !failure.isOverloaded) this.#failed(to, sentAt);
       settleOpen({ ...failure, at: to === undefined ? "voter" : "relay" });
     };
     try {
       const first = await this.#call(to, { ...head, calls: packCalls(calls) });
       if (first === undefined) {
-        return to === undefined ? settleOpen(undefined) : fail(new Error("it is no relay"));
+        return to === undefined ? settleOpen(DECLINED) : fail(new Error("it is no relay"));
       }
       if (to !== undefined) this.#failures.delete(keyOf(to));
       readParts(first, (outcomes, { listed, width }) => {
@@ -116,9 +116,4 @@ export class GroupSender {
 
 function keyOf({ level, index }: RelayPlace): string {
   return `${level}.${index}`;
-}
-
-/** During a gradual deployment, an object may still run a release without `link` or `linkGroup`. */
-export function isMethodMissing(error: unknown): boolean {
-  return messageOf(error).includes('does not implement the method "link');
 }

@@ -5,7 +5,7 @@
  * makes calls on a ring, and `failover.ts` forwards other requests to it.
  */
 import { readableNames } from "../../shared/api/stores.ts";
-import { EMPTY, type Bytes } from "../../shared/base/bytes.ts";
+import { EMPTY } from "../../shared/base/bytes.ts";
 import { isOriginFailure } from "../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { baseUrls, socketUrl } from "../../shared/sdk/client/endpoints.ts";
@@ -14,7 +14,7 @@ import { acceptedSocket } from "../../shared/sdk/client/fetcher.ts";
 import { outcomeAfter, postedReplies, ResponseError } from "../../shared/sdk/client/link-post.ts";
 import type { ClientPlatform, Endpoint } from "../../shared/sdk/client/platform.ts";
 import type { LinkRequest } from "../../shared/wire/link.ts";
-import type { GroupedCall } from "../cluster/call-group.ts";
+import { DECLINED, type GroupedCall, type RpcResult } from "../cluster/call-group.ts";
 import { objectUrl } from "../cluster/object-url.ts";
 import { headWithin } from "../cluster/timers.ts";
 import type { MemberNetwork } from "./bindings.ts";
@@ -42,8 +42,8 @@ export interface RpcCall extends GroupedCall {
   readonly request?: LinkRequest | undefined;
 }
 
-/** Serves a batch by RPC, perhaps through relays. It returns undefined if that had no effect and must be POSTed. */
-export type LinkRpc = (call: RpcCall) => Promise<Bytes | undefined>;
+/** Serves a batch by RPC, perhaps through relays. A declined batch must be POSTed. */
+export type LinkRpc = (call: RpcCall) => Promise<RpcResult>;
 
 /** Returns the member behind a `fetch`, whose link is the route `/link` unless `rpc` serves it. */
 export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkRpc): Member {
@@ -55,8 +55,8 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
     rpc,
     isServerless: rpc !== undefined,
     async link(batch, { headers, aborter, request }) {
-      const replies = await rpc?.({ batch, tenant: 0, request });
-      if (replies !== undefined) return replies;
+      const replies = rpc === undefined ? DECLINED : await rpc({ batch, tenant: 0, request });
+      if (replies !== DECLINED) return replies;
       const body = batch as Uint8Array<ArrayBuffer>;
       const init = { method: "POST", headers, body, signal: aborter.signal };
       return postedReplies(name, await fetch("/link", init));

@@ -5,7 +5,6 @@
  */
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeCluster } from "../../shared/api/stores.ts";
-import type { Bytes } from "../../shared/base/bytes.ts";
 import { CONTROL_MILLISECONDS, StoreObjects } from "./store-objects.ts";
 import { followedRanges, type FollowedRanges } from "./followed.ts";
 import { ServerlessLanes } from "./serverless-lanes.ts";
@@ -19,6 +18,7 @@ import { storeSpec } from "./store-options.ts";
 import { settingsOf } from "../settings/settings.ts";
 import type { EdgeEnv } from "./bindings.ts";
 import { memberOver, objectMember, viewOf, type Members, type RpcCall } from "./members.ts";
+import { DECLINED, type RpcResult } from "../cluster/call-group.ts";
 
 /** A request is sent again after a stale entry, and after a concurrent creation. */
 const ATTEMPTS_MAX = 4;
@@ -93,11 +93,11 @@ export class NamedStore {
   }
 
   /** Like `VoterRing.link`. A store that isn't known to be ready is left to `#fetch`. */
-  async #link(caller: StoreCaller, number: number, call: RpcCall): Promise<Bytes | undefined> {
+  async #link(caller: StoreCaller, number: number, call: RpcCall): Promise<RpcResult> {
     const generation = this.readyEntry?.generation;
-    if (generation === undefined || !caller.mayUse(generation)) return undefined;
+    if (generation === undefined || !caller.mayUse(generation)) return DECLINED;
     const sent = this.ring.link(number, call);
-    return noteUse(caller, generation, sent, (replies) => replies === undefined);
+    return noteUse(caller, generation, sent, (replies) => replies === DECLINED);
   }
 
   /** Sends an authorized request to a voter, or to the controller if the store is not ready. */

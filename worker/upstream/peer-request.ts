@@ -6,7 +6,7 @@
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { LinkRequest } from "../../shared/wire/link.ts";
 import type { EdgeConfig } from "./edge-config.ts";
-import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
+import { DECLINED, GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
 import { headWithin, withDeadline } from "../cluster/timers.ts";
 import { withMember } from "./failover.ts";
 import type { Member } from "./members.ts";
@@ -56,11 +56,11 @@ export function requestPeer(
     // The write has not been sent yet, so a failed probe can still fail over.
     if (isOnce) await probe(member, turn.milliseconds);
     if (write || isOnce) turn.sendingWrite();
-    const byRpc = isGrouped
-      ? member.rpc?.({ batch: request.body, tenant: 0, request: request.soleRequest })
-      : undefined;
-    const replies = byRpc && (await withDeadline(byRpc, turn.milliseconds));
-    if (replies !== undefined) return { response: linkResponse(replies), member };
+    if (isGrouped && member.rpc !== undefined) {
+      const call = { batch: request.body, tenant: 0, request: request.soleRequest };
+      const replies = await withDeadline(member.rpc(call), turn.milliseconds);
+      if (replies !== DECLINED) return { response: linkResponse(replies), member };
+    }
     const response = await (until === undefined
       ? headWithin(member, path, init, isOnce ? turn.rest() : turn.milliseconds)
       : member.fetch(path, { ...init, signal: until }));

@@ -3,10 +3,9 @@
  * the lowest tier that has room; an overloaded object has none. Gets that may be stale go to a relay while
  * the voter is busy, and for as long as they keep that relay busy.
  */
-import type { Bytes } from "../../shared/base/bytes.ts";
+import { isOverloaded } from "../../shared/base/cloudflare-errors.ts";
 import { isCacheable } from "../../shared/replica/window-replica.ts";
-import { isOverloaded } from "../../shared/sdk/client/caller.ts";
-import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
+import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../cluster/call-group.ts";
 import { objectUrl, WATCH_ROUTE } from "../cluster/object-url.ts";
 import {
   FULL,
@@ -102,11 +101,20 @@ export class RegionalRoute {
     return problemResponse(new HttpError(503, "no relay of this region can be reached: try again"));
   }
 
-  /** Returns undefined, at once or later, if the call must go toward the voter. It never rejects. */
-  read(call: RpcCall, voter: { readonly isBusy: boolean }): Promise<Bytes | undefined> | undefined {
-    if (!voter.isBusy && this.#reads.current === 0) return undefined;
-    if (Date.now() - this.#failedAt < REST_MILLISECONDS || !isStaleGet(call)) return undefined;
-    return this.#gatherer.add(call).catch(() => void (this.#failedAt = Date.now()));
+  /** Whether the call should try a relay before it goes toward the voter. */
+  takes(call: RpcCall, voter: { readonly isBusy: boolean }): boolean {
+    if (!voter.isBusy && this.#reads.current === 0) return false;
+    return Date.now() - this.#failedAt >= REST_MILLISECONDS && isStaleGet(call);
+  }
+
+  /** It never rejects: a read has no effect, so one that fails counts as declined. */
+  async read(call: RpcCall): Promise<RpcResult> {
+    try {
+      return await this.#gatherer.add(call);
+    } catch {
+      this.#failedAt = Date.now();
+      return DECLINED;
+    }
   }
 
   async #sendReads(calls: readonly WaitingCall[]): Promise<void> {

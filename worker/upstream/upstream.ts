@@ -9,6 +9,7 @@
  * beyond that limit every dial fails. So after too many consecutive dials the watch ends with an
  * error, and its reader resumes in a new request.
  */
+import { isOverloaded } from "../../shared/base/cloudflare-errors.ts";
 import type {
   CallOptions,
   Caller,
@@ -17,7 +18,7 @@ import type {
 } from "../../shared/sdk/client/caller.ts";
 import { backoff } from "../../shared/sdk/client/attempts.ts";
 import { heard, type LinkCaller } from "../../shared/sdk/client/link-caller.ts";
-import { isEndpointFailure, isOverloaded, mayRepeat } from "../../shared/sdk/client/caller.ts";
+import { isEndpointFailure, mayRepeat } from "../../shared/sdk/client/caller.ts";
 import { Connection } from "../../shared/sdk/client/connection.ts";
 import { SessionMark } from "../../shared/sdk/client/consistency.ts";
 import { pause } from "../../shared/sdk/client/platform.ts";

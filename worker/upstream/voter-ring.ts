@@ -9,7 +9,6 @@
  * (`leader-placement.ts`). An HTTP request says where it is from. Calls of `openStore` and of bindings
  * don't, so they rely on the probes of `nearest-ring.ts`.
  */
-import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Aborter } from "../../shared/sdk/client/aborter.ts";
 import { endpointsOf } from "../../shared/sdk/client/endpoints.ts";
 import { runtimeTimer, type Endpoint } from "../../shared/sdk/client/platform.ts";
@@ -17,7 +16,7 @@ import { isBusyAt } from "../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../cluster/voter-control.ts";
-import type { VoterList } from "../cluster/call-group.ts";
+import { DECLINED, type RpcResult, type VoterList } from "../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import { distance } from "../settings/location.ts";
 import { memberOver, type Member, type RpcCall } from "./members.ts";
@@ -100,17 +99,17 @@ export class VoterRing extends NearestRing {
     await aborter.race(this.objects.call(voter, { kind: "roster" }));
   }
 
-  /**
-   * Sends a batch of link frames to a voter by RPC, and returns the replies. Returns
-   * undefined if the batch had no effect and must be POSTed with `fetch`.
-   */
-  async link(number: number, call: RpcCall): Promise<Bytes | undefined> {
-    if (!this.#numbers.includes(number)) return undefined;
+  /** Sends a batch of link frames to a voter by RPC. */
+  async link(number: number, call: RpcCall): Promise<RpcResult> {
+    if (!this.#numbers.includes(number)) return DECLINED;
     const route = this.#routeTo(number);
     // A busy voter that has restarted couldn't bear a lookup and a POST from every isolate.
-    if (this.#failures >= this.count && route.width === 0) return undefined;
-    const near = this.#regional?.read(call, { isBusy: isBusyAt(route.width) });
-    return (near && (await near)) ?? route.send(call);
+    if (this.#failures >= this.count && route.width === 0) return DECLINED;
+    if (this.#regional?.takes(call, { isBusy: isBusyAt(route.width) }) === true) {
+      const near = await this.#regional.read(call);
+      if (near !== DECLINED) return near;
+    }
+    return route.send(call);
   }
 
   #routeTo(number: number): VoterRoute {

@@ -2,11 +2,12 @@
  * An isolate's route for calls to one voter. The calls that a request makes together share one RPC.
  * It goes to the voter, or to a leaf of its relays if the voter has lately asked for that or was overloaded.
  */
+import { isOverloaded, isMethodMissing } from "../../shared/base/cloudflare-errors.ts";
 import { rpcError } from "../../shared/api/errors.ts";
 import { linkFailure } from "../../shared/peer/link/link-calls.ts";
-import { errorOf, isOverloaded } from "../../shared/sdk/client/caller.ts";
+import { errorOf } from "../../shared/sdk/client/caller.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
-import { GROUPED_CALL_BYTES_MAX } from "../cluster/call-group.ts";
+import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../cluster/call-group.ts";
 import type { CallFailure, GroupedCall, Outcome } from "../cluster/call-group.ts";
 import type { VoterList, VoterNews } from "../cluster/call-group.ts";
 import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../cluster/http-call.ts";
@@ -16,7 +17,7 @@ import type { After } from "../cluster/timers.ts";
 import { realTimer } from "../../shared/sdk/client/real-time.ts";
 import { CallerCount } from "./caller-count.ts";
 import { Gatherer, type WaitingCall } from "./gatherer.ts";
-import { GroupSender, isMethodMissing } from "./group-sender.ts";
+import { GroupSender } from "./group-sender.ts";
 import type { Member, MemberInit } from "./members.ts";
 import type { StoreObjects } from "./store-objects.ts";
 
@@ -86,8 +87,7 @@ export class VoterRoute {
     return width > 0 && this.#runtime.now() - at < WIDTH_MILLISECONDS ? width : 0;
   }
 
-  /** Returns undefined if the call had no effect and must be POSTed. */
-  send(call: GroupedCall): Promise<Bytes | undefined> {
+  send(call: GroupedCall): Promise<RpcResult> {
     const isLarge = call.batch.length > GROUPED_CALL_BYTES_MAX;
     // Relays don't carry a large call, so its caller is no reason for a tree.
     return isLarge ? this.#sendAlone(call.batch, 0) : this.#gatherer.add(call);
@@ -96,9 +96,9 @@ export class VoterRoute {
   /** Sends an HTTP request: through the relays if there are any, and if `http-call.ts` allows it. */
   async fetch(path: string, init: MemberInit): Promise<Response> {
     const voter = this.objects.member(this.#number);
-    const relayed = this.width > 0 ? await this.#relay(path, init) : undefined;
+    const relayed = this.width > 0 ? await this.#relay(path, init) : DECLINED;
     if (relayed instanceof Response) return relayed;
-    if (relayed !== undefined && relayed !== path) return heldResponse(voter, relayed, init);
+    if (relayed !== DECLINED && relayed !== path) return heldResponse(voter, relayed, init);
     if (httpKindOf(path) === undefined) return voter.fetch(path, init);
     return this.#callers.during((callers) => {
       const headers = new Headers(init.headers);
@@ -119,20 +119,20 @@ export class VoterRoute {
     }
   }
 
-  /** Returns the response or its path, or undefined if the request has had no effect. */
-  async #relay(path: string, init: MemberInit): Promise<Response | string | undefined> {
+  /** Returns the response, or the path at which the voter holds it. */
+  async #relay(path: string, init: MemberInit): Promise<Response | string | typeof DECLINED> {
     const { signal, tenant = 0 } = init;
     const http = new Headers(init.headers).has("upgrade") ? undefined : httpKindOf(path);
-    if (http === undefined) return undefined;
+    if (http === undefined) return DECLINED;
     const call = { batch: packRequest(path, init), tenant, http };
-    if (call.batch.length > GROUPED_CALL_BYTES_MAX) return undefined;
+    if (call.batch.length > GROUPED_CALL_BYTES_MAX) return DECLINED;
     for (let attempt = 1; ; attempt += 1) {
       try {
-        const packed = await new Promise<Bytes | undefined>((resolve, reject) => {
+        const packed = await new Promise<RpcResult>((resolve, reject) => {
           signal?.addEventListener("abort", () => reject(signal.reason));
           this.#gatherer.add(call).then(resolve, reject);
         });
-        return packed && unpackResponse(packed);
+        return packed === DECLINED ? DECLINED : unpackResponse(packed);
       } catch (error) {
         // A relay of an earlier release has passed nothing on.
         const isRepeatable = isRelayFailure(error) && (http === "read" || isMethodMissing(error));
@@ -141,14 +141,14 @@ export class VoterRoute {
     }
   }
 
-  async #sendAlone(batch: Bytes, callers: number): Promise<Bytes | undefined> {
+  async #sendAlone(batch: Bytes, callers: number): Promise<RpcResult> {
     try {
       const voter = this.objects.stub(this.objects.voter(this.#number));
       const [replies, listed, width] = (await voter.link(batch, callers)) ?? [];
       this.#learn({ listed, width });
-      return replies;
+      return replies ?? DECLINED;
     } catch (error) {
-      if (isMethodMissing(error)) return undefined;
+      if (isMethodMissing(error)) return DECLINED;
       if (isOverloaded(error)) this.#turnToRelays();
       throw error;
     }
@@ -163,8 +163,8 @@ export class VoterRoute {
     }
     const settle = (position: number, outcome: Outcome): void => {
       // A voter that declines has no use for relays.
-      if (outcome === undefined) this.#heard = { width: 0, at: 0 };
-      if (outcome === undefined || outcome instanceof Uint8Array) {
+      if (outcome === DECLINED) this.#heard = { width: 0, at: 0 };
+      if (outcome === DECLINED || outcome instanceof Uint8Array) {
         return calls[position]?.resolve(outcome);
       }
       if (outcome.isOverloaded) this.#turnToRelays();

@@ -3,13 +3,14 @@
  * applied is retried only with the same idempotency key. The final error accounts for all attempts:
  * a later rejection says nothing about an earlier attempt whose response was lost.
  */
+import { isOverloaded } from "../../base/cloudflare-errors.ts";
 import { RpcError } from "../../api/errors.ts";
 import type { ErrorCode } from "../../api/errors.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { WriteIdentity } from "../../wire/command.ts";
 import { isLinkWrite } from "../../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../../wire/link.ts";
-import { cancelledError, isOverloaded, mayRepeat, withOutcome } from "./caller.ts";
+import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
 import { pause } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";

@@ -3,6 +3,7 @@
  * and `PostCaller` (one POST per call) implement it. Both fail over between endpoints, and retry a
  * write that may have been applied only with its idempotency key (`attempts.ts`).
  */
+import { isOverloaded } from "../../base/cloudflare-errors.ts";
 import { RpcError } from "../../api/errors.ts";
 import type { ErrorCode, Outcome, StatusName } from "../../api/errors.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -145,15 +146,6 @@ export function isEndpointFailure(error: unknown): boolean {
   const { status, code } = Object(error) as Partial<RpcError>;
   if (code === "leaderChanged" || code === "timeoutDueToLeaderFail") return false;
   return (status === "unavailable" || status === "deadlineExceeded") && !isOverloaded(error);
-}
-
-/**
- * Whether the error comes from an overloaded Durable Object. Cloudflare's runtime marks those, and its
- * documentation asks that they not be retried.
- */
-export function isOverloaded(error: unknown): boolean {
-  const { overloaded, cause } = Object(error) as { overloaded?: unknown; cause?: unknown };
-  return overloaded === true || (cause !== undefined && isOverloaded(cause));
 }
 
 /** Returns a copy of the error with a different outcome. */

@@ -10,10 +10,10 @@
  * Any message ends the suspicion. A wrong verdict costs a reconnect, since writes are idempotent and
  * watches resume. Time is counted in ticks, so a pause of this process doesn't count as silence.
  */
+import { isOverloaded } from "../../base/cloudflare-errors.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { LinkWelcome } from "../../wire/link.ts";
 import type { Aborter } from "./aborter.ts";
-import { isOverloaded } from "./caller.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
 import { endpointsOf, type Ring } from "./endpoints.ts";
 import { whenOpen, type Endpoint, type Schedule } from "./platform.ts";

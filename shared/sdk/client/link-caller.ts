@@ -3,6 +3,7 @@
  * retried on the next endpoint until its deadline. A write keeps its idempotency key, so it is
  * applied once.
  */
+import { isOverloaded } from "../../base/cloudflare-errors.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { RpcError } from "../../api/errors.ts";
 import type {
@@ -16,7 +17,7 @@ import type {
 } from "../../wire/link.ts";
 import { CONNECT_TIMEOUT, backoff, callWithRetries } from "./attempts.ts";
 import type { Attempt } from "./attempts.ts";
-import { closedError, isEndpointFailure, isOverloaded } from "./caller.ts";
+import { closedError, isEndpointFailure } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";

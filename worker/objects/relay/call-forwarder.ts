@@ -9,7 +9,12 @@ import type { CallContext } from "../../../shared/peer/services.ts";
 import type { Endpoint } from "../../../shared/sdk/client/platform.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkRequest, LinkResponse, LinkWelcome } from "../../../shared/wire/link.ts";
-import { GROUPED_CALL_BYTES_MAX, mergeKeyOf } from "../../cluster/call-group.ts";
+import {
+  DECLINED,
+  GROUPED_CALL_BYTES_MAX,
+  mergeKeyOf,
+  type RpcResult,
+} from "../../cluster/call-group.ts";
 import { withDeadline, type After } from "../../cluster/timers.ts";
 import type { ObjectTimers } from "../../host/object-timers.ts";
 import { memberOver, type Member } from "../../upstream/members.ts";
@@ -20,7 +25,7 @@ import { RelayCore, type RelayRequest } from "./relay-core.ts";
 const BATCH_MILLISECONDS = 250;
 
 interface Queued extends RelayRequest {
-  send(): Promise<Bytes | undefined>;
+  send(): Promise<RpcResult>;
 }
 
 export interface ForwarderOptions {
@@ -34,7 +39,7 @@ export interface ForwarderOptions {
 
 export class CallForwarder {
   readonly #options: ForwarderOptions;
-  readonly #queue: RelayCore<Queued, Promise<Bytes | undefined>>;
+  readonly #queue: RelayCore<Queued, Promise<RpcResult>>;
   /** Each link has a share of its own, as at a voter. */
   readonly #shares = new WeakMap<object, number>();
 
@@ -72,8 +77,8 @@ export class CallForwarder {
     return upstream.attempt(request, attempt) as Promise<LinkResponse>;
   }
 
-  #enqueue(member: Member, batch: Bytes, tenant: number): Promise<Bytes | undefined> {
-    const send = async (): Promise<Bytes | undefined> => member.rpc?.({ batch, tenant });
+  #enqueue(member: Member, batch: Bytes, tenant: number): Promise<RpcResult> {
+    const send = async (): Promise<RpcResult> => member.rpc?.({ batch, tenant }) ?? DECLINED;
     if (batch.length > GROUPED_CALL_BYTES_MAX) return send();
     return new Promise((resolve, reject) => {
       const call = { key: mergeKeyOf({ batch, tenant }), tenant, bytes: batch.length, send };

@@ -5,9 +5,9 @@
  * Those reads are linearizable: a lone voter stores each write's effect before it responds, and a call
  * reaches only the current instance (`link-post.ts`). WebSockets would need the fence's row.
  */
+import { isOutOfRows } from "../../../shared/base/cloudflare-errors.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { messageOf } from "../../../shared/base/message-of.ts";
 import { Lessor } from "../../../shared/lease/lessor.ts";
 import { createStore } from "../../../shared/mvcc/mvcc-store.ts";
 import { ReadScheduler } from "../../../shared/peer/service/kv/read-scheduler.ts";
@@ -35,11 +35,6 @@ const PROBE_MILLISECONDS = 1000;
 
 const REFUSAL =
   "the free plan's written rows of the day are used up: until 00:00 UTC, or until you upgrade the plan, the store serves only reads over HTTP";
-
-/** Whether the platform has refused a write for that reason. Its text is known from users' reports. */
-export function isOutOfRows(error: unknown): boolean {
-  return messageOf(error).includes("Exceeded allowed rows written");
-}
 
 function refuse(): never {
   throw new RpcError("resourceExhausted", REFUSAL);

@@ -5,7 +5,7 @@ import { joinBatches } from "../../../../shared/wire/link-codec.ts";
 import { openStore } from "../../../../worker/api/binding/open-store.ts";
 import { createApp } from "../../../../worker/app.ts";
 import { signToken } from "../../../../worker/auth/sign-token.ts";
-import { packOutcomes, unpackCalls } from "../../../../worker/cluster/call-group.ts";
+import { DECLINED, packOutcomes, unpackCalls } from "../../../../worker/cluster/call-group.ts";
 import type { CallGroup, GroupedCall, Outcome } from "../../../../worker/cluster/call-group.ts";
 import { packResponse } from "../../../../worker/cluster/http-call.ts";
 import { makeKey } from "../../../support/clients/tokens.ts";
@@ -34,7 +34,7 @@ async function start(faults: (Outcome | Error | "none")[], variables = {}) {
       const [{ batch, tenant, http }] = unpackCalls(group.calls) as [GroupedCall];
       tenants.push(tenant);
       const reply = () => (http === undefined ? serve(batch) : packResponse(Response.json({})));
-      const fault = faults.length > 0 ? faults.shift() : "none";
+      const fault = faults.shift() ?? "none";
       const outcome = fault === "none" ? await reply() : fault;
       if (outcome instanceof Error) throw outcome;
       return { outcomes: packOutcomes([[0, outcome]]), width: 1 };
@@ -53,7 +53,7 @@ const failure = (at: "voter" | "relay" | "queue"): Outcome => ({
   isOverloaded: false,
 });
 
-test.each([
+test.each<[string, Outcome | Error, string]>([
   ["its own failure", new Error("Network connection lost."), TOP],
   ["its parent's failure", failure("relay"), TOP],
   ["its full queue", failure("queue"), TOP],
@@ -66,13 +66,13 @@ test.each([
 
 const OLD = new TypeError('The RPC receiver does not implement the method "linkGroup".');
 
-test.each([
+test.each<[string, Outcome | Error, string | undefined, string[]]>([
   ["a relay's own failure", new Error("Network connection lost."), "unknown", []],
   ["its parent's failure", failure("relay"), "unknown", []],
   ["the voter's failure", failure("voter"), "unknown", []],
   ["a full queue", failure("queue"), "none", []],
   ["a relay of an earlier release", OLD, undefined, [TOP]],
-  ["a voter that declines, as one of dba6851 does", undefined, undefined, ["POST quorate/0"]],
+  ["a voter that declines, as one of dba6851 does", DECLINED, undefined, ["POST quorate/0"]],
 ])(
   "after %s, a gateway's write is sent again only if it can't have run",
   async (_, fault, outcome, next) => {
