@@ -72,8 +72,8 @@ export class RunState {
     return this.read.get(name);
   }
 
-  /** Buffers a write. It replaces an earlier one of its key, except that an increment adds to it. */
-  write(write: Write): void {
+  /** Buffers a write. It replaces an earlier one of its key, unless `combine` makes one of both. */
+  write(write: Write, combine?: typeof withIncrement): void {
     const key = write.kind === "put" ? write.key : write.selector;
     const name = this.nameOf(write.view, key as Key);
     const whole = fromBinaryString(name);
@@ -81,16 +81,10 @@ export class RunState {
       this.written.set(name, remove(whole));
       return;
     }
-    let value = encodeValue(write.view.codec, write.value);
+    const value = encodeValue(write.view.codec, write.value);
     checkOptions(write.options, PUT_OPTIONS);
-    let options = { ...write.options };
-    const earlier = this.written.get(name);
-    if (earlier !== undefined && options.adds === true) {
-      const wasPut = earlier.kind === "put";
-      value = added(wasPut ? earlier.value : undefined, value);
-      options = wasPut ? earlier.options : { ...options, adds: false };
-    }
-    this.written.set(name, put(whole, value, options));
+    const buffered = put(whole, value, { ...write.options });
+    this.written.set(name, combine?.(this.written.get(name), buffered) ?? buffered);
   }
 
   /** Commits the writes. Returns undefined on a conflict. */
@@ -127,6 +121,17 @@ function notAwaited(): RpcError {
 
 export function isIncrement(write: Buffered): boolean {
   return write.kind === "put" && write.options.adds === true;
+}
+
+/**
+ * Adds an increment to the earlier write of its key, and returns any other put as it is. It is
+ * passed to `write`, so that a bundle with `update` but without `atomically` leaves the sums out.
+ */
+export function withIncrement(earlier: Buffered | undefined, later: PutOperation<Bytes>): Buffered {
+  if (earlier === undefined || !isIncrement(later)) return later;
+  const wasPut = earlier.kind === "put";
+  const value = added(wasPut ? earlier.value : undefined, later.value);
+  return put(later.key, value, wasPut ? earlier.options : { ...later.options, adds: false });
 }
 
 export function added(current: Bytes | undefined, increment: Bytes): Bytes {

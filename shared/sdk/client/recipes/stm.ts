@@ -13,7 +13,7 @@ import type { WaitOptions } from "./signals.ts";
 import { readRange } from "./stm-range.ts";
 import { runUntilCommitted } from "./stm-retry.ts";
 import type { RunHost } from "./stm-retry.ts";
-import { RunState, added, isIncrement } from "./stm-state.ts";
+import { RunState, added, isIncrement, withIncrement } from "./stm-state.ts";
 import type { Write } from "./stm-state.ts";
 import { workOf } from "./stm-work.ts";
 
@@ -167,7 +167,7 @@ export class StmRun<Value> {
       if (kind !== "put" && kind !== "remove") {
         refuse("an operation of atomically", "a put or a delete", operation);
       }
-      this.#state.write({ ...operation, view: viewOf(this.#view, operation) });
+      this.#state.write({ ...operation, view: viewOf(this.#view, operation) }, withIncrement);
     }
   }
 
