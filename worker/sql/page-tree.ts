@@ -8,6 +8,10 @@
  *
  * The fence is at most every key below that child, and above every key below the one before. The
  * other two numbers are the child's `Summary`. No page is empty, and all leaves have one depth.
+ *
+ * **The height is logarithmic and the size linear, however long the keys are.** For that, a split
+ * leaves each branch at least two children, even if they overfill its page, and a branch that deletes
+ * have left with one child is joined with a sibling.
  */
 import { ByteReader } from "../../shared/base/byte-reader.ts";
 import { ByteWriter } from "../../shared/base/byte-writer.ts";
@@ -76,6 +80,11 @@ interface Draft {
 const THIN = 1 / 4;
 /** Entries that need several pages fill this part of each, so that the next change splits none. */
 const FILL = 7 / 8;
+const CHILDREN_MIN = 2;
+/** Only long keys make a tree higher than this. */
+const USUAL_HEIGHT_MAX = 4;
+/** The branches that the first merge examines in a higher tree, beyond one path from its root. */
+const SAMPLED_BRANCHES = 32;
 const NO_ENTRIES = new PageBuilder().finish();
 const writer = new ByteWriter();
 
@@ -84,6 +93,7 @@ export class PageTree {
   readonly #pages: PageStore;
   readonly #rules: LeafRules;
   readonly #pageBytes: number;
+  #hasMerged = false;
 
   constructor(
     pages: PageStore,
@@ -147,6 +157,8 @@ export class PageTree {
 
   /** Applies changes, which are sorted by key. The value `DELETED` deletes a row if it exists. */
   merge(changes: readonly Row[]): void {
+    if (!this.#hasMerged && this.#isDegenerate()) this.#rebuildBranches();
+    this.#hasMerged = true;
     let { height } = this.root;
     const replaced = this.root.id === 0 ? [] : [this.#pages.read(this.root.id)];
     let content = this.#merged(replaced[0]?.page ?? NO_ENTRIES, height, EMPTY, changes);
@@ -155,6 +167,13 @@ export class PageTree {
       replaced.push(only);
       content = only.page;
     }
+    this.#storeRoot(content, height, replaced);
+  }
+
+  /** Stores the entries of the top level, and as many levels above them as they need. */
+  #storeRoot(entries: Page, heightOfEntries: number, replaced: StoredPage[]): void {
+    let content = entries;
+    let height = heightOfEntries;
     for (; ; height += 1) {
       const parent = new PageBuilder();
       this.#store({ content, fence: EMPTY, replaced: replaced.splice(0) }, height, parent);
@@ -162,6 +181,65 @@ export class PageTree {
       if (content.count <= 1) break;
     }
     this.root = content.count === 0 ? NO_ROOT : { ...childAt(content, 0), height };
+  }
+
+  /**
+   * Release 0.2.0 split off branches with one child, so a long key added a level at each merge. Most
+   * upper branches of such a tree have one child, so a sample finds one.
+   */
+  #isDegenerate(): boolean {
+    if (this.root.height <= USUAL_HEIGHT_MAX) return false;
+    let sampled = 0;
+    for (const { stored } of this.#branches(USUAL_HEIGHT_MAX)) {
+      if (stored.page.count < CHILDREN_MIN) return true;
+      sampled += 1;
+      if (sampled > this.root.height + SAMPLED_BRANCHES) break;
+    }
+    return false;
+  }
+
+  /** Builds new branches over the same leaves. It holds about one page for each new level. */
+  #rebuildBranches(): void {
+    // These are the entries that no new branch has yet, by that branch's height.
+    const pending = [NO_ENTRIES];
+    const store = (content: Page, height: number): void => {
+      const parent = new PageBuilder();
+      this.#store({ content, fence: content.key(0), replaced: [] }, height, parent);
+      append(parent.finish(), height + 1);
+    };
+    const append = (entries: Page, height: number): void => {
+      const all = new PageBuilder()
+        .copy(pending[height] ?? NO_ENTRIES)
+        .copy(entries)
+        .finish();
+      // Enough entries stay behind for the level's last branch.
+      const cut = all.count - CHILDREN_MIN;
+      const isFull = cut >= CHILDREN_MIN && all.sizeOf(0, cut) >= this.#pageBytes / 2;
+      pending[height] = isFull ? new PageBuilder().copy(all, cut).finish() : all;
+      if (isFull) store(new PageBuilder().copy(all, 0, cut).finish(), height);
+    };
+    for (const branch of this.#branches(1)) {
+      this.#pages.remove(branch.stored);
+      if (branch.height === 1) append(branch.stored.page, 1);
+    }
+    let height = 1;
+    for (; height < pending.length - 1; height += 1) store(pending[height] as Page, height);
+    this.#storeRoot(pending[height] as Page, height, []);
+  }
+
+  /** Yields the branches down to a height, depth first and in key order. It holds only their ids. */
+  *#branches(heightMin: number): Iterable<{ stored: StoredPage; height: number }> {
+    const stack: Pick<Root, "id" | "height">[] = [this.root];
+    for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
+      const { height } = next;
+      const stored = this.#pages.read(next.id);
+      yield { stored, height };
+      if (height === heightMin) continue;
+      // The first child must end up on top.
+      for (let position = stored.page.count - 1; position >= 0; position -= 1) {
+        stack.push({ id: childAt(stored.page, position).id, height: height - 1 });
+      }
+    }
   }
 
   /** Returns a page's new entries, however many they are. The pages below it are stored. */
@@ -182,19 +260,35 @@ export class PageTree {
       const ownFence = position === 0 ? fence : page.key(position);
       const content = this.#merged(stored.page, height - 1, ownFence, own);
       const draft = joined(thin, { content, fence: ownFence, replaced: [stored] });
+      const hasOneChild = height > 1 && draft.content.count === 1;
+      if (hasOneChild && bound === undefined) return this.#withLast(merged.finish(), draft, height);
       const isThin = draft.content.count > 0 && draft.content.bytes.length < THIN * this.#pageBytes;
-      thin = isThin && bound !== undefined ? draft : undefined;
+      thin = (isThin || hasOneChild) && bound !== undefined ? draft : undefined;
       if (thin === undefined) this.#store(draft, height - 1, merged);
     }
     return merged.copy(page, done).finish();
   }
 
+  /** Returns a branch's entries with its last child, which is joined with the one before, if any. */
+  #withLast(entries: Page, last: Draft, height: number): Page {
+    const position = entries.count - 1;
+    let before: Draft | undefined;
+    if (position >= 0) {
+      const stored = this.#pages.read(childAt(entries, position).id);
+      before = { content: stored.page, fence: entries.key(position), replaced: [stored] };
+    }
+    const all = new PageBuilder().copy(entries, 0, position);
+    this.#store(joined(before, last), height - 1, all);
+    return all.finish();
+  }
+
   /** Stores a draft as pages of about equal size, and adds their entries to `parent`. */
   #store({ content, fence, replaced }: Draft, height: number, parent: PageBuilder): void {
+    const entriesMin = height === 0 ? 1 : CHILDREN_MIN;
     let pages = 0;
     for (let from = 0, to = 0; from < content.count; from = to, pages += 1) {
-      // With two children to a branch, each level has fewer pages, however long the fences are.
-      to = this.#endOfPage(content, Math.min(from + (height === 0 ? 1 : 2), content.count), from);
+      to = this.#endOfPage(content, from + entriesMin, from);
+      if (content.count - to < entriesMin) to = content.count;
       const isWhole = to - from === content.count;
       const page = isWhole ? content : new PageBuilder().copy(content, from, to).finish();
       let own = from === 0 ? fence : content.key(from);
