@@ -83,7 +83,7 @@ export interface FeedListener {
   following(): void;
   /** A connection has ended, or could not be established. */
   ended(): void;
-  /** The connection has been idle for a while; a read round would show whether it is alive. */
+  /** The connection has been idle for a while, or its member is behind. A read round would show why. */
   silent(): void;
   /**
    * A new copy has replaced the state. `compacted` means that the source had compacted what
@@ -318,6 +318,8 @@ export class ReplicaFeed {
         session.followed = true;
         this.#state = "following";
         this.#listener.following();
+        // The member lags, or the store was put back. A round tells which, before new writes hide it.
+        if (response.header.revision < before) this.#listener.silent();
       }
       if (fed.revision > before) this.#listener.advanced(taken.toHistory);
     } catch (error) {

@@ -1,8 +1,10 @@
 /**
  * A watch as an async iterator. It starts immediately, not at the first `next`. It delivers each
  * event once and in order across reconnects, resuming after the last event that it received.
- * It fails with `CompactedError` if that history is gone. A slow reader causes backpressure: the
- * watch is paused at the member instead of filling memory.
+ * It fails with `CompactedError` if that history is gone, and as `dataLoss` if it finds that the
+ * store's revision has gone back.
+ *
+ * A slow reader causes backpressure: the watch is paused at the member instead of filling memory.
  */
 import { RpcError } from "../../api/errors.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -16,7 +18,7 @@ import type { Connection } from "./connection.ts";
 import type { SessionMark } from "./consistency.ts";
 import type { KeyRange } from "../../base/key-value.ts";
 import { cancelable } from "./cancelable-iterator.ts";
-import type { View } from "./operations.ts";
+import { rangeOp, type View } from "./operations.ts";
 import { limit, pause } from "./platform.ts";
 import { Entry } from "./values.ts";
 
@@ -114,6 +116,9 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
   #queuedBytes = 0;
   /** The first revision not yet received in full; 0 means "after the watch is created". */
   #next: number;
+  /** The highest revision that a member of this store has reported. */
+  #seen = 0;
+  #isCheckingRevision = false;
   /** If that revision arrives in fragments: the number of its events so far, and the last one's key. */
   #partial: { readonly count: number; readonly key: Bytes } | undefined;
   /** The events that this stream has yet to repeat, because it began that revision again. */
@@ -323,7 +328,10 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
       if (this.#next > 2 && (this.#storeId ?? storeId) !== storeId) {
         return this.#end(new RpcError("notFound", "the store was deleted, and created again"));
       }
+      if (this.#storeId !== storeId) this.#seen = 0;
+      if (response.header.revision < this.#seen) void this.#checkRevision();
       this.#storeId = storeId;
+      this.#seen = Math.max(this.#seen, response.header.revision);
       this.#duplicates = response.fragment ? 0 : (this.#partial?.count ?? 0);
       // Pin the start, so that a reconnect before the first event loses nothing.
       if (this.#next === 0) this.#next = response.header.revision + 1;
@@ -348,6 +356,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
     this.#partial = last && response.fragment ? { count, key: last.key } : undefined;
     // A response without events is a progress notification up to the header's revision.
     const revision = last?.modRevision ?? response.header.revision;
+    this.#seen = Math.max(this.#seen, revision);
     this.#next = Math.max(this.#next, this.#partial ? revision : revision + 1);
     if (last || this.#wantsNotices) this.#queue.push({ ...response, events });
     for (const { kv, previous } of events) {
@@ -356,6 +365,29 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
     if (this.#queuedBytes > (this.#options.bufferBytesMax ?? LIMITS.clientWatchBytesMax))
       this.#suspend();
     this.#awaken();
+  }
+
+  /**
+   * The new stream's member is behind an earlier one. Either it lags, or the store was put back to an
+   * earlier state, and the watch would miss its next writes. A linearizable read tells which.
+   */
+  async #checkRevision(): Promise<void> {
+    if (this.#isCheckingRevision) return;
+    this.#isCheckingRevision = true;
+    const op = { ...rangeOp(this.#view, "any", { countOnly: true }), key: this.#range.key };
+    while (!this.#ended) {
+      const seen = this.#seen;
+      try {
+        const { header } = await this.#caller.call({ method: "range", op, serializable: false });
+        if (header.revision >= seen) break;
+        const text = `the store's revision went back from ${seen} to ${header.revision}`;
+        this.#end(new RpcError("dataLoss", `${text}: read the keys again, and start a new watch`));
+      } catch (error) {
+        if (isClosed(error)) break;
+        await pause(LIMITS.clientBackoffMillisecondsMax, this.#options.signal);
+      }
+    }
+    this.#isCheckingRevision = false;
   }
 
   /** Closes the stream. Once a slow reader has caught up, the watch reopens at `#next`. */

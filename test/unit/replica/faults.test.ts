@@ -366,6 +366,18 @@ describe("at the cluster", () => {
     await expect(driven(replica.clock, answer)).rejects.toThrow();
   });
 
+  test("an earlier state is detected without a read, before new writes can hide it", async () => {
+    const replica = startReplica({ cluster: clusterOf(5) });
+    await caughtUp(replica);
+    const { cluster, clock } = replica;
+    cluster.replace();
+    cluster.clusterId -= 1n;
+    await clock.advance(2000);
+    for (let turn = 0; turn < 20; turn += 1) cluster.put(`p/new${turn}`, "");
+    await caughtUp(replica);
+    await expectSame(replica);
+  });
+
   test("a cluster that was restored to an earlier state is detected by the next round", async () => {
     const replica = startReplica({ cluster: clusterOf(5) });
     await caughtUp(replica);
