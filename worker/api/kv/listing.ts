@@ -5,7 +5,13 @@
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { cursorAfter, decodeCursor, restOf } from "../../../shared/sdk/client/cursor.ts";
+import {
+  countIn,
+  cursorAfter,
+  decodeCursor,
+  restOf,
+  withCount,
+} from "../../../shared/sdk/client/cursor.ts";
 import type { RangeSelector } from "../../../shared/sdk/client/cursor.ts";
 import { fitting } from "../../../shared/sdk/client/shrink-page.ts";
 import type { ReadOptions, Store } from "../../../shared/sdk/client/store.ts";
@@ -30,6 +36,8 @@ interface PageRequest {
   readonly revision: number | undefined;
   /** True after the first page, which may have come from a member that is further ahead. */
   readonly isRest: boolean;
+  /** The number of keys in `range`, if the cursor has it. */
+  readonly count?: number | undefined;
 }
 
 function parsePageRequest(range: RangeSelector, params: Params): PageRequest {
@@ -42,7 +50,7 @@ function parsePageRequest(range: RangeSelector, params: Params): PageRequest {
     throw new HttpError(400, "the cursor belongs to another revision: leave out revision=");
   }
   const rest = restOf(range, cursor.place, reverse);
-  return { range: rest, revision: cursor.revision, isRest: true };
+  return { range: rest, revision: cursor.revision, isRest: true, count: countIn(cursor, rest) };
 }
 
 /** A page ends at either limit, so it holds fewer keys if the values are large. */
@@ -85,7 +93,7 @@ async function readPage(
   const options: ReadOptions = {
     revision: asked.revision,
     limitBytes,
-    skipsCount,
+    skipsCount: asked.count !== undefined || skipsCount,
     keysOnly,
     countOnly: params.flag("countOnly"),
     sort: order === undefined ? undefined : { by: "key", order },
@@ -95,14 +103,17 @@ async function readPage(
   const read = (keys: number): ReturnType<typeof store.list> =>
     store.list(asked.range, { ...options, limit: keys });
   const listing = await fitting(limit, read);
-  const { count, more, entries } = listing;
+  const { more, entries } = listing;
+  const count = asked.count ?? listing.count;
   const last = entries.at(-1);
   const revision = asked.revision ?? listing.revision;
   const kvs = entries.map((entry) => entryJson(entry, params.encoding, keysOnly));
   const page = { revision, count, more, kvs };
   const storeRevision = listing.revision;
   if (!more || last === undefined) return { page, storeRevision, rest: undefined };
-  const cursor = cursorAfter(last.keyBytes, { revision, reverse });
+  const following = skipsCount ? 0 : count - entries.length;
+  const next = cursorAfter(last.keyBytes, { revision, reverse });
+  const cursor = withCount(next, following, { range: asked.range, reverse });
   const { place } = decodeCursor(cursor);
   const rest = { range: restOf(asked.range, place, reverse), revision, isRest: true };
   return { page: { revision, count, more, cursor, kvs }, storeRevision, rest };

@@ -6,7 +6,7 @@ import * as LIMITS from "../../../base/link-limits.ts";
 import { checkOptions, refuse } from "../arguments.ts";
 import type { CallOptions } from "../caller.ts";
 import type { Consistency } from "../consistency.ts";
-import { cursorAfter, decodeCursor, restOf } from "../cursor.ts";
+import { countIn, cursorAfter, decodeCursor, restOf, withCount } from "../cursor.ts";
 import { fitting } from "../shrink-page.ts";
 import type { Selector } from "../keys.ts";
 import type { BasicStore, Listing } from "../basic-store.ts";
@@ -61,9 +61,10 @@ export async function readPage<Value>(
   if (limit < 1) refuse("limit", "at least 1", limit);
   const begun = cursor ? decodeCursor(cursor) : undefined;
   const rest = begun === undefined ? selector : restOf(selector, begun.place, reverse);
+  const knownCount = begun && countIn(begun, rest);
   const read = {
     ...how,
-    skipsCount,
+    skipsCount: knownCount !== undefined || skipsCount,
     limitBytes: LIMITS.appPageBytes,
     revision: begun?.revision,
     sort: reverse ? ({ by: "key", order: "descend" } as const) : undefined,
@@ -73,10 +74,14 @@ export async function readPage<Value>(
   const listing = await fitting(limit, (keys) => store.list(rest, { ...read, limit: keys }));
   const revision = begun?.revision ?? listing.revision;
   const last = listing.more ? listing.entries.at(-1) : undefined;
+  const count = knownCount ?? listing.count;
+  const following = skipsCount ? 0 : count - listing.entries.length;
+  const next = last && cursorAfter(last.keyBytes, { revision, reverse });
   return {
     ...listing,
+    count,
     revision,
-    cursor: last && cursorAfter(last.keyBytes, { revision, reverse }),
+    cursor: next && withCount(next, following, { range: rest, reverse }),
   };
 }
 

@@ -55,6 +55,36 @@ test.each([1, 3])("a cold start reads no more after more writes (%i voters)", as
   expect(rowsRead).toBeLessThan(100);
 });
 
+test("a woken second page reads a few rows, also after scattered writes", async () => {
+  const sql = new NodeSql();
+  const store = await new StoredVoters([sql]).start(DEFAULT_STORAGE);
+  const entries = Array.from(
+    { length: 11_000 },
+    (_, n) => [`k/${100_000 + n}`, "v".repeat(100)] as const,
+  );
+  const range = { prefix: "k/" };
+  const writer = store.connect();
+  await settled(writer.putMany(entries));
+  const ascending = await settled(writer.listPage(range, { limit: 10 }));
+  const descending = await settled(writer.listPage(range, { limit: 10, reverse: true }));
+  await settled(
+    writer.putMany(entries.filter((_, n) => n % 10 === 0).map(([key]) => [`${key}+`, ""])),
+  );
+  const reader = (await store.start(DEFAULT_STORAGE)).connect();
+  const statements = vi.spyOn(sql, "exec");
+  for (const first of [ascending, descending]) {
+    const how = { limit: 10, reverse: first === descending };
+    const second = await settled(reader.listPage(range, { ...how, cursor: first.cursor }));
+    const third = await settled(reader.listPage(range, { ...how, cursor: second.cursor }));
+    expect([first.count, second.count, third.count]).toEqual([11_000, 10_990, 10_980]);
+  }
+  expect(statements.mock.calls.length).toBeLessThan(20);
+  // The cursor's count is not that of another order or range.
+  const { cursor } = ascending;
+  expect((await settled(reader.listPage(range, { cursor, reverse: true }))).count).toBe(10);
+  expect((await settled(reader.listPage({ prefix: "k/1000" }, { cursor }))).count).toBe(90);
+});
+
 test("the fence skips its row only after a write that followed the input", async () => {
   const sql = new NodeSql();
   const fence = new Fence(sql, () => undefined);
