@@ -97,6 +97,8 @@ export interface HostedApp {
   changed?(events: readonly RevisionEvents[]): void;
   /** A snapshot has replaced the state, without events. */
   stateReplaced?(): void;
+  /** Describes the app's work that can't proceed, for the store's health. */
+  problems?(): readonly string[];
   /** The member stops for good. */
   stop?(): void;
 }

@@ -50,6 +50,10 @@ export type VoterStatus = { readonly roster: Roster | undefined } & (
       readonly alarms: readonly string[];
       /** Whether its storage still has the layout of an earlier release. */
       readonly hasOlderLayout?: boolean | undefined;
+      /** The message of `SqlBackend.damage`. */
+      readonly damage?: string | undefined;
+      /** See `HostedApp.problems`. */
+      readonly appProblems?: readonly string[] | undefined;
       /** See `SqlBackend.migratesAtBytes`. */
       readonly migratesAtBytes?: number | undefined;
       /** Undefined if no quorum confirmed the read in time. */

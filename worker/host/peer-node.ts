@@ -62,6 +62,7 @@ export interface PeerNode extends ServedPeer {
   readonly receiver: PeerStub;
   /** A restore replaces the backend's content while the member is stopped. */
   readonly backend: SqlBackend;
+  readonly app?: PeerConfig["app"];
 }
 
 /**
@@ -133,5 +134,6 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     rows: meter.counts,
     receiver: transport.receiver,
     backend: host.backend,
+    app: options.app,
   };
 }

@@ -19,6 +19,8 @@ export interface Generation extends BatchWriter {
   /** The bytes of the database that don't count as in use. They may be negative. */
   readonly surplusBytes: number;
   readonly keyIndex?: KeyIndex;
+  /** The damage that a read has found since the start, if any. */
+  readonly damage?: Error | undefined;
   /** See `Backend.isSuperseded`. */
   isSuperseded?(): boolean;
   get(table: Table, key: Bytes): Bytes | undefined;

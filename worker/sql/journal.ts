@@ -9,8 +9,11 @@
  *
  *     slot        0  1  2  3
  *     sequence    1  5  3  4     1 and 5 count; 5 has the changes of 2, 3 and 4 besides its own
+ *
+ * The highest sequence number therefore always counts. If it doesn't, a row before it was lost.
  */
 import { bufferOf, type Bytes } from "../../shared/base/bytes.ts";
+import { DamagedStorageError } from "./damage.ts";
 import { bytesOfBlob, consume, numberOfColumn, type Sql } from "./sql.ts";
 
 /** Every start reads all slots. */
@@ -44,7 +47,10 @@ export class Journal {
       const [slot, sequence] = [numberOfColumn(row["slot"]), numberOfColumn(row["sequence"])];
       const record = bytesOfBlob(row["record"]);
       this.#sizes[slot] = record.length;
-      if (slot !== this.#length || sequence <= this.#sequence) continue;
+      if (sequence <= this.#sequence) continue;
+      if (slot !== this.#length) {
+        throw new DamagedStorageError(`row ${this.#length} of the journal is missing`);
+      }
       records.push(record);
       this.#length += 1;
       this.#sequence = sequence;

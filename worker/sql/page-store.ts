@@ -6,6 +6,7 @@
  */
 import { assert } from "../../shared/base/assert.ts";
 import { bufferOf } from "../../shared/base/bytes.ts";
+import { DamagedStorageError } from "./damage.ts";
 import { PageCache, type StoredPage } from "./page-cache.ts";
 import { Page } from "./page.ts";
 import type { SqlValues } from "./sql-values.ts";
@@ -21,6 +22,8 @@ const ROW_OVERHEAD_BYTES = 34;
 const GAP_BYTES_MAX = 1024;
 
 export class PageStore {
+  /** The latest damage that a read has found. */
+  damage: DamagedStorageError | undefined;
   readonly #sql: Sql;
   readonly #table: string;
   readonly #values: SqlValues;
@@ -44,16 +47,30 @@ export class PageStore {
     consume(this.#sql.exec(`CREATE TABLE ${this.#table} (${columns})`));
   }
 
+  get isEmpty(): boolean {
+    return [...this.#sql.exec(`SELECT id FROM ${this.#table} LIMIT 1`)].length === 0;
+  }
+
   read(id: number): StoredPage {
     const cached = this.#cache.get(id);
     if (cached !== undefined) return cached;
-    const { v } = oneRow(this.#sql.exec(this.#select, id));
+    const [row] = [...this.#sql.exec(this.#select, id)];
+    const v = row?.["v"];
     const reference = typeof v === "string" ? v : undefined;
     const buffer = reference === undefined ? v : bufferOf(this.#values.read(reference));
-    assert(buffer instanceof ArrayBuffer, "page {} is a blob", id);
-    const stored = { id, page: new Page(buffer), reference };
+    const stored = { id, page: this.#decode(id, buffer), reference };
     this.#cache.set(stored);
     return stored;
+  }
+
+  #decode(id: number, buffer: unknown): Page {
+    try {
+      assert(buffer instanceof ArrayBuffer, "page {} is a blob", id);
+      return new Page(buffer);
+    } catch (cause) {
+      this.damage = new DamagedStorageError(`page ${id} is missing or malformed`, { cause });
+      throw this.damage;
+    }
   }
 
   /** Stores a page, usually in the row of the one that it replaces. Returns its id. */

@@ -24,6 +24,7 @@ import type { Row, ScanOptions, Table, TableSize } from "../../shared/backend/ba
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
 import { ROW_HEAD_BYTES } from "../../shared/backend/row-blocks.ts";
+import { DamagedStorageError } from "./damage.ts";
 import { type Generation, tableOf } from "./generation.ts";
 import { Journal } from "./journal.ts";
 import { PageStore } from "./page-store.ts";
@@ -99,10 +100,18 @@ export class PagedTables implements Generation {
     return tables;
   }
 
-  /** Opens a generation. It writes nothing. */
+  /** Opens a generation. It writes nothing. Throws `DamagedStorageError`. */
   static open(sql: Sql, number: number, limits: PageLimits): PagedTables {
     const tables = new PagedTables(sql, number, limits);
-    for (const record of tables.#journal.load()) tables.#replay(new ByteReader(record));
+    const records = tables.#journal.load();
+    if (records.length === 0 && !(tables.#pages.isEmpty && tables.#values.isEmpty)) {
+      throw new DamagedStorageError("it has data, but its journal is empty");
+    }
+    try {
+      for (const record of records) tables.#replay(new ByteReader(record));
+    } catch (cause) {
+      throw new DamagedStorageError("a row of the journal is malformed", { cause });
+    }
     return tables;
   }
 
@@ -126,6 +135,10 @@ export class PagedTables implements Generation {
   /** The journal doesn't count. What a checkpoint will make of it does. */
   get surplusBytes(): number {
     return this.#journal.storedBytes - this.#pendingBytes;
+  }
+
+  get damage(): Error | undefined {
+    return this.#pages.damage ?? this.#values.damage;
   }
 
   get isCheckpointDue(): boolean {

@@ -113,6 +113,11 @@ export class SqlBackend implements Backend {
     return this.#tables.keyIndex;
   }
 
+  /** See `Generation.damage`. */
+  get damage(): Error | undefined {
+    return this.#tables.damage;
+  }
+
   get hasOlderLayout(): boolean {
     return this.#tables instanceof RowLayout;
   }

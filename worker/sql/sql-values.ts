@@ -9,11 +9,14 @@
  */
 import { assert } from "../../shared/base/assert.ts";
 import { bufferOf, type Bytes, concatBytes } from "../../shared/base/bytes.ts";
+import { DamagedStorageError } from "./damage.ts";
 import { bytesOfBlob, consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
 
 export class SqlValues {
   /** The most bytes in one row. */
   readonly pieceBytes: number;
+  /** The latest damage that a read has found. */
+  damage: DamagedStorageError | undefined;
   readonly #sql: Sql;
   readonly #table: string;
   /** The highest id given out; undefined until first needed. */
@@ -52,8 +55,9 @@ export class SqlValues {
     const query = `SELECT v FROM ${this.#table} WHERE id BETWEEN ? AND ? ORDER BY id`;
     const pieces = [...this.#sql.exec(query, first, last)].map(({ v }) => bytesOfBlob(v));
     const value = pieces.length === 1 ? (pieces[0] as Bytes) : concatBytes(...pieces);
-    assert(value.length === bytes, "a stored value has {} of {} bytes", value.length, bytes);
-    return value;
+    if (value.length === bytes) return value;
+    this.damage = new DamagedStorageError(`a large value has ${value.length} of ${bytes} bytes`);
+    throw this.damage;
   }
 
   /** Deletes a value and returns its length. */

@@ -1,6 +1,6 @@
 /** `GET /healthz`: whether the store accepts reads and writes. */
 import type { Exchange } from "../exchange.ts";
-import { reportOf, survey } from "../voters/survey.ts";
+import { appProblemsOf, damagesOf, reportOf, survey } from "../voters/survey.ts";
 import type { VoterRing } from "../../upstream/voter-ring.ts";
 
 interface Health {
@@ -72,5 +72,13 @@ async function healthOfVoters(ring: VoterRing, milliseconds: number): Promise<He
     .toSorted((a, b) => b.appliedIndex - a.appliedIndex);
   const { revision = 0, raftTerm = 0, alarms = [] } = newest ?? {};
   const up = voters.filter(({ state }) => state === "up").length;
-  return { available, revision, raftTerm, alarms, problems, voters: { up, total: voters.length } };
+  const isWhole = damagesOf(found, ring.objects.cluster).length === 0;
+  return {
+    available: available && isWhole,
+    revision,
+    raftTerm,
+    alarms,
+    problems: [...problems, ...appProblemsOf(found)],
+    voters: { up, total: voters.length },
+  };
 }

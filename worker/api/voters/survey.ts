@@ -128,12 +128,27 @@ export function reportOf(objects: StoreObjects, found: Survey): VotersReport {
     jurisdiction: roster.jurisdiction,
     available,
     voters,
-    problems: problemsOf(voters, found, cluster),
+    problems: [...problemsOf(voters, found, cluster), ...damagesOf(found, cluster)],
     notes: [
       ...(isOverruled ? [overruled] : []),
       ...seats.flatMap((seat) => layoutNotes(cluster, seat)),
+      ...appProblemsOf(found),
     ],
   };
+}
+
+/** Describes the damage that running voters have found in their storage. */
+export function damagesOf({ seats }: Survey, cluster: string): string[] {
+  return seats.flatMap(({ number, status }) => {
+    if (status.state !== "up" || status.damage === undefined) return [];
+    return [`voter ${voterLabel(cluster, number)}: ${status.damage}`];
+  });
+}
+
+/** Describes the app's work that can't proceed. Every voter follows all of it, so one speaks for them. */
+export function appProblemsOf({ seats }: Survey): readonly string[] {
+  const status = seats.find(isCurrent)?.status;
+  return status?.state === "up" ? (status.appProblems ?? []) : [];
 }
 
 /** Returns what a command needs to reach this store, and not the default one. */

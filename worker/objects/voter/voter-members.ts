@@ -36,6 +36,8 @@ export async function statusOf(
     raftTerm: header.raftTerm,
     alarms: [...new Set(alarms.map(({ alarm }) => alarm))],
     hasOlderLayout: backend.hasOlderLayout,
+    damage: backend.damage?.message,
+    appProblems: node.app?.problems?.(),
     migratesAtBytes: backend.migratesAtBytes,
     confirmed,
   };
