@@ -8,7 +8,10 @@
  * - Only the result of a check raises it, and not past a job that was applied during that check.
  *   While a job is due or running, the queue is checked again and again, in case its runner has died.
  * - Where jobs can appear without an apply, all declared queues are checked: after a snapshot, a
- *   restore or a fork, and when the declaration has changed.
+ *   restore or a fork, when the declaration has changed, and after a release without one.
+ * - A schedule is checked when a voter starts with times that contradict its plan.
+ *
+ * **A queue that can't proceed backs off, and says why** in the store's health.
  *
  * Every voter does this on its own, since any may be the one that survives. Checks are idempotent.
  *
@@ -24,12 +27,20 @@ import type { RevisionEvents } from "../../../shared/mvcc/types.ts";
 import type { Host } from "../../../shared/peer/host.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import { waitingJobOf } from "../../../shared/sdk/client/recipes/job-layout.ts";
-import { tickAfter } from "../../../shared/sdk/client/recipes/schedule-plan.ts";
+import { holds, type Premise } from "../../../shared/sdk/client/recipes/schedule-plan.ts";
 import type { RestoreState } from "../restore/participant.ts";
 import { CHECK_MILLISECONDS, type Check, type QueueState } from "./job-checks.ts";
 
+export interface Declaration {
+  readonly queues: ReadonlySet<string>;
+  /** It changes when a queue is declared or removed, or a schedule's `nextRun` gets other code. */
+  readonly fingerprint: string;
+  /** Whether a schedule's times confirm what its plan rests on. It never throws. */
+  confirms(name: string, premise: Premise): boolean;
+}
+
 export interface JobAlarmOptions {
-  readonly declared: { readonly queues: ReadonlySet<string>; readonly fingerprint: string };
+  readonly declared: Declaration;
   readonly storage: {
     get(key: string): unknown;
     put(key: string, value: unknown): void;
@@ -45,14 +56,19 @@ export interface JobAlarmOptions {
 
 interface Pending {
   readonly checkAt: number;
-  /** The checks in a row that found due jobs without a handler, or that failed. */
+  /** The checks in a row that found the queue stalled, since its last new job. */
   readonly misses: number;
+  /** The job that the last check found waiting for a worker. */
+  readonly head?: string | undefined;
+  /** Why the queue is stalled, with the times of the first and the last check that found it so. */
+  readonly stall?: { readonly reason: string; readonly since: number; readonly until: number };
 }
 
 /** What the object stores. A queue without jobs has no entry. */
 interface JobRecord {
   readonly fingerprint: string;
   readonly queues: readonly (readonly [name: string, Pending])[];
+  readonly premises?: readonly (readonly [name: string, Premise])[];
   /** When the grace period ends. Absent unless the store was found empty. */
   readonly graceUntil?: number | undefined;
 }
@@ -69,27 +85,40 @@ const PACE_MILLISECONDS = 200;
 const UNDECLARED_MAX = 16;
 /** A longer key is not a job of a queue whose name can be declared. */
 const JOB_KEY_BYTES_MAX = 4096;
-/** The ticks that stand for a schedule's times, and the arbitrary time after which they come. */
-const SAMPLED_TICKS = 8;
-const SAMPLED_FROM = 1_800_000_000_000;
+const UNANSWERED: QueueState = {
+  state: "waiting",
+  failure: "the job runner doesn't respond: see the log",
+};
 
-/** Returns a text that changes when a queue is declared or removed, or a schedule gets other times. */
-export function fingerprintOf({ queues }: Functions): string {
-  const parts = [...queues].map(([name, definition]) => {
-    let time: number | undefined = SAMPLED_FROM;
-    let sum = 0;
-    for (let count = 0; count < SAMPLED_TICKS && definition.kind === "schedule"; count += 1) {
-      time = time && tickAfter(definition.times, time);
-      sum += time ?? 1;
-    }
-    return `${name} ${sum}`;
-  });
-  return parts.sort().join();
+export function declarationOf({ queues }: Functions): Declaration {
+  const parts = [...queues].map(([name, definition]) =>
+    definition.kind === "schedule" ? `${name} ${definition.times.nextRun.toString()}` : name,
+  );
+  return {
+    queues: new Set(queues.keys()),
+    fingerprint: parts.sort().join(),
+    confirms(name, premise) {
+      const definition = queues.get(name);
+      try {
+        return definition?.kind === "schedule" && holds(premise, definition.times);
+      } catch {
+        // The schedule's check reports the app's error. It must not keep the voter from starting.
+        return false;
+      }
+    },
+  };
+}
+
+/** A voter without a declaration follows no jobs, so a later one must not trust an earlier record. */
+export function forgetJobs(storage: JobAlarmOptions["storage"]): void {
+  if (storage.get(RECORD_KEY) !== undefined) storage.delete(RECORD_KEY);
 }
 
 export class JobAlarm {
   readonly #options: JobAlarmOptions;
   readonly #queues: Map<string, Pending>;
+  /** What each schedule's plan rested on at its last check. */
+  readonly #premises: Map<string, Premise>;
   /** While a check is in flight: the earliest job that was applied since it began, by queue. */
   #appliedMeanwhile: Map<string, number> | undefined;
   #graceUntil: number | undefined;
@@ -99,11 +128,23 @@ export class JobAlarm {
   constructor(options: JobAlarmOptions) {
     this.#options = options;
     const stored = options.storage.get(RECORD_KEY) as JobRecord | undefined;
-    const { fingerprint = "", queues = [] } = stored ?? {};
+    const { fingerprint = "", queues = [], premises = [] } = stored ?? {};
     this.#queues = new Map(queues);
     this.#graceUntil = stored?.graceUntil;
-    if (fingerprint === options.declared.fingerprint) this.#arm();
+    this.#premises = new Map(premises.filter((each) => options.declared.confirms(...each)));
+    const isSame =
+      fingerprint === options.declared.fingerprint && this.#premises.size === premises.length;
+    if (isSame) this.#arm();
     else this.checkAll();
+  }
+
+  /** Describes the stalled queues. One failed check, as in an election, is no stall yet. */
+  problems(): string[] {
+    return [...this.#queues].flatMap(([name, { stall, checkAt }]) => {
+      if (stall === undefined || stall.until - stall.since < RECHECK_MILLISECONDS) return [];
+      const next = new Date(checkAt).toISOString();
+      return [`the queue ${name} can't proceed, and is tried again at ${next}: ${stall.reason}`];
+    });
   }
 
   checkAll(): void {
@@ -173,7 +214,7 @@ export class JobAlarm {
     const meanwhile = this.#appliedMeanwhile;
     meanwhile?.set(name, Math.min(checkAt, meanwhile.get(name) ?? Infinity));
     if (checkAt >= (this.#queues.get(name)?.checkAt ?? Infinity)) return false;
-    this.#queues.set(name, { checkAt, misses: 0 });
+    this.#queues.set(name, { ...this.#queues.get(name), checkAt, misses: 0 });
     return true;
   }
 
@@ -186,24 +227,48 @@ export class JobAlarm {
     });
     this.#appliedMeanwhile = undefined;
     for (const [position, name] of request.queues.entries()) {
-      this.#checked(name, states[position]);
+      this.#checked(name, states[position] ?? UNANSWERED);
     }
     for (const [name, checkAt] of meanwhile) this.#lower(name, checkAt);
     this.#notBefore = request.now + PACE_MILLISECONDS;
     this.#save();
   }
 
-  /** `found` is undefined if the check failed. */
-  #checked(name: string, found: QueueState | undefined): void {
-    const { state, nextAt = Infinity } = found ?? { state: "waiting" };
-    // A check that finds a declared queue waiting has started its worker, which is progress.
-    const isMiss = !found || (state === "waiting" && !this.#options.declared.queues.has(name));
-    const misses = isMiss ? (this.#queues.get(name)?.misses ?? 0) + 1 : 0;
+  #checked(name: string, found: QueueState): void {
+    const { state, nextAt = Infinity, premise } = found;
+    if (premise === undefined) this.#premises.delete(name);
+    else this.#premises.set(name, premise);
+    const now = this.#options.now();
+    const before = this.#queues.get(name);
+    const reason = this.#stallReason(name, found);
+    const misses = reason === undefined ? 0 : (before?.misses ?? 0) + 1;
     const backoff = RECHECK_MILLISECONDS * 2 ** Math.max(0, misses - 1);
     const pause = state === "idle" ? Infinity : Math.min(backoff, RECHECK_MILLISECONDS_MAX);
-    const checkAt = Math.min(nextAt, this.#options.now() + pause);
+    const checkAt = Math.min(nextAt, now + pause);
+    const pending = { checkAt, misses, head: state === "waiting" ? found.head : undefined };
+    const since = before?.stall?.since ?? now;
     if (checkAt === Infinity) this.#queues.delete(name);
-    else this.#queues.set(name, { checkAt, misses });
+    else if (reason === undefined) this.#queues.set(name, pending);
+    else this.#queues.set(name, { ...pending, stall: { reason, since, until: now } });
+  }
+
+  /** Returns why the queue has made no progress since its last check, unless it has. */
+  #stallReason(
+    name: string,
+    { state, head, failure, workerFailure }: QueueState,
+  ): string | undefined {
+    if (state !== "waiting") return undefined;
+    if (failure !== undefined) return failure;
+    if (!this.#options.declared.queues.has(name)) {
+      return "it has due jobs, but no handler or worker: declare one, or delete the queue's keys";
+    }
+    // A check that finds another job waiting has started its worker, which is progress.
+    if (head === undefined || head !== this.#queues.get(name)?.head) return undefined;
+    return (
+      workerFailure ??
+      this.#queues.get(name)?.stall?.reason ??
+      "its worker takes no job: see the log"
+    );
   }
 
   #save(): void {
@@ -212,6 +277,7 @@ export class JobAlarm {
     const record: JobRecord = {
       fingerprint: declared.fingerprint,
       queues: [...this.#queues],
+      premises: [...this.#premises],
       graceUntil: this.#graceUntil,
     };
     storage.put(RECORD_KEY, record);

@@ -1,4 +1,5 @@
 /** The one call from a voter to its store's job runner: "check these queues, and run what is due". */
+import type { Premise } from "../../../shared/sdk/client/recipes/schedule-plan.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
 import { stubNamed } from "../../cluster/stubs.ts";
 import type { ObjectTimers } from "../../host/object-timers.ts";
@@ -19,6 +20,14 @@ export interface QueueState {
   readonly state: "idle" | "working" | "waiting";
   /** When the next job falls due that is not yet; absent if there is none. */
   readonly nextAt?: number | undefined;
+  /** The key of the first job that is due or held. If it still waits at the next check, the queue is stalled. */
+  readonly head?: string | undefined;
+  /** Why the check has failed. */
+  readonly failure?: string | undefined;
+  /** Why the queue's last worker has failed, if the runner remembers it. */
+  readonly workerFailure?: string | undefined;
+  /** What a schedule's plan rests on. */
+  readonly premise?: Premise | undefined;
 }
 
 /** Resolves to the state of each queue, in order. It doesn't wait for any job. */

@@ -10,6 +10,7 @@
  * voters' checks are such events.
  */
 import { parseStoreCluster } from "../../../shared/api/stores.ts";
+import { shortened } from "../../../shared/base/shortened.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { rootStore } from "../../../shared/sdk/client/connect.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";
@@ -17,6 +18,8 @@ import { planTick, work } from "../../../shared/sdk/client/functions/run-jobs.ts
 import { get } from "../../../shared/sdk/client/operations.ts";
 import { JobError } from "../../../shared/sdk/client/recipes/job.ts";
 import { formatTime, parseJobName } from "../../../shared/sdk/client/recipes/job-layout.ts";
+import { folder, isQueueKey, scanQueue } from "../../../shared/sdk/client/recipes/job-scan.ts";
+import { bytes } from "../../../shared/sdk/client/values.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { MemberCaller } from "../../upstream/member-caller.ts";
@@ -38,6 +41,8 @@ export class JobRunnerRole extends Role {
   readonly #config: EdgeConfig;
   readonly #storeName: string | undefined;
   readonly #running = new Map<string, Running>();
+  /** Why each queue's last worker has failed, if it has. */
+  readonly #workerFailures = new Map<string, string>();
 
   constructor(parts: RoleParts, cluster: string, functions: Functions) {
     super();
@@ -54,7 +59,7 @@ export class JobRunnerRole extends Role {
     // One queue's failure, such as a quota that refuses its tick, must not hold up the others.
     const failed = (name: string, error: unknown): QueueState => {
       this.#parts.report("warn", `the queue ${name} can't be checked: ${messageOf(error)}`);
-      return { state: "waiting" };
+      return { state: "waiting", failure: shortened(messageOf(error)) };
     };
     const states = queues.map((name) =>
       this.#check(store, name, now).catch((error: unknown) => failed(name, error)),
@@ -64,12 +69,13 @@ export class JobRunnerRole extends Role {
 
   async #check(store: Store<string>, name: string, now: number): Promise<QueueState> {
     const definition = this.#functions.queues.get(name);
-    if (definition !== undefined) await planTick({ store, name, definition });
-    const { isDue, isHeld, hasWorker, nextAt } = await peek(store.namespace(`${name}/`), now);
-    if (!isDue && !isHeld) return { state: "idle", nextAt };
+    const premise = definition && (await planTick({ store, name, definition }));
+    const { isDue, head, hasWorker, nextAt } = await peek(store.namespace(`${name}/`), now);
+    if (head === undefined) return { state: "idle", nextAt, premise };
+    const workerFailure = this.#workerFailures.get(name);
     // A worker that starts also requeues the jobs of dead ones.
     if (definition !== undefined && (isDue || !hasWorker)) this.#start(name, definition);
-    return { state: hasWorker ? "working" : "waiting", nextAt };
+    return { state: hasWorker ? "working" : "waiting", nextAt, head, workerFailure, premise };
   }
 
   #start(name: string, definition: QueueDefinition): void {
@@ -84,9 +90,14 @@ export class JobRunnerRole extends Role {
       report("warn", messageOf(error), { stack });
     };
     const stopped = new AbortController();
+    const fail = (error: unknown): void => {
+      this.#workerFailures.set(name, shortened(messageOf(error)));
+      stopped.abort();
+    };
+    this.#workerFailures.delete(name);
     const onError = (error: Error): void => {
       // A worker that the store refuses would retry for ever. The voters' checks back off instead.
-      if (!(error instanceof JobError)) stopped.abort();
+      if (!(error instanceof JobError)) fail(error);
       (definition.onError ?? log)(error);
     };
     // A socket's messages are not subrequests, of which an invocation has few.
@@ -95,6 +106,7 @@ export class JobRunnerRole extends Role {
     const worker = work(queue, { env, untilEmpty: true, signal: stopped.signal });
     const running = { worker, needsSuccessor: false };
     this.#running.set(name, running);
+    worker.done.catch(fail);
     const ended = worker.done.catch(log).finally(() => {
       store.close();
       this.#running.delete(name);
@@ -110,29 +122,41 @@ export class JobRunnerRole extends Role {
   }
 }
 
-/** Reads the state of a queue, at one revision. */
-async function peek(
-  keys: Store<string>,
-  now: number,
-): Promise<{ isDue: boolean; isHeld: boolean; hasWorker: boolean; nextAt: number | undefined }> {
-  const first = { limit: 1, keysOnly: true };
+interface Peeked {
+  readonly isDue: boolean;
+  /** See `QueueState.head`. */
+  readonly head: string | undefined;
+  readonly hasWorker: boolean;
+  readonly nextAt: number | undefined;
+}
+
+/** Reads the state of a queue at one revision, so that it misses no job that moves meanwhile. */
+async function peek(keys: Store<string>, now: number): Promise<Peeked> {
   const notDue = `later/${formatTime(now * 1000 + 1)}`;
-  const { results } = await keys.txn({
-    do: [
-      get({ prefix: "ready/" }, first),
-      get({ from: "later/", to: notDue }, first),
-      get({ from: notDue, to: "later0" }, first),
-      get({ prefix: "held/" }, first),
-      get({ prefix: "alive/" }, first),
-    ],
+  const ofJobs = [
+    folder("ready"),
+    { from: "later/", to: notDue },
+    { from: notDue, to: "later0" },
+    folder("held"),
+  ];
+  const reads = [
+    ...ofJobs.map((range) => ({ range, how: { limit: 1, keysOnly: true } })),
+    { range: folder("alive"), how: { limit: 1 } },
+  ];
+  const { results, revision } = await keys.txn({
+    do: reads.map(({ range, how }) => get(range, how)),
   });
-  const [ready, due, next, held, alive] = results.map(({ entry }) => entry?.key);
-  const nextAt = next === undefined ? Number.NaN : Math.ceil(parseJobName(next).time / 1000);
+  const firstKeys = reads.map(async ({ range, how }, position) => {
+    const entry = results[position]?.entry;
+    if (entry === undefined || isQueueKey(entry)) return entry?.key;
+    const { entries } = await scanQueue(keys.as(bytes), range, { ...how, revision });
+    return entries[0]?.key;
+  });
+  const [ready, due, next, held, alive] = await Promise.all(firstKeys);
   return {
     isDue: ready !== undefined || due !== undefined,
-    isHeld: held !== undefined,
+    head: ready ?? due ?? held,
     hasWorker: alive !== undefined,
-    // An app's own key below `later/` has no time.
-    nextAt: nextAt > now ? nextAt : undefined,
+    nextAt: next === undefined ? undefined : Math.ceil(parseJobName(next).time / 1000),
   };
 }

@@ -11,7 +11,7 @@ import { addressOf } from "../../cluster/roster.ts";
 import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
 import { PeerObject } from "../peer-object.ts";
 import type { ObjectApp, RoleParts, VoterApp } from "../role.ts";
-import { JobAlarm, fingerprintOf } from "./job-alarm.ts";
+import { type Declaration, JobAlarm, declarationOf } from "./job-alarm.ts";
 import { checkerOf, clusterOfRunner } from "./job-checks.ts";
 import { JobRunnerRole } from "./job-runner-role.ts";
 
@@ -27,13 +27,13 @@ import { JobRunnerRole } from "./job-runner-role.ts";
  */
 export function withFunctions(declared: Functions | Definitions): typeof PeerObject {
   const functions = declared instanceof Functions ? declared : defineFunctions(declared);
-  let fingerprint: string | undefined;
+  const declaration = declarationOf(functions);
   const app: ObjectApp = {
     roleOf(parts) {
       const cluster = clusterOfRunner(parts.name.value);
       return cluster === undefined ? undefined : new JobRunnerRole(parts, cluster, functions);
     },
-    inVoter: (parts) => voterApp(parts, functions, (fingerprint ??= fingerprintOf(functions))),
+    inVoter: (parts) => voterApp(parts, functions, declaration),
   };
   return class extends PeerObject {
     static override readonly app = app;
@@ -43,14 +43,14 @@ export function withFunctions(declared: Functions | Definitions): typeof PeerObj
 function voterApp(
   parts: RoleParts,
   functions: Functions,
-  fingerprint: string,
+  declared: Declaration,
 ): VoterApp | undefined {
   const { context, env, room, sleep, report } = parts;
   const cluster = addressOf(parts.name.value)?.cluster ?? "";
   // The directory of named stores holds none of the app's data.
   if (cluster === DIRECTORY_CLUSTER) return undefined;
   const jobs = new JobAlarm({
-    declared: { queues: new Set(functions.queues.keys()), fingerprint },
+    declared,
     storage: context.storage.kv,
     now: room.timers.wallClock,
     setAlarm: (time) => sleep.setJobAlarm(time),
@@ -68,6 +68,7 @@ function voterApp(
     }),
     changed: (events) => jobs.changed(events),
     stateReplaced: () => jobs.checkAll(),
+    problems: () => jobs.problems(),
     stop: () => jobs.stop(),
     alarm: (store) => jobs.fired(store),
   };

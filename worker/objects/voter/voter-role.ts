@@ -27,6 +27,7 @@ import { readBackupSettings } from "../../settings/backup-settings.ts";
 import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
 import { delegateRange } from "../relay/relay-placement.ts";
 import { treeHost } from "../relay/relay-role.ts";
+import { forgetJobs } from "../functions/job-alarm.ts";
 import { TreeSizer } from "../relay/tree-sizer.ts";
 import { ObjectRestore } from "../restore/object-restore.ts";
 import { COMPLETING, isEmpty } from "../restore/participant.ts";
@@ -76,6 +77,7 @@ export class VoterRole extends Role {
     const start = (seat: VoterSeat): PeerNode => {
       name.store();
       this.#app = parts.app?.inVoter(parts);
+      if (this.#app === undefined) forgetJobs(parts.context.storage.kv);
       return startPeerNode({ ...options, ...seat, app: this.#app });
     };
     this.#restore = new ObjectRestore({ context, env, report, serving: () => this.serving() });

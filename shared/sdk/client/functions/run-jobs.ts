@@ -10,7 +10,7 @@ import type { JobWorker } from "../recipes/job-worker.ts";
 import { runTicks, schedule } from "../recipes/schedule.ts";
 import type { Schedule, Tick } from "../recipes/schedule.ts";
 import { Plan } from "../recipes/schedule-plan.ts";
-import type { Planned } from "../recipes/schedule-plan.ts";
+import type { Planned, Premise } from "../recipes/schedule-plan.ts";
 import type { AnyStore } from "../recipes/session.ts";
 import type { Store } from "../store.ts";
 import { json, text } from "../values.ts";
@@ -97,9 +97,14 @@ async function startWorker(queue: DeclaredQueue, options: RunJobsOptions): Promi
 }
 
 /** Makes sure that a schedule's next tick waits in its queue. It does nothing for other queues. */
-export async function planTick({ store, name, definition }: DeclaredQueue): Promise<void> {
-  if (definition.kind !== "schedule") return;
-  await planOf(store, name, definition).adopt({ catchesUp: definition.missed === "all" });
+export async function planTick({
+  store,
+  name,
+  definition,
+}: DeclaredQueue): Promise<Premise | undefined> {
+  if (definition.kind !== "schedule") return undefined;
+  const catchesUp = definition.missed === "all";
+  return planOf(store, name, definition).adopt({ catchesUp, isRepeated: true });
 }
 
 /** Starts the queue's worker. A schedule needs `planTick` first. */

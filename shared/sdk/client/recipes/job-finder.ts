@@ -13,11 +13,19 @@ import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { timerDelay } from "../../../base/timer-delay.ts";
 import { nested } from "../operations.ts";
-import { fitting } from "../shrink-page.ts";
 import type { Store } from "../store.ts";
 import { CompactedError } from "../watch.ts";
-import { formatTime, moveJob, nextTime, parseJobName, readyKey, readyStart } from "./job-layout.ts";
+import {
+  formatTime,
+  isJobKey,
+  moveJob,
+  nextTime,
+  parseJobName,
+  readyKey,
+  readyStart,
+} from "./job-layout.ts";
 import type { StoredJob } from "./job-layout.ts";
+import { scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
 import { joinSignals } from "./signals.ts";
 
@@ -94,8 +102,9 @@ export class JobFinder {
    * is the result of a `find` that returned no job.
    */
   async untilDue(last: DueJobs, outer: AbortSignal): Promise<void> {
-    const read = { limit: 1, keysOnly: true, skipsCount: true, signal: outer };
-    const { entries, more } = await this.#keys.list(
+    const read = { limit: 1, keysOnly: true, signal: outer };
+    const { entries, more } = await scanQueue(
+      this.#keys,
       { from: this.#laterFront, to: LATER_END },
       read,
     );
@@ -120,8 +129,7 @@ export class JobFinder {
         { from: "later/", to: READY_END },
         since,
       )) {
-        // An app may have keys of its own below the queue's name.
-        if (!key.startsWith("ready/") && !key.startsWith("later/")) continue;
+        if (!isJobKey(key)) continue;
         if (type === "put") {
           if (key === first) continue;
           this.#moveFront(key, { isFirst: first === undefined && !hasOthers });
@@ -175,9 +183,7 @@ export class JobFinder {
     signal: AbortSignal,
   ): Promise<{ results: StoredJob[][]; revision: number }> {
     const listings = await Promise.all(
-      ranges.map((range) =>
-        fitting(most, (limit) => this.#keys.list(range, { limit, skipsCount: true, signal })),
-      ),
+      ranges.map((range) => scanQueue(this.#keys, range, { limit: most, signal })),
     );
     return {
       results: listings.map(({ entries }) => [...entries]),

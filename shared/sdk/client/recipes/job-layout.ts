@@ -99,6 +99,25 @@ export function parseJobName(key: string): JobName {
   };
 }
 
+const JOB_KEY =
+  /^(?:ready(?:\/[!~]\d{7})?|later|dead|held\/[^/]+)\/\d{16}-([^/-]+)-\d+(?:-[ptca]\d+|-(?![ptca])[a-z]\w*)*$/;
+
+/** Whether a key below the queue's name is a job. Any other may be the app's own. */
+export function isJobKey(key: string): boolean {
+  const id = JOB_KEY.exec(key)?.[1];
+  try {
+    return id !== undefined && decodeURIComponent(id) !== "";
+  } catch {
+    return false;
+  }
+}
+
+/** Whether a key below the queue's name registers a worker. It must have been read with its value. */
+export function isWorkerKey({ key, bytes, lease }: Entry<unknown>): boolean {
+  const kind = /^(workers|alive)\/[\da-f]{1,16}$/.exec(key)?.[1];
+  return kind === (lease === 0n ? "workers" : "alive") && bytes.length === 0;
+}
+
 /** The end of the key of a job that is ready or delayed. */
 const WAITING_JOB = /\/(?:ready(?:\/[!~]\d+)?|(later))\/(\d{16})-[^/]+$/;
 
@@ -108,7 +127,7 @@ const WAITING_JOB = /\/(?:ready(?:\/[!~]\d+)?|(later))\/(\d{16})-[^/]+$/;
  */
 export function waitingJobOf(key: string): { queue: string; dueAt: number } | undefined {
   const found = WAITING_JOB.exec(key);
-  if (found === null) return undefined;
+  if (found === null || !isJobKey(found[0].slice(1))) return undefined;
   const dueAt = found[1] === undefined ? 0 : Math.ceil(Number(found[2]) / 1000);
   return { queue: key.slice(0, found.index), dueAt };
 }

@@ -17,6 +17,7 @@ import type { JobHandler, WorkOptions } from "./job.ts";
 import {
   PRIORITY_MAX,
   formatJobName,
+  isJobKey,
   moveJob,
   nextTime,
   parseJobName,
@@ -258,8 +259,10 @@ export class JobQueue<Value> {
   async *deadLetters(options: CallOptions = {}): AsyncGenerator<DeadLetter<Value>, void, void> {
     let job: Entry<Value> | undefined;
     for await (const entry of this.#jobs.entries({ prefix: "dead/" }, options)) {
-      if (!entry.key.endsWith("/error")) job = entry;
-      else if (job !== undefined) yield new DeadLetter(this.#jobs, job, entry.bytes);
+      if (isJobKey(entry.key)) job = entry;
+      else if (job !== undefined && entry.key === `${job.key}/error`) {
+        yield new DeadLetter(this.#jobs, job, entry.bytes);
+      }
     }
   }
 }

@@ -24,12 +24,21 @@ import { CompactedError } from "../watch.ts";
 import { DEFAULT_ATTEMPTS, JobError, defaultBackoff } from "./job.ts";
 import type { Job, JobHandler, WorkOptions } from "./job.ts";
 import { JobFinder } from "./job-finder.ts";
-import { formatJobName, moveJob, nextTime, parseJobName, readyKey } from "./job-layout.ts";
+import {
+  formatJobName,
+  isJobKey,
+  isWorkerKey,
+  moveJob,
+  nextTime,
+  parseJobName,
+  readyKey,
+} from "./job-layout.ts";
 import type { StoredJob } from "./job-layout.ts";
+import { folder, scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
 import { openSession } from "./session.ts";
 import type { Session } from "./session.ts";
-import { isOutage, joinSignals } from "./signals.ts";
+import { isFull, isOutage, joinSignals } from "./signals.ts";
 import { untilChanged } from "./wait-queue.ts";
 
 /** The period in which a worker holds one lease. */
@@ -54,7 +63,6 @@ const OPTIONS = [
 const CRASHES_UNTIL_ALONE = 2;
 /** Errors that a retry won't fix. */
 const PERMANENT = ["permissionDenied", "unauthenticated", "invalidArgument", "unimplemented"];
-const FULL: readonly RpcError["code"][] = ["noSpace", "quotaExceeded"];
 
 /** Throws `invalidArgument` unless the options' values are valid. */
 export function checkWorkOptions(options: WorkOptions): void {
@@ -98,6 +106,8 @@ export class JobWorker<Value> implements AsyncDisposable {
   #isAlone = false;
   /** Whether `lookAgain` was called since the last search for jobs began. */
   #mustLookAgain = false;
+  /** A revision at which no job was held. Keys in `held/` that are no newer are the app's own. */
+  #noneHeldAt = 0;
   readonly #ending = new Set<Promise<void>>();
   #failure: { readonly error: unknown } | undefined;
 
@@ -264,17 +274,17 @@ export class JobWorker<Value> implements AsyncDisposable {
       const key = `held/${session.name}/${formatJobName({ ...name, attempts: name.attempts + 1, isAlone })}`;
       return { key, bytes: job.bytes, txn: moveJob(job, key) };
     });
-    const held = { prefix: "held/" };
+    const isNoneHeld = keyIs(folder("held")).createRevision.lessThan(this.#noneHeldAt + 1);
     const isAlive = keyIs(`alive/${session.name}`).exists();
     // This call takes no signal: the worker must learn which jobs it holds.
     const taken = await this.#keys.txn({
-      if: this.#options.exclusive ? [isAlive, keyIs(held).isMissing()] : [isAlive],
+      if: this.#options.exclusive ? [isAlive, isNoneHeld] : [isAlive],
       do: moves.map(({ txn }) => nested(txn)),
       else: [nested({ if: [isAlive] })],
     });
     if (!taken.succeeded) {
       if (!taken.results[0].succeeded) throw new RpcError("aborted", "its lease was lost");
-      await untilChanged(this.#keys, held, { from: taken.revision + 1, only: "delete", signal });
+      await this.#untilReleased(signal);
       return false;
     }
     const won = moves.filter((_, position) => taken.results[position]?.succeeded);
@@ -283,6 +293,18 @@ export class JobWorker<Value> implements AsyncDisposable {
     }
     this.#finder.raced(won.length === moves.length);
     return won.length === moves.length;
+  }
+
+  /** Waits until a held job is released, if there is one. */
+  async #untilReleased(signal: AbortSignal): Promise<void> {
+    const held = folder("held");
+    const { entries, revision } = await scanQueue(this.#keys, held, {
+      limit: 1,
+      keysOnly: true,
+      signal,
+    });
+    if (entries.length === 0) this.#noneHeldAt = revision;
+    else await untilChanged(this.#keys, held, { from: revision + 1, only: "delete", signal });
   }
 
   #run(shift: Shift, held: StoredJob): void {
@@ -401,7 +423,7 @@ export class JobWorker<Value> implements AsyncDisposable {
       .txn(moveJob(held, key, [error]))
       .catch((refusal: unknown) => {
         // A full quota lets the job move, but has no room for the text of its error.
-        if (!(refusal instanceof RpcError) || !FULL.includes(refusal.code)) throw refusal;
+        if (!isFull(refusal)) throw refusal;
         return this.#keys.txn(moveJob(held, key, [{ ...error, value: EMPTY }]));
       });
     if (succeeded)
@@ -419,8 +441,7 @@ export class JobWorker<Value> implements AsyncDisposable {
         const prefix = "alive/";
         const deaths = { fromRevision: revision + 1, only: "delete", signal } as const;
         for await (const _death of this.#keys.watch({ prefix }, deaths)) {
-          const read = { limit: 1, keysOnly: true, skipsCount: true, signal };
-          const { entries } = await this.#keys.list({ prefix }, read);
+          const { entries } = await scanQueue(this.#keys, folder("alive"), { limit: 1, signal });
           if (entries[0]?.key === `${prefix}${session.name}`) await this.#recover(signal);
         }
       } catch (error) {
@@ -435,19 +456,20 @@ export class JobWorker<Value> implements AsyncDisposable {
    */
   async #recover(signal: AbortSignal): Promise<number> {
     // The order matters: a worker is in both lists before it takes a job.
-    const read = { keysOnly: true, signal };
-    const workers = await this.#keys.list({ prefix: "workers/" }, read);
-    const living = await this.#keys.list({ prefix: "alive/" }, read);
-    const names = new Set(living.entries.map(({ key }) => nameIn(key)));
-    for (const { key } of workers.entries) {
-      if (!names.has(nameIn(key))) await this.#requeue(nameIn(key));
+    const workers: string[] = [];
+    for await (const entry of this.#keys.entries(folder("workers"), { signal })) {
+      if (isWorkerKey(entry)) workers.push(nameIn(entry.key));
     }
+    const living = await this.#keys.list(folder("alive"), { keysOnly: true, signal });
+    const names = new Set(living.entries.map(({ key }) => nameIn(key)));
+    for (const name of workers) if (!names.has(name)) await this.#requeue(name);
     return living.revision;
   }
 
   /** Requeues the jobs of a worker that takes no more. */
   async #requeue(name: string): Promise<void> {
     for await (const job of this.#keys.entries({ prefix: `held/${name}/` })) {
+      if (!isJobKey(job.key)) continue;
       const name = parseJobName(job.key);
       if (name.isAlone && name.attempts >= this.#attempts) {
         await this.#deadLetter(job, { text: "its worker died", cause: undefined });

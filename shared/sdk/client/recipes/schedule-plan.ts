@@ -5,6 +5,7 @@
  *                              transaction, so no tick is planned twice.
  *   NAME/cron/holders/SESSION  a process that runs the schedule, with its lease. The value is the
  *                              revision at which it started; 0 stands for the key's own.
+ *   NAME/cron/room/SESSION/N   in a full store, a leased placeholder for a key of the next plan.
  *
  * The process that takes a tick plans the next one by its own times. In a rolling deploy those may
  * be outdated, so the live holder that started last watches the plan and corrects it.
@@ -13,15 +14,17 @@ import * as LIMITS from "../../../base/link-limits.ts";
 import { invalid, refuse } from "../arguments.ts";
 import type { CallOptions } from "../caller.ts";
 import { key as keyIs, put, remove } from "../operations.ts";
+import type { Transaction } from "../operations.ts";
 import { pause } from "../platform.ts";
 import type { Store } from "../store.ts";
-import { json } from "../values.ts";
+import { json, text } from "../values.ts";
 import type { Entry } from "../values.ts";
 import { JobQueue } from "./job-queue.ts";
 import { LiveRange } from "./live.ts";
 import { MemberClock } from "./member-clock.ts";
-import { stayPresent } from "./session.ts";
+import { openSession, stayPresent } from "./session.ts";
 import type { Presence, Session, SessionOptions } from "./session.ts";
+import { isFull } from "./signals.ts";
 
 /** The times of a schedule: a `Cron` of the package croner, or any object with this method. */
 export interface Ticks {
@@ -40,6 +43,25 @@ export interface Planned {
   readonly by?: number;
 }
 
+/** What a plan rests on: by the schedule's times, `tick` is the first after `after`, or there is none. */
+export interface Premise {
+  readonly after: number;
+  readonly tick?: number | undefined;
+}
+
+export interface AdoptOptions extends CallOptions {
+  readonly catchesUp: boolean;
+  /**
+   * The caller adopts the plan again and again, so it may have made it. Times that depend on the
+   * clock or on chance never confirm their own tick, which then stays, or it would never fall due.
+   */
+  readonly isRepeated?: boolean;
+}
+
+/** The largest value of a leased key that a full store's reserve admits. */
+const PLACEHOLDER = " ".repeat(256);
+/** How often `nextRun` must give the same result to count as deterministic. */
+const REPEATS = 16;
 const MINUTE = 60_000;
 /** How far `nextRun` is probed: more than any change of a time zone's offset has repeated. */
 const PROBE_MILLISECONDS_MAX = 25 * 60 * MINUTE;
@@ -68,6 +90,28 @@ export function checkTicks(ticks: Ticks, time: number): void {
   if (tickAfter(ticks, time) === undefined) {
     throw invalid("the schedule never comes: it has no time in the future");
   }
+}
+
+export function holds({ after, tick }: Premise, ticks: Ticks): boolean {
+  return tickAfter(ticks, after) === tick;
+}
+
+function premiseOf({ tick, after = tick - 1, job }: Planned): Premise {
+  return { after, tick: job === undefined ? undefined : tick };
+}
+
+/** Whether `nextRun` seems to depend on its argument alone. */
+async function isDeterministic(ticks: Ticks, after: number): Promise<boolean> {
+  const tick = tickAfter(ticks, after);
+  // A function that ignores its argument finds no time after its own result.
+  if (tick !== undefined && ticks.nextRun(new Date(tick + MINUTE))?.getTime() === tick)
+    return false;
+  // A Worker's clock advances only while it waits.
+  await pause(2);
+  for (let count = 0; count < REPEATS; count += 1) {
+    if (!holds({ after, tick }, ticks)) return false;
+  }
+  return true;
 }
 
 export class Plan {
@@ -104,19 +148,21 @@ export class Plan {
     return stayPresent(this.#store, register, options);
   }
 
-  /** Makes sure that a tick by this holder's times is planned. */
-  async adopt(options: CallOptions & { readonly catchesUp: boolean }): Promise<void> {
-    const { catchesUp, ...call } = options;
+  /** Makes sure that a tick by this holder's times is planned. Returns its premise, if they confirm it. */
+  async adopt(options: AdoptOptions): Promise<Premise | undefined> {
+    const { catchesUp, isRepeated = false, ...call } = options;
     const now = await this.now(call);
     for (;;) {
       const entry = await this.#store.get(this.#key, call);
       const { tick = 0, after = tick - 1, job } = entry?.value ?? {};
       const isWaiting = job !== undefined && (await this.#store.count(job, call)) > 0;
       const agrees = entry !== undefined && this.#agreesWith(entry.value);
-      if (isWaiting && agrees) return;
+      if (agrees && (isWaiting || job === undefined)) return premiseOf(entry.value);
+      if (isWaiting && isRepeated && !(await isDeterministic(this.#ticks, after))) return undefined;
       // A tick that no longer waits was taken, and must not come again whatever this clock says.
       const from = agrees && catchesUp ? tick : Math.max(now, isWaiting ? after : tick);
-      if (await this.#replace(entry, from, call)) return;
+      const premise = await this.#replace(entry, from, call);
+      if (premise !== undefined) return premise;
     }
   }
 
@@ -152,21 +198,21 @@ export class Plan {
       .every(({ value, createRevision }) => (Number(value) || createRevision) <= this.#started);
   }
 
-  #agreesWith({ tick, after = tick - 1, job }: Planned): boolean {
-    return tickAfter(this.#ticks, after) === (job === undefined ? undefined : tick);
+  #agreesWith(plan: Planned): boolean {
+    return holds(premiseOf(plan), this.#ticks);
   }
 
-  /** Plans the first tick after a time. Returns false if the plan changed since it was read. */
+  /** Plans the first tick after a time. Returns undefined if the plan changed since it was read. */
   async #replace(
     entry: Entry<Planned> | undefined,
     after: number,
     call: CallOptions,
-  ): Promise<boolean> {
+  ): Promise<Premise | undefined> {
     const tick = tickAfter(this.#ticks, after);
     const jobs = tick === undefined ? [] : [this.queue.job({ tick }, { at: new Date(tick) })];
     const job = jobs[0] && { job: String(jobs[0].key) };
     const replaced = entry?.value.job;
-    const { succeeded } = await this.#store.txn(
+    const succeeded = await this.#commit(
       {
         if: [keyIs(this.#key).modRevision.equals(entry?.modRevision ?? 0)],
         do: [
@@ -177,6 +223,29 @@ export class Plan {
       },
       call,
     );
-    return succeeded;
+    return succeeded ? { after, tick } : undefined;
+  }
+
+  /**
+   * Commits a plan, also in a full store, which the schedule may be there to empty. Its reserve
+   * admits small leased keys and moves, so the plan's two keys take the place of two leased ones.
+   */
+  async #commit(plan: Transaction<Planned>, call: CallOptions): Promise<boolean> {
+    try {
+      return (await this.#store.txn(plan, call)).succeeded;
+    } catch (error) {
+      if (!isFull(error)) throw error;
+    }
+    const session = await openSession(this.#store, call);
+    try {
+      const keys = [0, 1].map((number) => `${this.#key}/room/${session.name}/${number}`);
+      const placeholders = keys.map((key) => put(key, PLACEHOLDER, { lease: session.lease }));
+      await this.#store.as(text).txn({ do: placeholders }, call);
+      const moves = [...keys.map((key) => remove(key)), ...(plan.do ?? [])];
+      return (await this.#store.txn({ ...plan, do: moves }, call)).succeeded;
+    } finally {
+      // If this fails, the lease expires.
+      await session.close().catch(() => undefined);
+    }
   }
 }

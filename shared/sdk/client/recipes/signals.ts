@@ -102,3 +102,8 @@ const NAME_BYTES = 12;
 export function uniqueName(): string {
   return hexOf(defaultPlatform().randomBytes(NAME_BYTES));
 }
+
+/** Whether the store's quota or a prefix's has refused a write. */
+export function isFull(error: unknown): boolean {
+  return error instanceof RpcError && (error.code === "noSpace" || error.code === "quotaExceeded");
+}

@@ -17,7 +17,7 @@ function checking(store = { isEmpty: (): boolean => false, isUploading: false })
   };
   const start = (): JobAlarm =>
     new JobAlarm({
-      declared: { queues: new Set(["mails"]), fingerprint: "mails" },
+      declared: { queues: new Set(["mails"]), fingerprint: "mails", confirms: () => true },
       storage: {
         get: (key) => stored.get(key),
         put(key, value) {
