@@ -46,6 +46,11 @@ export class LinkGuard {
     this.#arrival = arrival;
   }
 
+  /** What the caller may do. It is defined once the link is greeted. */
+  get grant(): Grant | undefined {
+    return this.#grant;
+  }
+
   get greeted(): boolean {
     return this.#gate !== undefined;
   }

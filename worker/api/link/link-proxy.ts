@@ -1,7 +1,8 @@
 /**
  * `/link` at the edge. A POST forwards one batch to a member. A WebSocket relays frames both ways over
  * one upstream link per client; keepalives go through the lease hub, which merges many clients'
- * renewals into one message, and reads try a replica first (`link-reads.ts`). Client frames are
+ * renewals into one message, and reads try a replica first (`link-reads.ts`). A serverless
+ * store's voter gets its reads as calls (`voter-reads.ts`). Client frames are
  * decoded here first, so malformed frames or a wrong secret close the link without reaching a member.
  * A client that reads too slowly (`http/readers.ts`) is closed with 1013, and its watches resume on
  * the next link.
@@ -30,6 +31,8 @@ import { isCreatingFrame } from "../../upstream/creating-writes.ts";
 import { isRunFrame } from "../../upstream/edge-functions.ts";
 import { LinkGuard, byeOf } from "../../auth/link-guard.ts";
 import { LinkReads, readPosted } from "./link-reads.ts";
+import { VoterReads } from "./voter-reads.ts";
+import { MemberCaller } from "../../upstream/member-caller.ts";
 import { LinkSyncs } from "./link-syncs.ts";
 import { readPostedBatch } from "./posted-batch.ts";
 import { leaveIfUnavailable } from "./member-failure.ts";
@@ -130,6 +133,8 @@ class LinkRelay {
   readonly #syncs: LinkSyncs;
   /** Undefined if the store has no replicas. */
   readonly #reads: LinkReads | undefined;
+  /** Undefined in front of Node members. */
+  readonly #voterReads: VoterReads | undefined;
   /** Nothing was sent to the client since the last keepalive. */
   #isQuiet = true;
 
@@ -142,9 +147,19 @@ class LinkRelay {
     const { config, upstream } = exchange;
     this.#reads = config.followed && new LinkReads(config, upstream.origin.region);
     this.#upstream = new UpstreamSocket(config.members, {
-      batch: (batch) => this.#fromPeer(batch),
-      pong: () => client.send(LINK_PONG),
+      batch: (batch) => {
+        this.#voterReads?.heard(batch);
+        this.#fromPeer(batch);
+      },
+      pong: () => {
+        if (this.#voterReads?.heardPong() !== "edge") client.send(LINK_PONG);
+      },
       end: (code, reason) => this.#end(code, reason),
+    });
+    if (config.voters === undefined) return;
+    this.#voterReads = new VoterReads(new MemberCaller(config), this.#upstream, {
+      grant: () => this.#guard.grant,
+      reply: (frame) => this.#fromPeer(joinFrames([encodeReplyFrame(frame)])),
     });
   }
 
@@ -234,7 +249,7 @@ class LinkRelay {
       if (frame.kind !== "call") return true;
       const reading = reads.read(frame)?.then((response) => {
         if (this.#ended) return;
-        if (response === undefined) return this.#upstream.send([frame]);
+        if (response === undefined) return this.#toMember([frame]);
         this.#fromPeer(joinFrames([encodeReplyFrame({ kind: "result", id: frame.id, response })]));
       });
       return reading === undefined;
@@ -269,7 +284,7 @@ class LinkRelay {
     const isRenewal = (frame: LinkCallFrame): boolean =>
       hubbed && frame.kind === "call" && frame.request.method === "leaseKeepAlive";
     const others = frames.filter((frame) => !isRenewal(frame));
-    if (others.length > 0) this.#upstream.send(others);
+    if (others.length > 0) this.#toMember(others);
     for (const frame of frames) {
       if (!hubbed || frame.kind !== "call" || frame.request.method !== "leaseKeepAlive") continue;
       void respondToKeepAlive(this.#exchange, frame.id, frame.request.ids).then((reply) => {
@@ -278,6 +293,10 @@ class LinkRelay {
         else this.#toClient(joinFrames([encodeReplyFrame(reply)]));
       });
     }
+  }
+
+  #toMember(frames: readonly LinkCallFrame[]): void {
+    (this.#voterReads ?? this.#upstream).send(frames);
   }
 
   #keepalive(): void {

@@ -35,6 +35,8 @@ export interface UpstreamListener {
 }
 
 export class UpstreamSocket {
+  /** The member that was dialled, once the socket is open. */
+  member: Member | undefined;
   readonly #members: Members;
   readonly #listener: UpstreamListener;
   /** The socket, once it is open. Until then batches wait. */
@@ -67,6 +69,7 @@ export class UpstreamSocket {
   }
 
   send(frames: readonly LinkCallFrame[]): void {
+    if (this.#isClosed) return;
     this.#hasCalledSincePing ||= frames.some(({ kind }) => kind === "call");
     this.#hasWatched ||= frames.some(({ kind }) => kind === "watchCreate");
     this.#detector?.sent();
@@ -118,6 +121,7 @@ export class UpstreamSocket {
     }
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
+    this.member = member;
     for (const batch of this.#waiting) socket.send(batch);
     this.#waiting = [];
     // A serverless store's ring follows each request's origin, so it says nothing about this socket.

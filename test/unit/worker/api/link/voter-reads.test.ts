@@ -1,0 +1,120 @@
+/** When a socket's reads go to its voter as calls, and when they stay on the socket. */
+import { setImmediate as settle } from "node:timers/promises";
+import { expect, test, vi } from "vitest";
+import { RpcError, rpcError } from "../../../../../shared/api/errors.ts";
+import { deferred, type Deferred } from "../../../../../shared/base/deferred.ts";
+import { encodeReplyFrame, joinFrames } from "../../../../../shared/wire/link-codec.ts";
+import { LINK_VERSION, type LinkCallFrame } from "../../../../../shared/wire/link.ts";
+import {
+  BATCHES_MAX,
+  FAILURES_MAX,
+  SILENCE_MILLISECONDS,
+  VoterReads,
+} from "../../../../../worker/api/link/voter-reads.ts";
+import { MemberCaller, type Reply } from "../../../../../worker/upstream/member-caller.ts";
+import { putRequest } from "../../../../support/clients/object-post.ts";
+import { configOver } from "../../../../support/peers/edge-config.ts";
+import { rangeOp } from "../../../peer/driven-cluster.ts";
+
+const WELCOME = {
+  kind: "welcome",
+  version: LINK_VERSION,
+  clusterId: 7n,
+  memberId: 1n,
+  appliedIndex: 1,
+  respondsToPings: true,
+} as const;
+const CALL = { kind: "call", id: 1, timeoutMilliseconds: 0, requireLeader: true } as const;
+const READ: LinkCallFrame = {
+  ...CALL,
+  request: { method: "range", op: rangeOp("k", ""), serializable: false },
+};
+const PUT: LinkCallFrame = { ...CALL, request: putRequest("k", "v") };
+const REPLY = { welcome: WELCOME, response: { method: "range" } } as unknown as Reply<"range">;
+
+/** `log` has what was sent, in order. `calls` are settled by the test. */
+function start(memberId = 1n) {
+  const clock = { now: 0 };
+  const log: string[] = [];
+  const calls: Deferred<Reply<"range">>[] = [];
+  const config = configOver("http://127.0.0.1:9", { now: () => clock.now });
+  const caller = new MemberCaller(config);
+  vi.spyOn(caller, "send").mockImplementation(() => {
+    const call = deferred<Reply<"range">>();
+    calls.push(call);
+    log.push("call");
+    return call.promise;
+  });
+  const socket = {
+    member: config.members.current,
+    send: (frames: readonly LinkCallFrame[]) =>
+      log.push(`socket: ${frames.map(({ kind }) => kind).join()}`),
+    ping: () => log.push("ping"),
+  };
+  const reads = new VoterReads(caller, socket, {
+    grant: () => undefined,
+    reply: () => log.push("reply"),
+  });
+  reads.heard(joinFrames([encodeReplyFrame({ ...WELCOME, memberId })]));
+  return { reads, log, calls, clock };
+}
+
+test("reads stay on the socket beside a write, at a regional relay, and beyond the limit", () => {
+  const { reads, log } = start();
+  reads.send([READ, PUT]);
+  for (let count = 0; count <= BATCHES_MAX; count += 1) reads.send([READ]);
+  expect(log).toEqual([
+    "socket: call,call",
+    ...Array<string>(BATCHES_MAX).fill("call"),
+    "socket: call",
+  ]);
+  const atRelay = start(0n);
+  atRelay.reads.send([READ]);
+  expect(atRelay.log).toEqual(["socket: call"]);
+});
+
+test("a progress request waits for the reads before it, and a write doesn't", async () => {
+  const { reads, log, calls } = start();
+  reads.send([READ]);
+  reads.send([{ kind: "watchProgress", stream: 1 }, PUT]);
+  await settle();
+  calls[0]?.resolve(REPLY);
+  await settle();
+  expect(log).toEqual(["call", "socket: call", "reply", "socket: watchProgress"]);
+});
+
+test("the response of another cluster never reaches the client", async () => {
+  const { reads, log, calls } = start();
+  reads.send([READ]);
+  calls[0]?.resolve({ ...REPLY, welcome: { ...WELCOME, clusterId: 8n } });
+  await settle();
+  expect(log).toEqual(["call", "socket: call"]);
+});
+
+test.for([
+  { error: new RpcError("unavailable", "Too many subrequests"), tried: FAILURES_MAX },
+  { error: rpcError("noLeader"), tried: 10 },
+])(
+  "failed reads go to the socket, after $tried calls for $error.message",
+  async ({ error, tried }) => {
+    const { reads, log, calls } = start();
+    for (let count = 0; count < 10; count += 1) {
+      reads.send([READ]);
+      calls[count]?.reject(error);
+      await settle();
+    }
+    expect(calls).toHaveLength(tried);
+    expect(log.filter((each) => each === "socket: call")).toHaveLength(10);
+  },
+);
+
+test("calls don't hide a socket that has stopped responding", () => {
+  const { reads, log, clock } = start();
+  clock.now += SILENCE_MILLISECONDS;
+  reads.send([READ]);
+  clock.now += SILENCE_MILLISECONDS;
+  reads.send([READ]);
+  expect([reads.heardPong(), reads.heardPong()]).toEqual(["edge", "client"]);
+  reads.send([READ]);
+  expect(log).toEqual(["ping", "call", "socket: call", "call"]);
+});

@@ -1,0 +1,163 @@
+/**
+ * Sends the reads of a client's socket to its voter as calls. A response on the socket would wait for a
+ * fence row (`sql/fence.ts`), which is a durable write, and costs more than a call.
+ *
+ * The socket remains the fallback: for a read that fails, for reads beyond the limits here, and once the
+ * request has used up its subrequests. Reads that arrive together with other frames stay on it too, since
+ * those cause a write anyway.
+ */
+import type { RpcError } from "../../../shared/api/errors.ts";
+import { assert } from "../../../shared/base/assert.ts";
+import type { Bytes } from "../../../shared/base/bytes.ts";
+import { FixedRing } from "../../../shared/sdk/client/endpoints.ts";
+import { isLinkWrite } from "../../../shared/wire/link.ts";
+import type {
+  LinkCallFrame,
+  LinkMethod,
+  LinkReplyFrame,
+  LinkResponse,
+  LinkWelcome,
+} from "../../../shared/wire/link.ts";
+import type { Grant } from "../../auth/grant.ts";
+import { shareTag } from "../../auth/scoped-identity.ts";
+import type { MemberCaller, Reply } from "../../upstream/member-caller.ts";
+import { membersAs } from "../../upstream/members.ts";
+import type { CallFrame } from "./link-reads.ts";
+import { knownFrames } from "./member-failure.ts";
+import type { UpstreamSocket } from "./upstream-socket.ts";
+
+/** `status` and `memberList` are left out, because they describe the other end of the socket. */
+const READ_METHODS: ReadonlySet<LinkMethod> = new Set([
+  "range",
+  "txn",
+  "leaseTimeToLive",
+  "leases",
+]);
+/** Each batch in flight may take one of the request's six connections, and renewals need one too. */
+export const BATCHES_MAX = 5;
+/** A larger batch shares one fence row among many reads, and needs the socket's backpressure. */
+const BATCH_READS_MAX = 128;
+/** After this many calls in a row that reach nobody, the request has probably no subrequests left. */
+export const FAILURES_MAX = 3;
+/** A socket that has been silent for this long is pinged, and has as long to respond. */
+export const SILENCE_MILLISECONDS = 2000;
+
+/** The client's end of the link. */
+export interface ReadingClient {
+  grant(): Grant | undefined;
+  reply(frame: LinkReplyFrame): void;
+}
+
+type VoterSocket = Pick<UpstreamSocket, "member" | "send" | "ping">;
+
+export class VoterReads {
+  readonly #caller: MemberCaller;
+  readonly #now: () => number;
+  readonly #socket: VoterSocket;
+  readonly #client: ReadingClient;
+  /** The batches in flight. None rejects. */
+  readonly #batches = new Set<Promise<unknown>>();
+  #welcome: LinkWelcome | undefined;
+  #failures = 0;
+  /** When the socket last had a message. Undefined before its first, which has the welcome. */
+  #heardAt: number | undefined;
+  /** When the ping was sent that has no pong yet. */
+  #pingedAt: number | undefined;
+
+  constructor(caller: MemberCaller, socket: VoterSocket, client: ReadingClient) {
+    this.#caller = caller;
+    this.#now = () => caller.options.platform.now();
+    this.#socket = socket;
+    this.#client = client;
+  }
+
+  /** Takes each batch that arrives on the socket. */
+  heard(batch: Bytes): void {
+    if (this.#heardAt === undefined) {
+      const [first] = knownFrames(batch);
+      if (first?.kind === "welcome") this.#welcome = first;
+    }
+    this.#heardAt = this.#now();
+  }
+
+  /** Takes a pong, and returns whose ping it responds to. */
+  heardPong(): "edge" | "client" {
+    if (this.#pingedAt === undefined) return "client";
+    this.#pingedAt = undefined;
+    this.#heardAt = this.#now();
+    return "edge";
+  }
+
+  /** Sends a batch of the client's authorized frames, as calls or on the socket. */
+  send(frames: readonly LinkCallFrame[]): void {
+    if (!frames.every(isRead) || !this.#mayCall(frames.length)) return this.#sendOnSocket(frames);
+    this.#pingIfSilent();
+    const batch = Promise.all(frames.map((frame) => this.#read(frame)));
+    this.#batches.add(batch);
+    void batch.then(() => this.#batches.delete(batch));
+  }
+
+  #mayCall(reads: number): boolean {
+    // A regional relay, which has no member id, needs no fence.
+    const isAtVoter = this.#welcome?.respondsToPings === true && this.#welcome.memberId !== 0n;
+    const hasRoom = reads <= BATCH_READS_MAX && this.#batches.size < BATCHES_MAX;
+    const pongWait = this.#now() - (this.#pingedAt ?? Infinity);
+    return isAtVoter && hasRoom && this.#failures < FAILURES_MAX && pongWait < SILENCE_MILLISECONDS;
+  }
+
+  /** A client takes any response for a sign of life, so calls must not hide a dead socket from its watches. */
+  #pingIfSilent(): void {
+    const now = this.#now();
+    if (this.#pingedAt !== undefined || now - (this.#heardAt ?? now) < SILENCE_MILLISECONDS) return;
+    this.#pingedAt = now;
+    this.#socket.ping();
+  }
+
+  /** The link promises that a watch's progress is at least as new as the reads that were sent before it. */
+  #sendOnSocket(frames: readonly LinkCallFrame[]): void {
+    if (this.#batches.size === 0) return this.#socket.send(frames);
+    const held = frames.filter(({ kind }) => kind === "watchProgress");
+    const others = frames.filter(({ kind }) => kind !== "watchProgress");
+    if (others.length > 0) this.#socket.send(others);
+    if (held.length > 0) void Promise.all(this.#batches).then(() => this.#socket.send(held));
+  }
+
+  async #read(frame: CallFrame): Promise<void> {
+    const reply = await this.#call(frame);
+    // A named store may have been deleted and created again.
+    if (reply === undefined || reply.welcome?.clusterId !== this.#welcome?.clusterId) {
+      return this.#socket.send([frame]);
+    }
+    this.#client.reply({ kind: "result", id: frame.id, response: reply.response as LinkResponse });
+  }
+
+  /** Returns undefined if the call has failed. */
+  async #call(frame: CallFrame): Promise<Reply<LinkMethod> | undefined> {
+    const { request, requireLeader, traceparent } = frame;
+    const { member } = this.#socket;
+    assert(member !== undefined, "a socket that was welcomed has a member");
+    const voter = membersAs(tenantOf(this.#client.grant()), new FixedRing([member])).current;
+    const timeoutMilliseconds = frame.timeoutMilliseconds || this.#caller.timeoutMilliseconds;
+    const how = { timeoutMilliseconds, requireLeader, traceparent };
+    try {
+      const reply = await this.#caller.send(voter, request, how);
+      this.#failures = 0;
+      return reply;
+    } catch (error) {
+      // An error with a code is the voter's own.
+      const { status, code } = error as RpcError;
+      if (status === "unavailable" && code === undefined) this.#failures += 1;
+      return undefined;
+    }
+  }
+}
+
+function isRead(frame: LinkCallFrame): frame is CallFrame {
+  if (frame.kind !== "call") return false;
+  return READ_METHODS.has(frame.request.method) && !isLinkWrite(frame.request);
+}
+
+/** Returns the tag of the caller's share at the voter's relays. */
+function tenantOf(grant: Grant | undefined): number {
+  return grant === undefined || grant.admin ? 0 : shareTag(grant);
+}
