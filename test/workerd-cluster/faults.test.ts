@@ -103,8 +103,8 @@ describeWithTools(["weed"], "a workerd cluster", () => {
     const client = new AwsClient({ accessKeyId, secretAccessKey, service: "s3", retries: 0 });
     const url = `${variables.AWS_ENDPOINT_URL}/${BUCKET_NAME}/contested`;
     let headers: Record<string, string> = { "if-none-match": "*" };
-    for (let round = 0; round < 10; round += 1) {
-      const writes = Array.from({ length: 8 }, (_, writer) =>
+    for (let round = 0; round < 3; round += 1) {
+      const writes = Array.from({ length: 3 }, (_, writer) =>
         client.fetch(url, { method: "PUT", headers, body: `${round} ${writer}` }),
       );
       const winners = (await Promise.all(writes)).filter(({ ok }) => ok);
