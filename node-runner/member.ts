@@ -466,6 +466,7 @@ function peerConfig(
     tickMilliseconds: config.heartbeatMilliseconds,
     electionTicks: Math.ceil(config.electionMilliseconds / config.heartbeatMilliseconds),
     leaseReads: config.leaseReads,
+    followsWrites: config.followsWrites,
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,
     writeBounds: {

@@ -54,6 +54,7 @@ export interface Config extends TlsConfig, UpkeepSettings, LogSettings, StopTime
   readonly electionMilliseconds: number;
   readonly initialElectionTickAdvance: boolean;
   readonly leaseReads: boolean;
+  readonly followsWrites: boolean;
   readonly forceNewCluster: boolean;
   readonly strictReconfigCheck: boolean;
   readonly learnersMax: number;
@@ -220,6 +221,7 @@ function check(
     electionMilliseconds,
     initialElectionTickAdvance: values.boolean("initial-election-tick-advance"),
     leaseReads: values.boolean("experimental-lease-reads"),
+    followsWrites: values.boolean("leader-follows-writes"),
     forceNewCluster: values.boolean("force-new-cluster"),
     strictReconfigCheck: values.boolean("strict-reconfig-check"),
     learnersMax: values.integer("max-learners", { min: 0, max: 1000 }),

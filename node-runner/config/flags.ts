@@ -99,6 +99,12 @@ export const FLAGS: readonly Flag[] = [
     "Shortens the first election after a start.",
   ),
   flag(
+    "leader-follows-writes",
+    "boolean",
+    "false",
+    "Takes the leadership when two thirds of the writes come through this member; undoes move-leader.",
+  ),
+  flag(
     "experimental-lease-reads",
     "boolean",
     "false",
