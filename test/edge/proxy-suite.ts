@@ -2,10 +2,11 @@
  * The edge's contract, as one suite for every runtime: in front of a real cluster with TLS and
  * users, in front of failing members, and toward unauthorized callers.
  */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
 import { EDGE_USER, httpsUrlsOf, startSecured } from "../support/processes/secured-cluster.ts";
+import { TcpProxy } from "../support/processes/tcp-proxy.ts";
 import { PATIENT, answered, jsonOf, problemOf } from "./edge.ts";
 import type { Edge, StartEdge } from "./edge.ts";
 import { consistencySuite } from "./consistency-suite.ts";
@@ -16,6 +17,9 @@ import { linkSuite } from "./link-suite.ts";
 import { retrySuite } from "./retry-suite.ts";
 import { tenantSuite } from "./tenant-suite.ts";
 import { rateSuite, tokenSuite } from "./token-suite.ts";
+
+/** A delay at which the edge prefers another member. */
+const DISTANT_MILLISECONDS = 100;
 
 export function proxySuite(label: string, start: StartEdge): void {
   const startAsUser: StartEdge = (peers, variables) => start(peers, { ...EDGE_USER, ...variables });
@@ -50,6 +54,22 @@ export function proxySuite(label: string, start: StartEdge): void {
     describe("limits", () => rateSuite(start));
     describe("lost responses", { tags: "safety" }, () => retrySuite(startAsUser, peersOf));
     describe("a member stops", () => {
+      test("a read through etcd's gateway goes to the next member", async () => {
+        const near = await TcpProxy.start(cluster.addresses[0] as string);
+        const distant = await TcpProxy.start(cluster.addresses[1] as string, DISTANT_MILLISECONDS);
+        onTestFinished(() => distant.stop());
+        const own = await startAsUser(
+          [near, distant].map(({ port }) => `https://127.0.0.1:${port}`),
+          PATIENT,
+        );
+        onTestFinished(() => own.stop());
+        const read = (): Promise<Response> =>
+          own.fetch("/v3/kv/range", { method: "POST", body: '{"key":"YQ=="}' });
+        await jsonOf(await answered(read));
+        await near.stop();
+        await jsonOf(await read());
+      });
+
       test(
         "reads and writes continue, whichever member it is, and no acknowledged write is lost",
         { tags: "safety" },
