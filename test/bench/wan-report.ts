@@ -34,8 +34,8 @@ function cellAt(
 /** One row per operation and route, and one column per delay, with p50 / p99. */
 export function wanTable(cells: readonly WanCell[]): string {
   const delays = distinct(cells.map(({ delay }) => delay));
-  const rows = [["p50 / p99 ms", "way", ...delays.map((delay) => `${delay} ms each way`)]];
-  rows.push(rows[0]?.map(() => "---") ?? []);
+  const head = ["p50 / p99 ms", "way", ...delays.map((delay) => `${delay} ms each way`)];
+  const rows: string[][] = [];
   for (const operation of [...OPERATIONS, LEASED_PUT] as const) {
     for (const way of distinct(cells.map((cell) => cell.way))) {
       const figures = delays.map((delay) => cellAt(cells, { operation, way, delay }));
@@ -46,7 +46,12 @@ export function wanTable(cells: readonly WanCell[]): string {
       rows.push([operation, way, ...shown]);
     }
   }
-  return rows.map((row) => `| ${row.join(" | ")} |`).join("\n");
+  return markdownTable(head, rows);
+}
+
+export function markdownTable(head: readonly string[], rows: readonly string[][]): string {
+  const lines = [head, head.map(() => "---"), ...rows];
+  return lines.map((row) => `| ${row.join(" | ")} |`).join("\n");
 }
 
 const COLORS = ["#d97706", "#7c3aed", "#0891b2", "#16a34a", "#db2777"];
