@@ -12,6 +12,7 @@ import { connect } from "../../shared/sdk/client/index.ts";
 import { freePorts, isFree, reserve } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
+import { followProductionPage } from "./production.ts";
 import { followTutorial } from "./tutorial.ts";
 import { describeGeneratedProjects } from "./generated-projects.ts";
 import { UserProject, leaveCheckout } from "./user-project.ts";
@@ -223,6 +224,14 @@ test("the package's own wrangler.toml deploys", async () => {
   const config = "--config node_modules/quorate/wrangler.toml --env serverless";
   const output = await projects.tarball.run(`npx wrangler deploy ${config} --dry-run`);
   expect(output).toContain("PeerObject");
+});
+
+describeWithTools(["openssl", "curl"], "the production page", () => {
+  test(
+    "works word for word, from the tarball, with the Worker and with Deno",
+    () => followProductionPage(join(folder, "production"), clone.path("quorate-0.2.0.tgz")),
+    INSTALL_MILLISECONDS,
+  );
 });
 
 describeWithTools(["chromium"], "the tutorial", () => {

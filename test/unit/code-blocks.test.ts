@@ -177,6 +177,9 @@ test("the tutorial's programs are the files of examples/board", () => {
   );
 });
 
+/** One of the values that `$NAME` has in docs/edge/production.md. */
+const MEMBER_NAME = "us";
+
 /** Returns the arguments of each call of `quorate`, without quotes and without the placeholder `...`. */
 function quorateCalls(script: string): string[][] {
   const commands = script.replaceAll("\\\n", " ").matchAll(/^(?:\$ )?(?:npx )?quorate\b(.*)$/gm);
@@ -186,7 +189,7 @@ function quorateCalls(script: string): string[][] {
     return words
       .slice(0, end < 0 ? undefined : end)
       .filter((word) => word !== "...")
-      .map((word) => word.replace(/["']/g, ""));
+      .map((word) => word.replace(/["']/g, "").replace("$NAME", MEMBER_NAME));
   });
 }
 
