@@ -2,8 +2,6 @@
  * A differential test of authorization. Users whose roles and permissions keep changing send random
  * requests to etcd and to Quorate, which must allow the same ones and deny the rest with the same
  * errors. Longer runs: `SEED=5 COUNT=9000 npx vitest run --project api auth-diff`.
- *
- * @module-tag safety
  */
 import type {
   DescMessage,

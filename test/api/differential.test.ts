@@ -3,8 +3,6 @@
  * errors, the watch history and its hash must be equal. With three members, each request goes to a
  * random one, over gRPC or the JSON gateway. Longer runs: `SEED=5 COUNT=20000 npx vitest run
  * --project api differential`.
- *
- * @module-tag safety
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";

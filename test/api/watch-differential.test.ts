@@ -2,8 +2,6 @@
  * A differential test of random watches among random requests. On etcd and on Quorate, each watcher
  * must receive the same responses in the same order. Longer runs: `SEED=5 COUNT=20000 npx vitest
  * run --project api watch-diff`.
- *
- * @module-tag safety
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import {

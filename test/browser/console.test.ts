@@ -757,7 +757,7 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
     await phone.close();
   });
 
-  test("a conflict shows both sides, and loses neither", { tags: "safety" }, async () => {
+  test("a conflict shows both sides, and loses neither", async () => {
     await store.put("both/key", "first");
     const page = await open("#/keys/both/key");
     await use(

@@ -117,33 +117,29 @@ describeWithTools(["chromium"], "EventSource at an edge with tokens", () => {
     expect(closed).toBe(true);
   });
 
-  test(
-    "it watches with a ticket, and resumes without loss after transient failures",
-    { tags: "safety" },
-    async () => {
-      const asked = Date.now();
-      expect(await follow(await token({ read: ["chat/"] }), "prefix=chat/")).toBe(201);
-      await store.put("chat/1", "before");
-      await expect.poll(seen).toEqual(["before"]);
+  test("it watches with a ticket, and resumes without loss after transient failures", async () => {
+    const asked = Date.now();
+    expect(await follow(await token({ read: ["chat/"] }), "prefix=chat/")).toBe(201);
+    await store.put("chat/1", "before");
+    await expect.poll(seen).toEqual(["before"]);
 
-      // The edge is redeployed after the ticket in the URL has expired.
-      const rest = asked + (EDGE_TICKET_SECONDS + 1) * 1000 - Date.now();
-      await new Promise((resolve) => setTimeout(resolve, Math.max(0, rest)));
-      await edge.stop();
-      await expect.poll(cuts).toBeGreaterThan(0);
-      await store.put("chat/2", "while nobody served");
+    // The edge is redeployed after the ticket in the URL has expired.
+    const rest = asked + (EDGE_TICKET_SECONDS + 1) * 1000 - Date.now();
+    await new Promise((resolve) => setTimeout(resolve, Math.max(0, rest)));
+    await edge.stop();
+    await expect.poll(cuts).toBeGreaterThan(0);
+    await store.put("chat/2", "while nobody served");
 
-      // No member responds to the new edge, which keeps retrying and reports that in events.
-      await cluster.members[0]?.stop();
-      await start();
-      const errors = (): Promise<number> => page.run("errors.length");
-      await expect.poll(errors, { timeout: 60_000 }).toBeGreaterThan(1);
-      expect(await page.run("errors.every(({ status }) => status === 503)")).toBe(true);
-      await cluster.members[0]?.start();
-      await expect.poll(() => store.put("chat/3", "after it").then(() => true)).toBe(true);
-      const all = ["before", "while nobody served", "after it"];
-      await expect.poll(seen, { timeout: 60_000 }).toEqual(all);
-      expect(await page.run("source.readyState === EventSource.OPEN")).toBe(true);
-    },
-  );
+    // No member responds to the new edge, which keeps retrying and reports that in events.
+    await cluster.members[0]?.stop();
+    await start();
+    const errors = (): Promise<number> => page.run("errors.length");
+    await expect.poll(errors, { timeout: 60_000 }).toBeGreaterThan(1);
+    expect(await page.run("errors.every(({ status }) => status === 503)")).toBe(true);
+    await cluster.members[0]?.start();
+    await expect.poll(() => store.put("chat/3", "after it").then(() => true)).toBe(true);
+    const all = ["before", "while nobody served", "after it"];
+    await expect.poll(seen, { timeout: 60_000 }).toEqual(all);
+    expect(await page.run("source.readyState === EventSource.OPEN")).toBe(true);
+  });
 });

@@ -78,21 +78,17 @@ describeWithTools(["chromium"], "the outbox in Chromium", () => {
     }
   });
 
-  test(
-    "what was written offline survives the page, and is sent by the next one",
-    { tags: "safety" },
-    async () => {
-      const page = await openPage("crash", { offline: true });
-      await page.run(`outbox.put("crash/a", "written offline", { ifRevision: 0 })`);
-      expect(await page.run(`outbox.flush().catch((error) => error.status)`)).toBe("unavailable");
-      await page.close();
-      expect(await valueOf("crash/a")).toBeUndefined();
-      const next = await openPage("crash");
-      await flush(next);
-      expect(await valueOf("crash/a")).toBe("written offline");
-      await next.close();
-    },
-  );
+  test("what was written offline survives the page, and is sent by the next one", async () => {
+    const page = await openPage("crash", { offline: true });
+    await page.run(`outbox.put("crash/a", "written offline", { ifRevision: 0 })`);
+    expect(await page.run(`outbox.flush().catch((error) => error.status)`)).toBe("unavailable");
+    await page.close();
+    expect(await valueOf("crash/a")).toBeUndefined();
+    const next = await openPage("crash");
+    await flush(next);
+    expect(await valueOf("crash/a")).toBe("written offline");
+    await next.close();
+  });
 
   test("a page that is online again sends at once, and shows what was refused", async () => {
     const page = await openPage("back", { offline: true });

@@ -114,20 +114,16 @@ test("a session read sees what the same Worker has written", async () => {
   expect(new Set(levels)).toEqual(new Set([false]));
 });
 
-test(
-  "an invalid selector, key, value or option is refused, and nothing is lost",
-  { tags: "safety" },
-  async () => {
-    const { told, ...rest } = (await ask("/mistakes")) as { told: string[] };
-    expect(told).toHaveLength(25);
-    for (const text of told) {
-      expect(text).toMatch(
-        / must be .*, not |unknown option|this deletes everything|is empty or undefined/,
-      );
-    }
-    expect(rest).toEqual({ left: [["m/\uFEFF", 5, "\uFEFFtext"]], deleted: 1 });
-  },
-);
+test("an invalid selector, key, value or option is refused, and nothing is lost", async () => {
+  const { told, ...rest } = (await ask("/mistakes")) as { told: string[] };
+  expect(told).toHaveLength(25);
+  for (const text of told) {
+    expect(text).toMatch(
+      / must be .*, not |unknown option|this deletes everything|is empty or undefined/,
+    );
+  }
+  expect(rest).toEqual({ left: [["m/\uFEFF", 5, "\uFEFFtext"]], deleted: 1 });
+});
 
 test("a binding whose props list permissions has only those", async () => {
   const refused: unknown = expect.stringContaining("permission denied");
@@ -180,6 +176,6 @@ test("leaving a waiting loop closes its watch while the request continues", asyn
   await over;
 });
 
-test("a watch with a slow consumer loses nothing", { tags: "safety" }, async () => {
+test("a watch with a slow consumer loses nothing", async () => {
   expect(await ask("/watch-many")).toEqual({ same: true, count: 40 });
 });

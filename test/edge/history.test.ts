@@ -2,8 +2,6 @@
  * Histories recorded through the edge are linearizable while leaders are killed and responses to
  * the edge are dropped. The negative controls show that the checker catches retries without
  * idempotency keys, and stale reads.
- *
- * @module-tag safety
  */
 import { afterEach, describe, expect, test } from "vitest";
 import { Prng } from "../../shared/base/prng.ts";

@@ -79,17 +79,13 @@ describe("the lease hub in workerd", () => {
     expect(messages).toBeLessThan(Math.max(renewals / 5, gatheringsSince(began)));
   });
 
-  test(
-    "a lease that the members don't know is reported lost, in a batch with a live one",
-    { tags: "safety" },
-    async () => {
-      const [lost, alive] = [await cluster.grant(), await cluster.grant()];
-      services.expire(BigInt(lost));
-      // The first renewal after a pause leaves alone.
-      const answers = await Promise.all([alive, lost, alive].map((id) => keep(url, id)));
-      expect(answers.map(({ status }) => status)).toEqual([200, 404, 200]);
-    },
-  );
+  test("a lease that the members don't know is reported lost, in a batch with a live one", async () => {
+    const [lost, alive] = [await cluster.grant(), await cluster.grant()];
+    services.expire(BigInt(lost));
+    // The first renewal after a pause leaves alone.
+    const answers = await Promise.all([alive, lost, alive].map((id) => keep(url, id)));
+    expect(answers.map(({ status }) => status)).toEqual([200, 404, 200]);
+  });
 
   test("no success is reported when the members refuse, and the next renewal works", async () => {
     const id = await cluster.grant();
@@ -196,55 +192,47 @@ async function withHarness(
   }
 }
 
-test(
-  "under repeated evictions no false success is reported and no lease is reported lost",
-  { tags: "safety" },
-  () =>
-    withHarness(async ({ cluster, url, evict }) => {
-      const ids = await Promise.all(Array.from({ length: 20 }, () => cluster.grant()));
-      const storm = { over: false };
-      const confirmed = new Map<string, number>();
-      const statuses = new Set<number>();
-      const client = async (id: string): Promise<void> => {
-        while (!storm.over) {
-          const { status } = await keep(url, id);
-          statuses.add(status);
-          if (status === 200) confirmed.set(id, (confirmed.get(id) ?? 0) + 1);
-        }
-      };
-      const clients = ids.map((id) => client(id));
-      for (const each of clients) each.catch(() => undefined);
-      const told = (): number => [...confirmed.values()].reduce((sum, count) => sum + count, 0);
-      let evictions = 0;
-      // Between two incarnations there is nothing to evict. The call fails, and is retried.
-      for (let attempt = 0; attempt < 40 && evictions < 3; attempt += 1) {
-        const before = told();
-        await expect.poll(told, { timeout: 30_000 }).toBeGreaterThan(before);
-        evictions += await evict().then(
-          () => 1,
-          () => 0,
-        );
+test("under repeated evictions no false success is reported and no lease is reported lost", () =>
+  withHarness(async ({ cluster, url, evict }) => {
+    const ids = await Promise.all(Array.from({ length: 20 }, () => cluster.grant()));
+    const storm = { over: false };
+    const confirmed = new Map<string, number>();
+    const statuses = new Set<number>();
+    const client = async (id: string): Promise<void> => {
+      while (!storm.over) {
+        const { status } = await keep(url, id);
+        statuses.add(status);
+        if (status === 200) confirmed.set(id, (confirmed.get(id) ?? 0) + 1);
       }
-      expect(evictions).toBeGreaterThan(1);
-      storm.over = true;
-      await Promise.all(clients);
-      // An interrupted caller is served by the members without the hub, or gets a retryable error.
-      expect([...statuses].filter((status) => status !== 200 && status !== 503)).toEqual([]);
-      const renewed = cluster.services.keepAliveBatches.reduce((sum, size) => sum + size, 0);
-      expect(renewed).toBeGreaterThanOrEqual(told());
-      for (const id of ids) expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
-    }),
-);
+    };
+    const clients = ids.map((id) => client(id));
+    for (const each of clients) each.catch(() => undefined);
+    const told = (): number => [...confirmed.values()].reduce((sum, count) => sum + count, 0);
+    let evictions = 0;
+    // Between two incarnations there is nothing to evict. The call fails, and is retried.
+    for (let attempt = 0; attempt < 40 && evictions < 3; attempt += 1) {
+      const before = told();
+      await expect.poll(told, { timeout: 30_000 }).toBeGreaterThan(before);
+      evictions += await evict().then(
+        () => 1,
+        () => 0,
+      );
+    }
+    expect(evictions).toBeGreaterThan(1);
+    storm.over = true;
+    await Promise.all(clients);
+    // An interrupted caller is served by the members without the hub, or gets a retryable error.
+    expect([...statuses].filter((status) => status !== 200 && status !== 503)).toEqual([]);
+    const renewed = cluster.services.keepAliveBatches.reduce((sum, size) => sum + size, 0);
+    expect(renewed).toBeGreaterThanOrEqual(told());
+    for (const id of ids) expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
+  }));
 
-test(
-  "an evicted hub gives no wrong response, and its successor continues",
-  { tags: "safety" },
-  () =>
-    withHarness(async ({ cluster, url, evict }) => {
-      const id = await cluster.grant();
-      expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
-      await evict();
-      expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
-      expect(cluster.services.keepAliveBatches).toEqual([1, 1]);
-    }),
-);
+test("an evicted hub gives no wrong response, and its successor continues", () =>
+  withHarness(async ({ cluster, url, evict }) => {
+    const id = await cluster.grant();
+    expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
+    await evict();
+    expect(await keep(url, id)).toMatchObject({ status: 200, ttl: 30 });
+    expect(cluster.services.keepAliveBatches).toEqual([1, 1]);
+  }));

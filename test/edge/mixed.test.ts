@@ -2,8 +2,6 @@
  * A cluster of Node processes with one member in a Durable Object in local workerd. The member
  * joins as a learner and is promoted, its vote and its log count, and it is removed and rejoins
  * with a new id. The tests depend on their order.
- *
- * @module-tag safety
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Maintenance } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";

@@ -62,23 +62,19 @@ export function retrySuite(start: StartEdge, peersOf: () => readonly string[]): 
     });
   });
 
-  test(
-    "deletes and grants whose response is lost return their original result",
-    { tags: "safety" },
-    async () => {
-      const { edge, loss } = await startLossy(false);
-      await jsonOf(await edge.fetch("/kv/gone", { method: "PUT", body: "x" }));
-      loss.answers = 1;
-      const removed = await jsonOf(await edge.fetch("/kv/gone", { method: "DELETE" }));
-      expect(removed).toMatchObject({ deleted: 1 });
-      loss.answers = 1;
-      const lease = { method: "POST", body: '{"ttl":30}' };
-      const { id } = await jsonOf<{ id: string }>(await edge.fetch("/lease", lease), 201);
-      loss.answers = 2;
-      await jsonOf(await edge.fetch(`/lease/${id}`, { method: "DELETE" }));
-      expect(loss.writes).toBeGreaterThanOrEqual(1 + 2 + 2 + 3);
-    },
-  );
+  test("deletes and grants whose response is lost return their original result", async () => {
+    const { edge, loss } = await startLossy(false);
+    await jsonOf(await edge.fetch("/kv/gone", { method: "PUT", body: "x" }));
+    loss.answers = 1;
+    const removed = await jsonOf(await edge.fetch("/kv/gone", { method: "DELETE" }));
+    expect(removed).toMatchObject({ deleted: 1 });
+    loss.answers = 1;
+    const lease = { method: "POST", body: '{"ttl":30}' };
+    const { id } = await jsonOf<{ id: string }>(await edge.fetch("/lease", lease), 201);
+    loss.answers = 2;
+    await jsonOf(await edge.fetch(`/lease/${id}`, { method: "DELETE" }));
+    expect(loss.writes).toBeGreaterThanOrEqual(1 + 2 + 2 + 3);
+  });
 
   test("an increment with an Idempotency-Key counts once at two edges that lose responses", async () => {
     const init = { method: "POST", headers: { "idempotency-key": "lost" } };

@@ -65,40 +65,36 @@ async function startEdge(variables: Record<string, string> = {}): Promise<Edge &
   return { ...edge, url: edge.url ?? "" };
 }
 
-test(
-  "2000 readers that stop reading: memory stays bounded, others are served, nothing is lost",
-  { tags: "safety" },
-  async () => {
-    const task: SlowReadersTask = {
-      peer,
-      slow: 2000,
-      healthy: 10,
-      writes: 24,
-      valueBytes: 20 * 1024,
-    };
-    const child = await Child.start({
-      command: process.execPath,
-      args: ["--expose-gc", "--no-warnings", join(import.meta.dirname, "slow-readers-child.ts")],
-      env: { SLOW_READERS: JSON.stringify(task) },
-      readyText: " end",
-      readyMilliseconds: 200_000,
-    });
-    const report = JSON.parse(/report (.*) end/.exec(child.log)?.[1] ?? "") as SlowReadersReport;
-    await child.ended();
-    const { grownMib, heldMib, waiting, written } = report;
-    const sentMib = (task.slow * task.writes * task.valueBytes) / MIB;
-    console.log(
-      `2000 slow readers of ${Math.round(sentMib)} MiB: the edge grew by ${grownMib} MiB, ` +
-        `held ${heldMib} MiB for ${waiting} of them`,
-    );
-    expect(heldMib * MIB).toBeLessThanOrEqual(LIMITS.edgeReadersBytesMax);
-    expect(waiting).toBeLessThan(task.slow);
-    expect(grownMib).toBeLessThan(sentMib / 4);
-    expect(written.length).toBe(task.writes);
-    for (const seen of report.healthy) expect(seen).toEqual(written);
-    expect(report.resumed).toEqual([written, written, written]);
-  },
-);
+test("2000 readers that stop reading: memory stays bounded, others are served, nothing is lost", async () => {
+  const task: SlowReadersTask = {
+    peer,
+    slow: 2000,
+    healthy: 10,
+    writes: 24,
+    valueBytes: 20 * 1024,
+  };
+  const child = await Child.start({
+    command: process.execPath,
+    args: ["--expose-gc", "--no-warnings", join(import.meta.dirname, "slow-readers-child.ts")],
+    env: { SLOW_READERS: JSON.stringify(task) },
+    readyText: " end",
+    readyMilliseconds: 200_000,
+  });
+  const report = JSON.parse(/report (.*) end/.exec(child.log)?.[1] ?? "") as SlowReadersReport;
+  await child.ended();
+  const { grownMib, heldMib, waiting, written } = report;
+  const sentMib = (task.slow * task.writes * task.valueBytes) / MIB;
+  console.log(
+    `2000 slow readers of ${Math.round(sentMib)} MiB: the edge grew by ${grownMib} MiB, ` +
+      `held ${heldMib} MiB for ${waiting} of them`,
+  );
+  expect(heldMib * MIB).toBeLessThanOrEqual(LIMITS.edgeReadersBytesMax);
+  expect(waiting).toBeLessThan(task.slow);
+  expect(grownMib).toBeLessThan(sentMib / 4);
+  expect(written.length).toBe(task.writes);
+  for (const seen of report.healthy) expect(seen).toEqual(written);
+  expect(report.resumed).toEqual([written, written, written]);
+});
 
 test("a stalled reader of events gets an error with the position to resume from", async () => {
   const app = createApp();

@@ -83,16 +83,12 @@ test("a session of an earlier request is renewed by the one that uses it", async
   expect(await ask("/hold-shared?ms=7000")).toEqual(KEPT);
 });
 
-test(
-  "a session that was not renewed is found to be lost on its next use",
-  { tags: "safety" },
-  async () => {
-    await ask("/open");
-    expect(await ask("/shared")).toEqual({ lost: false });
-    await new Promise((resolve) => setTimeout(resolve, 6000));
-    expect(await ask("/shared")).toEqual({ lost: true });
-  },
-);
+test("a session that was not renewed is found to be lost on its next use", async () => {
+  await ask("/open");
+  expect(await ask("/shared")).toEqual({ lost: false });
+  await new Promise((resolve) => setTimeout(resolve, 6000));
+  expect(await ask("/shared")).toEqual({ lost: true });
+});
 
 test("closing a client notifies the holder of its lock", async () => {
   expect(await ask("/close")).toEqual({ aborted: true });

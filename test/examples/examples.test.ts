@@ -169,23 +169,19 @@ test("leader election: when the working process is killed another takes over", a
   }
 });
 
-test(
-  "discovery: calls are spread, a crashed server is passed over, then forgotten",
-  { tags: "safety" },
-  async () => {
-    const servers = await Promise.all(["a", "b", "c"].map((name) => startGreeter(store, name)));
-    const services = new Services(store, "greeter");
-    await services.ready;
-    const answers = new Set<string>();
-    for (let n = 0; n < 6; n += 1) answers.add(await greet(services));
-    expect([...answers].sort()).toEqual(["hello from a", "hello from b", "hello from c"]);
-    servers[0]?.crash();
-    for (let n = 0; n < 6; n += 1) expect(await greet(services)).not.toBe("hello from a");
-    await Promise.all(servers.map((server) => server.stop()));
-    await expect.poll(() => services.current).toEqual([]);
-    services.close();
-  },
-);
+test("discovery: calls are spread, a crashed server is passed over, then forgotten", async () => {
+  const servers = await Promise.all(["a", "b", "c"].map((name) => startGreeter(store, name)));
+  const services = new Services(store, "greeter");
+  await services.ready;
+  const answers = new Set<string>();
+  for (let n = 0; n < 6; n += 1) answers.add(await greet(services));
+  expect([...answers].sort()).toEqual(["hello from a", "hello from b", "hello from c"]);
+  servers[0]?.crash();
+  for (let n = 0; n < 6; n += 1) expect(await greet(services)).not.toBe("hello from a");
+  await Promise.all(servers.map((server) => server.stop()));
+  await expect.poll(() => services.current).toEqual([]);
+  services.close();
+});
 
 /** As in production, where no edge is without one. */
 const QUORATE_SECRET = "0123456789abcdef0123456789abcdef";

@@ -133,7 +133,7 @@ export function etcd3Suite(start: () => Promise<Cluster>): void {
     expect(await client.get("lease/a")).toBeNull();
   });
 
-  test("a lost lease is reported to its owner", { tags: "safety" }, async () => {
+  test("a lost lease is reported to its owner", async () => {
     const client = connect();
     const lease = client.lease(5);
     const id = await lease.grant();
@@ -168,24 +168,20 @@ export function etcd3Suite(start: () => Promise<Cluster>): void {
     await second.resign();
   });
 
-  test(
-    "a client and its watcher continue after the member restarts",
-    { tags: "safety" },
-    async () => {
-      const [member] = cluster().members;
-      if (member === undefined) throw new Error("no member");
-      const client = connect([`http://${member.address}`]);
-      const watcher = await client.watch().key("again").create();
-      await member.stop();
-      await member.start();
-      const event = nextEvent<{ value: Buffer }>(eventsOf(watcher), "put");
-      // Calls fail at once during gRPC's reconnect backoff.
-      await expect.poll(() => client.put("again").value("1").exec()).toBeDefined();
-      expect((await event).value.toString()).toBe("1");
-      expect(await client.get("again").string()).toBe("1");
-      await watcher.cancel();
-    },
-  );
+  test("a client and its watcher continue after the member restarts", async () => {
+    const [member] = cluster().members;
+    if (member === undefined) throw new Error("no member");
+    const client = connect([`http://${member.address}`]);
+    const watcher = await client.watch().key("again").create();
+    await member.stop();
+    await member.start();
+    const event = nextEvent<{ value: Buffer }>(eventsOf(watcher), "put");
+    // Calls fail at once during gRPC's reconnect backoff.
+    await expect.poll(() => client.put("again").value("1").exec()).toBeDefined();
+    expect((await event).value.toString()).toBe("1");
+    expect(await client.get("again").string()).toBe("1");
+    await watcher.cancel();
+  });
 
   test("refusals arrive as the client's own errors", async () => {
     const client = connect();

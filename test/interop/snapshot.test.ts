@@ -1,8 +1,6 @@
 /**
  * Tests backups: snapshots saved by `etcdctl` and `quorate snapshot` are restored to new clusters.
  * An imported snapshot must give the same responses as the etcd that it was taken from.
- *
- * @module-tag safety
  */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";

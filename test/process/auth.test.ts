@@ -65,26 +65,22 @@ async function put(address: string, by: CallOptions): Promise<unknown> {
   return written.finally(() => channel.close());
 }
 
-test(
-  "a signed token is valid on every member and survives restarts, a simple one doesn't",
-  { tags: "safety" },
-  async () => {
-    const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    const key = join(folder, "token.key");
-    writeFileSync(key, privateKey.export({ type: "pkcs8", format: "pem" }));
-    const signed = [`--auth-token=jwt,sign-method=ES256,priv-key=${key},ttl=10m`];
-    const { members } = await start({ members: 3, flags: signed });
-    const [first, second] = members as [(typeof members)[0], (typeof members)[0]];
-    await addUsers(first.address);
-    const root = await signIn(first.address);
-    for (const { address } of members) await put(address, root);
-    await second.stop();
-    await second.start();
-    await put(second.address, root);
-    const forged = { metadata: { token: `${root.metadata?.["token"]}x` } };
-    await expect(put(first.address, forged)).rejects.toThrow("invalid auth token");
-  },
-);
+test("a signed token is valid on every member and survives restarts, a simple one doesn't", async () => {
+  const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  const key = join(folder, "token.key");
+  writeFileSync(key, privateKey.export({ type: "pkcs8", format: "pem" }));
+  const signed = [`--auth-token=jwt,sign-method=ES256,priv-key=${key},ttl=10m`];
+  const { members } = await start({ members: 3, flags: signed });
+  const [first, second] = members as [(typeof members)[0], (typeof members)[0]];
+  await addUsers(first.address);
+  const root = await signIn(first.address);
+  for (const { address } of members) await put(address, root);
+  await second.stop();
+  await second.start();
+  await put(second.address, root);
+  const forged = { metadata: { token: `${root.metadata?.["token"]}x` } };
+  await expect(put(first.address, forged)).rejects.toThrow("invalid auth token");
+});
 
 test("simple tokens expire", async () => {
   const { members } = await start({ flags: ["--auth-token-ttl=2", "--bcrypt-cost=4"] });
@@ -109,7 +105,7 @@ test("simple tokens expire", async () => {
     .toContain("invalid auth token");
 });
 
-test("a restart of their member invalidates simple tokens", { tags: "safety" }, async () => {
+test("a restart of their member invalidates simple tokens", async () => {
   const { members } = await start({ flags: ["--bcrypt-cost=4"] });
   const [member] = members as [(typeof members)[0]];
   await addUsers(member.address);

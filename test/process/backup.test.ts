@@ -1,7 +1,5 @@
 /**
  * Continuous backup with real members and commands: to a directory, and to SeaweedFS over S3.
- *
- * @module-tag safety
  */
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { rmSync, writeFileSync } from "node:fs";

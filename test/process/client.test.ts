@@ -1,8 +1,6 @@
 /**
  * Tests the TypeScript client against three real members while the leader is killed. Calls fail
  * over, no acknowledged write is lost or duplicated, watches miss nothing, and leases stay alive.
- *
- * @module-tag safety
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { RpcError, compare, connect, get, put } from "../../shared/sdk/client/index.ts";

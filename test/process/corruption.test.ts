@@ -2,8 +2,6 @@
  * Tests the corruption checks on real members, by modifying a stopped member's database. With the
  * initial check it refuses to start. Without it, the leader detects the mismatch and raises
  * CORRUPT.
- *
- * @module-tag safety
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { NodeFiles } from "../../node-runner/files/node-files.ts";

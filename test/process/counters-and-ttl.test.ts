@@ -121,7 +121,7 @@ describe("on a member with a secret", () => {
     expect((await run("export leased")).out).toMatch(/"ttl":(600|5\d\d)}/);
   });
 
-  test("a user's durable TTLs continue after a restart", { tags: "safety" }, async () => {
+  test("a user's durable TTLs continue after a restart", async () => {
     for (const line of ["user add root:word", "user grant-role root root", "auth enable"]) {
       expect(await run(line)).toMatchObject({ code: 0 });
     }

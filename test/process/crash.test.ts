@@ -1,8 +1,6 @@
 /**
  * Tests kill -9 on real processes under load: no acknowledged write is lost, and clients fail over.
  * Each writer puts its own keys once and records which puts were acknowledged.
- *
- * @module-tag safety
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { startQuorate, type Cluster, type Member } from "../support/processes/cluster.ts";

@@ -185,7 +185,7 @@ test("a command that finds no member explains how to start one", async () => {
   );
 });
 
-test("lock warns when its lease is lost while its program runs", { tags: "safety" }, async () => {
+test("lock warns when its lease is lost while its program runs", async () => {
   const args = [MAIN, "lock", "warned", "--ttl=15", endpoints(), "sleep", "60"];
   const holder = await Child.start({ command: process.execPath, args });
   try {

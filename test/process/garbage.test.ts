@@ -1,8 +1,6 @@
 /**
  * Sends garbage and corrupted protocols to the client and peer ports of a real process. The
  * connections close, and the process keeps serving without logging an error.
- *
- * @module-tag safety
  */
 import { once } from "node:events";
 import { connect } from "node:net";

@@ -109,20 +109,16 @@ test("a file of --log-outputs has every line, and why a start failed", async () 
   }
 });
 
-test(
-  "a member without a terminal survives SIGHUP, and the loss of its log's reader",
-  { tags: "safety" },
-  async () => {
-    // With this flag, every call is logged.
-    const { members } = await start({ flags: ["--warning-unary-request-duration=1ns"] });
-    const member = members[0] as Member;
-    member.child.kill("SIGHUP");
-    member.child.stopReading();
-    for (const key of ["a", "b", "c"]) await put(member, key);
-    await member.child.stop();
-    expect(member.child.exitCode).toBe(0);
-  },
-);
+test("a member without a terminal survives SIGHUP, and the loss of its log's reader", async () => {
+  // With this flag, every call is logged.
+  const { members } = await start({ flags: ["--warning-unary-request-duration=1ns"] });
+  const member = members[0] as Member;
+  member.child.kill("SIGHUP");
+  member.child.stopReading();
+  for (const key of ["a", "b", "c"]) await put(member, key);
+  await member.child.stop();
+  expect(member.child.exitCode).toBe(0);
+});
 
 test("open watches and connections don't hold up a stop", async () => {
   const { members } = await start({});
@@ -253,7 +249,7 @@ test("a single member resumes after a pause", async () => {
   expect(count).toBe(2n);
 });
 
-test("the hash of the whole state is the same after a restart", { tags: "safety" }, async () => {
+test("the hash of the whole state is the same after a restart", async () => {
   const { members } = await start({});
   const member = members[0] as Member;
   await put(member, "before");
@@ -330,20 +326,16 @@ describe.skipIf(oldNode === undefined)("the executable under an older Node", () 
     expect(errorLines(member.child.log)).toEqual([]);
   });
 
-  test(
-    "the member exits when the executable is killed, and restarts on its data",
-    { tags: "safety" },
-    async () => {
-      const member = (await start({ program })).members[0] as Member;
-      await put(member, "k");
-      const pid = peerPid(member);
-      await member.kill();
-      await expect.poll(() => isRunning(pid)).toBe(false);
-      await member.start();
-      const { count } = await withClient(member, (client) => client.range({ key: utf8("k") }));
-      expect(count).toBe(1n);
-    },
-  );
+  test("the member exits when the executable is killed, and restarts on its data", async () => {
+    const member = (await start({ program })).members[0] as Member;
+    await put(member, "k");
+    const pid = peerPid(member);
+    await member.kill();
+    await expect.poll(() => isRunning(pid)).toBe(false);
+    await member.start();
+    const { count } = await withClient(member, (client) => client.range({ key: utf8("k") }));
+    expect(count).toBe(1n);
+  });
 
   test("a wrong flag ends with 1, --version with 0", async () => {
     for (const [argument, code, text] of [

@@ -1,8 +1,6 @@
 /**
  * Tests `quorate make-mirror` from etcd and from Quorate. It copies and follows, and resumes after
  * an outage of the source, its own restart, or a compaction.
- *
- * @module-tag safety
  */
 import { afterEach, expect, test } from "vitest";
 import { textOf, utf8 } from "../../shared/base/bytes.ts";

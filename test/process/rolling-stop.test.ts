@@ -1,8 +1,6 @@
 /**
  * Tests graceful shutdown under load. In-flight calls complete and new ones go to other members, so
  * clients don't notice a rolling restart.
- *
- * @module-tag safety
  */
 import { afterEach, expect, test } from "vitest";
 import { errorText } from "../../shared/api/errors.ts";

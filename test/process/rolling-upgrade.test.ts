@@ -2,8 +2,6 @@
  * Tests a rolling upgrade of three members under load. No acknowledged write is lost. The cluster
  * version is raised only after the last member, and then a downgrade is refused. What the cluster
  * version holds back is in `unit/peer/version.test.ts`.
- *
- * @module-tag safety
  */
 import { expect, test } from "vitest";
 import { runCommand } from "../../node-runner/cli/commands/commands.ts";

@@ -65,38 +65,34 @@ function clusterArgs(): string[] {
   return [`--port=${ports.client}`, `--edge-port=${ports.edge}`, `--data-dir=${dataDir}`];
 }
 
-test(
-  "three members and the edge start, and a key written through the edge survives a restart",
-  { tags: "safety" },
-  async () => {
-    const first = await start(clusterArgs(), "quorate is ready");
-    const url = `http://127.0.0.1:${ports.edge}/kv?key=greeting`;
-    try {
-      for (const text of ["Try:", "curl", "etcdctl", "npm test", "peer3"])
-        expect(first.log).toContain(text);
-      const put = await fetch(url, { method: "PUT", body: "hello" });
-      expect(put.status).toBe(200);
-      expect(await (await fetch(url)).text()).toBe("hello");
-      for (const port of [ports.edge, ports.client]) {
-        const headers = { accept: "text/html" };
-        const page = await fetch(`http://127.0.0.1:${port}/console`, { headers });
-        expect(await page.text()).toContain("<title>Quorate</title>");
-      }
-    } finally {
-      first.kill("SIGINT");
+test("three members and the edge start, and a key written through the edge survives a restart", async () => {
+  const first = await start(clusterArgs(), "quorate is ready");
+  const url = `http://127.0.0.1:${ports.edge}/kv?key=greeting`;
+  try {
+    for (const text of ["Try:", "curl", "etcdctl", "npm test", "peer3"])
+      expect(first.log).toContain(text);
+    const put = await fetch(url, { method: "PUT", body: "hello" });
+    expect(put.status).toBe(200);
+    expect(await (await fetch(url)).text()).toBe("hello");
+    for (const port of [ports.edge, ports.client]) {
+      const headers = { accept: "text/html" };
+      const page = await fetch(`http://127.0.0.1:${port}/console`, { headers });
+      expect(await page.text()).toContain("<title>Quorate</title>");
     }
-    await first.ended();
-    expect(first.exitCode).toBe(0);
+  } finally {
+    first.kill("SIGINT");
+  }
+  await first.ended();
+  expect(first.exitCode).toBe(0);
 
-    const second = await start(clusterArgs(), "quorate is ready");
-    try {
-      expect(await (await fetch(url)).text()).toBe("hello");
-    } finally {
-      second.kill("SIGTERM");
-      await second.ended();
-    }
-  },
-);
+  const second = await start(clusterArgs(), "quorate is ready");
+  try {
+    expect(await (await fetch(url)).text()).toBe("hello");
+  } finally {
+    second.kill("SIGTERM");
+    await second.ended();
+  }
+});
 
 test("a serverless store of three voters keeps them and its data without --members", async () => {
   const args = ["--serverless", `--edge-port=${ports.edge}`, `--data-dir=${dataDir}`];
@@ -116,28 +112,24 @@ test("a serverless store of three voters keeps them and its data without --membe
   }
 });
 
-test(
-  "a killed member's restart command is printed; all exit when the parent is killed",
-  { tags: "safety" },
-  async () => {
-    const child = await start(clusterArgs(), "quorate is ready");
-    try {
-      const log = readFileSync(join(dataDir, "log", "peer3.log"), "utf8");
-      process.kill(Number(/"pid":(\d+)/.exec(log)?.[1]), "SIGKILL");
-      await expect.poll(() => child.log).toContain("peer3 ended (SIGKILL)");
-      expect(child.log).toContain(`npx quorate --name=peer3 --data-dir=${join(dataDir, "peer3")}`);
-    } finally {
-      child.kill("SIGKILL");
-      await child.ended();
-    }
-    await expectAllEnded();
+test("a killed member's restart command is printed; all exit when the parent is killed", async () => {
+  const child = await start(clusterArgs(), "quorate is ready");
+  try {
+    const log = readFileSync(join(dataDir, "log", "peer3.log"), "utf8");
+    process.kill(Number(/"pid":(\d+)/.exec(log)?.[1]), "SIGKILL");
+    await expect.poll(() => child.log).toContain("peer3 ended (SIGKILL)");
+    expect(child.log).toContain(`npx quorate --name=peer3 --data-dir=${join(dataDir, "peer3")}`);
+  } finally {
+    child.kill("SIGKILL");
+    await child.ended();
+  }
+  await expectAllEnded();
 
-    const other = await start(["--members=1", ...clusterArgs()]);
-    await other.ended();
-    expect(other.exitCode).toBe(1);
-    expect(other.log).toContain(`holds a cluster of --members 3 --port ${ports.client}`);
-  },
-);
+  const other = await start(["--members=1", ...clusterArgs()]);
+  await other.ended();
+  expect(other.exitCode).toBe(1);
+  expect(other.log).toContain(`holds a cluster of --members 3 --port ${ports.client}`);
+});
 
 test("Ctrl-C during the start stops the processes that have started", async () => {
   const child = await start(clusterArgs(), "quorate: starting");

@@ -1,8 +1,6 @@
 /**
  * Tests a member's storage on a full disk. The fault is reported once, and nothing is reported
  * durable after it.
- *
- * @module-tag safety
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";

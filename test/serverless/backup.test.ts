@@ -1,7 +1,5 @@
 /**
  * Serverless stores back up through an R2 binding in local workerd, and are restored through its S3 endpoint.
- *
- * @module-tag safety
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";

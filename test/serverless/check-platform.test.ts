@@ -87,31 +87,27 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
     );
   });
 
-  test(
-    "an evicted store passes, and one that stays in memory or misses its alarm fails",
-    { tags: "safety" },
-    async () => {
-      const [edge, late] = await Promise.all([
-        deploy({}),
-        deploy({ rules: { alarmDelayMilliseconds: 600_000 } }),
-      ]);
-      const evict = (store: string) =>
-        edge.runtime.unsafeEvictDurableObject(WORKER_NAME, "PeerObject", {
-          name: `~${store}~1/0`,
-          webSockets: "hibernate",
-        });
-      const keepAwake = (store: string) => late.fetch(`/stores/${store}/version`, { headers });
-      const [evicted, missed] = await Promise.all([
-        whileIdle(edge, check(edge, "--idle=5s eviction backup"), evict),
-        whileIdle(late, check(late, "--idle=2s alarm"), keepAwake),
-      ]);
-      expect(evicted.out).toMatch(/\nok +eviction .* 0 times\nok +alarm .*\nskipped +backup /);
-      expect(missed.out).toMatch(
-        /\nFAILED +eviction +the store stayed .*\nFAILED +alarm .* had not seen/,
-      );
-      expect([evicted.code, missed.code]).toEqual([0, 1]);
-    },
-  );
+  test("an evicted store passes, and one that stays in memory or misses its alarm fails", async () => {
+    const [edge, late] = await Promise.all([
+      deploy({}),
+      deploy({ rules: { alarmDelayMilliseconds: 600_000 } }),
+    ]);
+    const evict = (store: string) =>
+      edge.runtime.unsafeEvictDurableObject(WORKER_NAME, "PeerObject", {
+        name: `~${store}~1/0`,
+        webSockets: "hibernate",
+      });
+    const keepAwake = (store: string) => late.fetch(`/stores/${store}/version`, { headers });
+    const [evicted, missed] = await Promise.all([
+      whileIdle(edge, check(edge, "--idle=5s eviction backup"), evict),
+      whileIdle(late, check(late, "--idle=2s alarm"), keepAwake),
+    ]);
+    expect(evicted.out).toMatch(/\nok +eviction .* 0 times\nok +alarm .*\nskipped +backup /);
+    expect(missed.out).toMatch(
+      /\nFAILED +eviction +the store stayed .*\nFAILED +alarm .* had not seen/,
+    );
+    expect([evicted.code, missed.code]).toEqual([0, 1]);
+  });
 
   test("a clock that stands still, too little memory and too few nested calls fail their lines", async () => {
     const edge = await deploy({ without: WITHOUT_CLOCK_RELEASE });

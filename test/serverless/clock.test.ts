@@ -1,8 +1,6 @@
 /**
  * A lock, a lease and TTLs during long work, on the strict platform's clamped clock. The work runs in
  * many small steps, so that it takes long without many keys.
- *
- * @module-tag safety
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";

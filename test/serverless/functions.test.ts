@@ -156,7 +156,7 @@ describe.each([1, 3])("a serverless store of %i voters", (voters) => {
 
   if (voters === 1) functionsSuite(() => edge);
 
-  test("a call takes one trip, whatever the contention", { tags: "safety" }, async () => {
+  test("a call takes one trip, whatever the contention", async () => {
     await edge.platform.clear();
     await contend(edge, "contended-");
     const { attempts, bill } = await edge.platform.report();
@@ -385,7 +385,7 @@ describe("an edge in front of a Node member", () => {
 
   functionsSuite(() => edge);
 
-  test("calls that contend lose no update", { tags: "safety" }, async () => {
+  test("calls that contend lose no update", async () => {
     await contend(edge, "node-");
     await expectBalanced(clientOf(edge), "node-");
   });

@@ -26,7 +26,7 @@ async function storedKeys(edge: FaultyEdge): Promise<number> {
 // This voter stores no log, so only the record of the unfinished entry tells it what was committed.
 test(
   "the only voter completes a delete that it was aborted in, once and at one revision",
-  { tags: "safety", timeout: 120_000 },
+  { timeout: 120_000 },
   async () => {
     const variables = { ...FAST, ...PATIENT, QUORATE_VOTERS: "1", QUORATE_MAX_TXN_OPS: "500" };
     const edge = await startEvictable({ peers: "durable", dataDir, variables });

@@ -36,7 +36,7 @@ test("each voter can be asked by name or id, and an unknown one is refused", asy
   );
 });
 
-test("right after a restart, status and metrics show a leader", { tags: "safety" }, async () => {
+test("right after a restart, status and metrics show a leader", async () => {
   await store.deploy();
   await expect.poll(() => metric("etcd_server_has_leader", "quorate/1")).toBe(1);
   expect(await metric("etcd_debugging_mvcc_keys_total", "quorate/1")).toBe(1);
@@ -110,33 +110,29 @@ test("a tenant's token opens its own keys, and nothing that is an operator's", a
   await problemOf(await store.post("/quorate/restore/participant"), 404);
 });
 
-test(
-  "a user's token survives a restart, and a new password revokes it for good",
-  { tags: "safety" },
-  async () => {
-    const auth = async (path: string, body: object, token?: string) =>
-      answered(() =>
-        store.post(
-          `/v3/auth/${path}`,
-          body,
-          token === undefined ? {} : { "grpc-metadata-token": token },
-        ),
-      );
-    await jsonOf(await auth("user/add", { name: "root", password: "first" }));
-    await jsonOf(await auth("user/grant", { user: "root", role: "root" }));
-    await jsonOf(await auth("enable", {}));
-    const { token } = await jsonOf<{ token: string }>(
-      await auth("authenticate", { name: "root", password: "first" }),
+test("a user's token survives a restart, and a new password revokes it for good", async () => {
+  const auth = async (path: string, body: object, token?: string) =>
+    answered(() =>
+      store.post(
+        `/v3/auth/${path}`,
+        body,
+        token === undefined ? {} : { "grpc-metadata-token": token },
+      ),
     );
-    await store.deploy();
-    for (const number of [0, 1, 2]) {
-      expect(
-        await jsonOf(await auth(`user/list?member=quorate/${number}`, {}, token)),
-      ).toMatchObject({ users: ["root"] });
-    }
-    await jsonOf(await auth("user/changepw", { name: "root", password: "second" }, token));
-    await store.deploy();
-    for (const number of [0, 1, 2])
-      await jsonOf(await auth(`user/list?member=quorate/${number}`, {}, token), 401);
-  },
-);
+  await jsonOf(await auth("user/add", { name: "root", password: "first" }));
+  await jsonOf(await auth("user/grant", { user: "root", role: "root" }));
+  await jsonOf(await auth("enable", {}));
+  const { token } = await jsonOf<{ token: string }>(
+    await auth("authenticate", { name: "root", password: "first" }),
+  );
+  await store.deploy();
+  for (const number of [0, 1, 2]) {
+    expect(await jsonOf(await auth(`user/list?member=quorate/${number}`, {}, token))).toMatchObject(
+      { users: ["root"] },
+    );
+  }
+  await jsonOf(await auth("user/changepw", { name: "root", password: "second" }, token));
+  await store.deploy();
+  for (const number of [0, 1, 2])
+    await jsonOf(await auth(`user/list?member=quorate/${number}`, {}, token), 401);
+});

@@ -1,8 +1,6 @@
 /**
  * Snapshots move between Node members, etcd and serverless stores in local workerd. The referee is the
  * cluster that a snapshot came from: the copy must show the same history, leases and users.
- *
- * @module-tag safety
  */
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -89,7 +89,7 @@ describe("a serverless cluster", () => {
     }
   });
 
-  test("after a restart of the Worker everything is there", { tags: "safety" }, async () => {
+  test("after a restart of the Worker everything is there", async () => {
     const put = await edge.fetch("/kv/lasting", { method: "PUT", body: "still here" });
     const { revision } = await jsonOf<{ revision: number }>(put);
     await edge.stop();

@@ -53,56 +53,46 @@ describe.each([1, 3])("a store of %i voters", (voters) => {
     return { seen, close: () => watch.close() };
   }
 
-  test(
-    "watches miss nothing over evictions, and keep their sockets",
-    { tags: "safety" },
-    async () => {
-      const socket = await watched("w/");
-      const stream = await edge.fetch("/watch?prefix=w/");
-      const { starts } = await meter();
-      for (const key of ["w/1", "w/2", "w/3"]) {
-        await evictAll();
-        await jsonOf(await edge.fetch(`/kv/${key}`, { method: "PUT", body: "x" }));
-      }
-      await expect.poll(() => socket.seen).toEqual(["put w/1", "put w/2", "put w/3"]);
-      expect((await meter()).starts).toBeGreaterThanOrEqual(starts + 3);
-      let text = "";
-      for await (const chunk of stream.body?.pipeThrough(new TextDecoderStream()) ?? []) {
-        text += chunk;
-        if (text.includes("w/3")) break;
-      }
-      expect(text.match(/w\/\d/g)).toEqual(["w/1", "w/2", "w/3"]);
-      socket.close();
-    },
-  );
-
-  test(
-    "the alarm expires a key and an abandoned lease, although evictions keep coming",
-    { tags: "safety" },
-    async () => {
-      const { seen, close } = await watched("e/");
-      const sent = Date.now();
-      await store.put("e/ttl", "x", { ttl: 18 });
-      const id = await grant(20);
-      await jsonOf(await edge.fetch(`/kv/e/leased?lease=${id}`, { method: "PUT", body: "x" }));
-      const granted = Date.now();
-      // A deadline within ten seconds keeps the store awake.
-      while (Date.now() < sent + 5000) {
-        await evictAll();
-        expect([await statusOf("e/ttl"), await statusOf("e/leased")]).toEqual([200, 200]);
-      }
-      const left = await store.secondsLeft("e/leased");
-      expect(left).toBeLessThanOrEqual(17 + (granted - sent) / 1000);
-      expect(await store.secondsLeft("e/ttl")).toBeLessThanOrEqual(15 + (granted - sent) / 1000);
+  test("watches miss nothing over evictions, and keep their sockets", async () => {
+    const socket = await watched("w/");
+    const stream = await edge.fetch("/watch?prefix=w/");
+    const { starts } = await meter();
+    for (const key of ["w/1", "w/2", "w/3"]) {
       await evictAll();
-      await expect.poll(() => seen.length, { timeout: 40_000, interval: 20 }).toBeGreaterThan(2);
-      expect(Date.now() - sent).toBeGreaterThanOrEqual(18_000);
-      await expect
-        .poll(() => seen.slice(2).toSorted())
-        .toEqual(["delete e/leased", "delete e/ttl"]);
-      close();
-    },
-  );
+      await jsonOf(await edge.fetch(`/kv/${key}`, { method: "PUT", body: "x" }));
+    }
+    await expect.poll(() => socket.seen).toEqual(["put w/1", "put w/2", "put w/3"]);
+    expect((await meter()).starts).toBeGreaterThanOrEqual(starts + 3);
+    let text = "";
+    for await (const chunk of stream.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+      text += chunk;
+      if (text.includes("w/3")) break;
+    }
+    expect(text.match(/w\/\d/g)).toEqual(["w/1", "w/2", "w/3"]);
+    socket.close();
+  });
+
+  test("the alarm expires a key and an abandoned lease, although evictions keep coming", async () => {
+    const { seen, close } = await watched("e/");
+    const sent = Date.now();
+    await store.put("e/ttl", "x", { ttl: 18 });
+    const id = await grant(20);
+    await jsonOf(await edge.fetch(`/kv/e/leased?lease=${id}`, { method: "PUT", body: "x" }));
+    const granted = Date.now();
+    // A deadline within ten seconds keeps the store awake.
+    while (Date.now() < sent + 5000) {
+      await evictAll();
+      expect([await statusOf("e/ttl"), await statusOf("e/leased")]).toEqual([200, 200]);
+    }
+    const left = await store.secondsLeft("e/leased");
+    expect(left).toBeLessThanOrEqual(17 + (granted - sent) / 1000);
+    expect(await store.secondsLeft("e/ttl")).toBeLessThanOrEqual(15 + (granted - sent) / 1000);
+    await evictAll();
+    await expect.poll(() => seen.length, { timeout: 40_000, interval: 20 }).toBeGreaterThan(2);
+    expect(Date.now() - sent).toBeGreaterThanOrEqual(18_000);
+    await expect.poll(() => seen.slice(2).toSorted()).toEqual(["delete e/leased", "delete e/ttl"]);
+    close();
+  });
 
   // Three voters with a watcher check on each other every five minutes, which may fall into the test.
   if (voters > 1) return;

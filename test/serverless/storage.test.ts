@@ -1,7 +1,5 @@
 /**
  * The storage of a serverless store in local workerd: a small quota, and compaction by age.
- *
- * @module-tag safety
  */
 import { afterEach, expect, test } from "vitest";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";

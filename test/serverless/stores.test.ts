@@ -540,35 +540,31 @@ describe("deletion", () => {
     expect(text).toContain("was deleted");
   });
 
-  test(
-    "a deletion and a creation that crash halfway are completed without a further request",
-    { tags: "safety" },
-    async () => {
-      await create("half", { voters: 3 });
-      await client("half").put("a", "1");
-      await Promise.all([fault("down", "~half~1/1"), fault("down", "~born~1/2")]);
-      expect(await status("DELETE /stores/half")).toBe(202);
-      const born = await jsonOf<StoreInfo>(await send("PUT /stores/born", { voters: 3 }), 202);
-      expect(born).toMatchObject({
-        state: "creating",
-        waiting: expect.stringMatching(/^born\/2: /),
-      });
-      expect(await status("GET /stores/half/kv/a")).toBe(404);
-      expect(await status("PUT /stores/half")).toBe(503);
-      await Promise.all([fault("restart", "~half"), fault("restart", "~born")]);
-      await Promise.all([fault("up", "~half~1/1"), fault("up", "~born~1/2")]);
+  test("a deletion and a creation that crash halfway are completed without a further request", async () => {
+    await create("half", { voters: 3 });
+    await client("half").put("a", "1");
+    await Promise.all([fault("down", "~half~1/1"), fault("down", "~born~1/2")]);
+    expect(await status("DELETE /stores/half")).toBe(202);
+    const born = await jsonOf<StoreInfo>(await send("PUT /stores/born", { voters: 3 }), 202);
+    expect(born).toMatchObject({
+      state: "creating",
+      waiting: expect.stringMatching(/^born\/2: /),
+    });
+    expect(await status("GET /stores/half/kv/a")).toBe(404);
+    expect(await status("PUT /stores/half")).toBe(503);
+    await Promise.all([fault("restart", "~half"), fault("restart", "~born")]);
+    await Promise.all([fault("up", "~half~1/1"), fault("up", "~born~1/2")]);
 
-      await expect.poll(() => fault("stored", "~half~1/1")).toEqual(NOTHING);
-      await expect.poll(() => names("prefix=half&usage=false")).toEqual([]);
-      await expect
-        .poll(async () => (await list("prefix=born&usage=false")).stores[0]?.state)
-        .toBe("ready");
-      for (const name of ["~half", "~born"]) {
-        await expect.poll(() => fault("stored", name)).toMatchObject({ hasAlarm: false });
-      }
-      await client("born").put("a", "1");
-    },
-  );
+    await expect.poll(() => fault("stored", "~half~1/1")).toEqual(NOTHING);
+    await expect.poll(() => names("prefix=half&usage=false")).toEqual([]);
+    await expect
+      .poll(async () => (await list("prefix=born&usage=false")).stores[0]?.state)
+      .toBe("ready");
+    for (const name of ["~half", "~born"]) {
+      await expect.poll(() => fault("stored", name)).toMatchObject({ hasAlarm: false });
+    }
+    await client("born").put("a", "1");
+  });
 });
 
 describe("forks", () => {
@@ -608,32 +604,28 @@ describe("forks", () => {
     expect(await status("PUT /stores/preview2", again)).toBe(404);
   });
 
-  test(
-    "a large fork takes several invocations, and survives a crash of any object",
-    { tags: "safety" },
-    async () => {
-      const source = client("large");
-      for (let at = 0; at < 10; at += 1) await source.put(`k/${at}`, `${at}`.repeat(1024 * 1024));
-      const dump = async (store: Store<string>) =>
-        (await store.list({ prefix: "" })).entries.map(({ key, modRevision, bytes }) => [
-          key,
-          modRevision,
-          crc32(bytes),
-        ]);
-      const expected = await dump(source);
-      // Each restart comes when the fork's voter receives its third request, which is an upload.
-      const victims = { f0: "~nobody", f1: "~f1", f2: "~f2~1/0", f3: "~large~1/0" };
-      await Promise.all(
-        Object.entries(victims).map(async ([name, victim]) => {
-          await fault("trip", `~${name}~1/0`, { at: 3, victim });
-          await status(`PUT /stores/${name}`, { from: { store: "large" } });
-          await untilReady(name);
-          expect(await dump(client(name))).toEqual(expected);
-        }),
-      );
-      expect(await fault("alarms", "~f0")).toBeGreaterThan(0);
-    },
-  );
+  test("a large fork takes several invocations, and survives a crash of any object", async () => {
+    const source = client("large");
+    for (let at = 0; at < 10; at += 1) await source.put(`k/${at}`, `${at}`.repeat(1024 * 1024));
+    const dump = async (store: Store<string>) =>
+      (await store.list({ prefix: "" })).entries.map(({ key, modRevision, bytes }) => [
+        key,
+        modRevision,
+        crc32(bytes),
+      ]);
+    const expected = await dump(source);
+    // Each restart comes when the fork's voter receives its third request, which is an upload.
+    const victims = { f0: "~nobody", f1: "~f1", f2: "~f2~1/0", f3: "~large~1/0" };
+    await Promise.all(
+      Object.entries(victims).map(async ([name, victim]) => {
+        await fault("trip", `~${name}~1/0`, { at: 3, victim });
+        await status(`PUT /stores/${name}`, { from: { store: "large" } });
+        await untilReady(name);
+        expect(await dump(client(name))).toEqual(expected);
+      }),
+    );
+    expect(await fault("alarms", "~f0")).toBeGreaterThan(0);
+  });
 
   test("the default store can be forked, and a fork that fails leaves nothing", async () => {
     const source = client(undefined);
@@ -661,43 +653,38 @@ describe("forks", () => {
   });
 });
 
-test(
-  "the command line chooses, forks, restores, lists and deletes stores",
-  { tags: "safety" },
-  async () => {
-    const run = async (line: string, target = `--edge=${edge.url}`): Promise<string> => {
-      let text = "";
-      const take = (piece: string | Uint8Array): void =>
-        void (text += Buffer.from(piece).toString());
-      const flags = [target, `--token=${SECRET}`, "--command-timeout=60s"];
-      const code = await runCommand([...line.split(" "), ...flags], { out: take, err: take });
-      return code === 0 ? text : `failed: ${text}`;
-    };
-    expect(await run("stores create c.1 --quota-bytes=9000000 --tenant=cy")).toBe(
-      "store c.1 is ready\n",
-    );
-    for (const text of ["old", "new"]) await run(`put a ${text} --store=c.1`);
-    expect(await run("stores create c.2 --from=c.1 --rev=2")).toContain("forked at revision 2");
-    const file = join(dataDir, "c.snapshot");
-    await run(`snapshot save ${file} --store=c.2`);
-    expect(await run(`snapshot restore ${file} --store=c.3`)).toMatch(/^Restored/m);
-    expect(await run("get a --store=c.3")).toBe("a\nold\n");
-    expect(await run("doctor --store=c.3")).not.toMatch(/failed|PROBLEM/);
-    const reports = ["member list", "voters list", "endpoint status", "doctor", "voters replace x"];
-    for (const line of reports) expect(await run(`${line} --store=c.3`)).not.toContain("~");
-    expect(await run("member list --store=c.3")).toContain(", c.3/0, durable://c.3/0");
-    expect(await run("voters replace c.3/0 --store=c.3")).toContain("removed c.3/0");
-    await fault("down", "~c.3~1/3");
-    const failure = await (await send("GET /stores/c.3/voters")).text();
-    await fault("up", "~c.3~1/3");
-    expect(failure).toContain("(c.3/3: down by the test)");
-    expect(failure).toContain("voters replace c.3/3 --store=c.3");
-    expect(await run("stores delete c.2")).toBe("store c.2 is deleted\n");
-    expect(await run("stores list c.")).toMatch(/^c\.1, ready, \d.*Z, 1, "cy"\nc\.3, ready, .*\n$/);
-    expect(await run("get a --store=c.2")).toMatch(/^failed: .*was deleted/s);
-    expect(await run("get a --store=")).toMatch(/^failed: .*not a store name/s);
-    expect(await run("get a --store=c.1", `--endpoints=${edge.url}`)).toContain(
-      "--store is for an edge",
-    );
-  },
-);
+test("the command line chooses, forks, restores, lists and deletes stores", async () => {
+  const run = async (line: string, target = `--edge=${edge.url}`): Promise<string> => {
+    let text = "";
+    const take = (piece: string | Uint8Array): void => void (text += Buffer.from(piece).toString());
+    const flags = [target, `--token=${SECRET}`, "--command-timeout=60s"];
+    const code = await runCommand([...line.split(" "), ...flags], { out: take, err: take });
+    return code === 0 ? text : `failed: ${text}`;
+  };
+  expect(await run("stores create c.1 --quota-bytes=9000000 --tenant=cy")).toBe(
+    "store c.1 is ready\n",
+  );
+  for (const text of ["old", "new"]) await run(`put a ${text} --store=c.1`);
+  expect(await run("stores create c.2 --from=c.1 --rev=2")).toContain("forked at revision 2");
+  const file = join(dataDir, "c.snapshot");
+  await run(`snapshot save ${file} --store=c.2`);
+  expect(await run(`snapshot restore ${file} --store=c.3`)).toMatch(/^Restored/m);
+  expect(await run("get a --store=c.3")).toBe("a\nold\n");
+  expect(await run("doctor --store=c.3")).not.toMatch(/failed|PROBLEM/);
+  const reports = ["member list", "voters list", "endpoint status", "doctor", "voters replace x"];
+  for (const line of reports) expect(await run(`${line} --store=c.3`)).not.toContain("~");
+  expect(await run("member list --store=c.3")).toContain(", c.3/0, durable://c.3/0");
+  expect(await run("voters replace c.3/0 --store=c.3")).toContain("removed c.3/0");
+  await fault("down", "~c.3~1/3");
+  const failure = await (await send("GET /stores/c.3/voters")).text();
+  await fault("up", "~c.3~1/3");
+  expect(failure).toContain("(c.3/3: down by the test)");
+  expect(failure).toContain("voters replace c.3/3 --store=c.3");
+  expect(await run("stores delete c.2")).toBe("store c.2 is deleted\n");
+  expect(await run("stores list c.")).toMatch(/^c\.1, ready, \d.*Z, 1, "cy"\nc\.3, ready, .*\n$/);
+  expect(await run("get a --store=c.2")).toMatch(/^failed: .*was deleted/s);
+  expect(await run("get a --store=")).toMatch(/^failed: .*not a store name/s);
+  expect(await run("get a --store=c.1", `--endpoints=${edge.url}`)).toContain(
+    "--store is for an edge",
+  );
+});

@@ -158,19 +158,15 @@ describe("a store created with the defaults", { timeout: 180_000 }, () => {
     expect([voters.length, notes]).toEqual([1, [expect.stringContaining("quorate voters set 3")]]);
   });
 
-  test(
-    "grows to three voters while it serves and its objects crash",
-    { tags: "safety" },
-    async () => {
-      await fault("crash/11");
-      await underWrites("grow", () => change({ count: 3, regions: ["weur", "eeur"] }));
-      await fault("crash/0");
-      await expect.poll(report, POLL).toMatchObject({
-        problems: [],
-        voters: [{ name: "quorate/0" }, { region: "weur" }, { region: "eeur" }],
-      });
-    },
-  );
+  test("grows to three voters while it serves and its objects crash", async () => {
+    await fault("crash/11");
+    await underWrites("grow", () => change({ count: 3, regions: ["weur", "eeur"] }));
+    await fault("crash/0");
+    await expect.poll(report, POLL).toMatchObject({
+      problems: [],
+      voters: [{ name: "quorate/0" }, { region: "weur" }, { region: "eeur" }],
+    });
+  });
 
   test("is found by a new edge although voter 0 is down", async () => {
     await deploy();
@@ -182,22 +178,18 @@ describe("a store created with the defaults", { timeout: 180_000 }, () => {
     await fault("up/quorate/0");
   });
 
-  test(
-    "is not created again when voter 0 loses its storage, and reports the loss",
-    { tags: "safety" },
-    async () => {
-      await fault("wipe/quorate/0");
-      await deploy();
-      expect(await get("first")).toBe("first");
-      expect(await jsonOf(await answered(() => edge.fetch("/healthz")))).toMatchObject({
-        healthy: true,
-        voters: { up: 2, total: 3 },
-        problems: expect.arrayContaining([expect.stringContaining("voters replace quorate/0")]),
-      });
-    },
-  );
+  test("is not created again when voter 0 loses its storage, and reports the loss", async () => {
+    await fault("wipe/quorate/0");
+    await deploy();
+    expect(await get("first")).toBe("first");
+    expect(await jsonOf(await answered(() => edge.fetch("/healthz")))).toMatchObject({
+      healthy: true,
+      voters: { up: 2, total: 3 },
+      problems: expect.arrayContaining([expect.stringContaining("voters replace quorate/0")]),
+    });
+  });
 
-  test("shows the lost voter in the commands", { tags: "safety" }, async () => {
+  test("shows the lost voter in the commands", async () => {
     const advice = expect.stringContaining('run "quorate voters replace quorate/0"');
     const [voters, members, doctor] = await Promise.all(
       ["voters list", "member list", "doctor"].map(quorate),
@@ -214,7 +206,7 @@ describe("a store created with the defaults", { timeout: 180_000 }, () => {
     expect(doctor).toMatchObject({ code: 1, stdout: advice });
   });
 
-  test("replaces the lost voter, and a watch misses nothing", { tags: "safety" }, async () => {
+  test("replaces the lost voter, and a watch misses nothing", async () => {
     await withClient(edge, async (store) => {
       const watch = store.watch("watched");
       await watch.ready;
@@ -237,18 +229,14 @@ describe("a store created with the defaults", { timeout: 180_000 }, () => {
     await expect.poll(() => fault("tables/quorate/3"), POLL).toEqual([]);
   });
 
-  test(
-    "moves its only voter to another region while its objects crash",
-    { tags: "safety" },
-    async () => {
-      await fault("crash/13");
-      await underWrites("move", () => change({ replace: ["quorate/5"], regions: ["oc"] }));
-      await fault("crash/0");
-      await deploy();
-      expect(await get("first")).toBe("first");
-      expect((await report()).voters).toMatchObject([{ name: "quorate/6", region: "oc" }]);
-    },
-  );
+  test("moves its only voter to another region while its objects crash", async () => {
+    await fault("crash/13");
+    await underWrites("move", () => change({ replace: ["quorate/5"], regions: ["oc"] }));
+    await fault("crash/0");
+    await deploy();
+    expect(await get("first")).toBe("first");
+    expect((await report()).voters).toMatchObject([{ name: "quorate/6", region: "oc" }]);
+  });
 
   test("doesn't look empty under a jurisdiction that it was not created in", async () => {
     await deploy({ QUORATE_JURISDICTION: "eu" });
@@ -294,7 +282,7 @@ describe("a store created with three voters in a jurisdiction", { timeout: 180_0
     await expect.poll(() => fault("tables/next/0@eu"), POLL).toEqual([]);
   });
 
-  test("says what to do when a majority is lost", { tags: "safety" }, async () => {
+  test("says what to do when a majority is lost", async () => {
     await fault("wipe/next/1@eu");
     await fault("wipe/next/2@eu");
     expect((await problemOf(await request({}), 409)).title).toContain("restore a snapshot");
@@ -311,26 +299,22 @@ describe("a store created with three voters in a jurisdiction", { timeout: 180_0
   });
 });
 
-test(
-  "a shrink to one voter survives a restart of the other",
-  { tags: "safety", timeout: 180_000 },
-  async () => {
-    await deploy({ QUORATE_CLUSTER: "shrinking", QUORATE_VOTERS: "2" });
-    await jsonOf(await answered(() => put("kept")));
-    await expect.poll(states, POLL).toEqual(["shrinking/0 up", "shrinking/1 up"]);
-    const { voters } = await report();
-    const [leaving, staying] = ["leader", "follower"].map(
-      (wanted) => voters.find(({ role }) => role === wanted)?.name,
-    );
-    await fault(`resign/${leaving}`);
-    await fault(`restart/${leaving}`);
-    expect(await fault(`tables/${leaving}`)).toContain("backend");
-    await fault("up/");
-    await expect
-      .poll(() => fault(`tables/${leaving}`).catch(() => ["backend"]), POLL)
-      .not.toContain("backend");
-    await change({ count: 1 });
-    await jsonOf(await answered(() => put("later")));
-    expect([await states(), await get("kept")]).toEqual([[`${staying} up`], "kept"]);
-  },
-);
+test("a shrink to one voter survives a restart of the other", { timeout: 180_000 }, async () => {
+  await deploy({ QUORATE_CLUSTER: "shrinking", QUORATE_VOTERS: "2" });
+  await jsonOf(await answered(() => put("kept")));
+  await expect.poll(states, POLL).toEqual(["shrinking/0 up", "shrinking/1 up"]);
+  const { voters } = await report();
+  const [leaving, staying] = ["leader", "follower"].map(
+    (wanted) => voters.find(({ role }) => role === wanted)?.name,
+  );
+  await fault(`resign/${leaving}`);
+  await fault(`restart/${leaving}`);
+  expect(await fault(`tables/${leaving}`)).toContain("backend");
+  await fault("up/");
+  await expect
+    .poll(() => fault(`tables/${leaving}`).catch(() => ["backend"]), POLL)
+    .not.toContain("backend");
+  await change({ count: 1 });
+  await jsonOf(await answered(() => put("later")));
+  expect([await states(), await get("kept")]).toEqual([[`${staying} up`], "kept"]);
+});

@@ -84,7 +84,7 @@ export const maintenance: ApiSuite = (test) => {
     expect([answer.compactRevision, answer.hashRevision]).toEqual([before, revision]);
   });
 
-  test("defragment: has no header, and nothing is lost", { tags: "safety" }, async (c) => {
+  test("defragment: has no header, and nothing is lost", async (c) => {
     await c.put("a", "1");
     for (const member of c.target.members) {
       const answer = await member.unary(Maintenance.method.defragment, {});

@@ -94,7 +94,7 @@ export const members: ApiSuite = (test, options) => {
     expect(status.dbSizeQuota).toBe(BigInt(LIMITS.quotaBytes));
   });
 
-  test("status: a linearizable read writes nothing to the log", { tags: "safety" }, async (c) => {
+  test("status: a linearizable read writes nothing to the log", async (c) => {
     await c.put("a", "1");
     const grown = async (): Promise<bigint> => {
       const before = (await c.client.status()).raftIndex;
@@ -218,38 +218,34 @@ export const clusterWide: ApiSuite = (test, options) => {
     await expect.poll(views).toEqual([1, 1, 1, options.members]);
   });
 
-  test(
-    "cluster: concurrent increments through every member lose nothing",
-    { tags: "safety" },
-    async (c) => {
-      const clients = c.target.members.map((channel) => new EtcdClient(channel));
-      const key = c.key("counter");
-      await c.put("counter", "");
-      const increment = async (client: EtcdClient): Promise<void> => {
-        for (;;) {
-          const kv = first((await client.range({ key })).kvs);
-          const value = Uint8Array.of(...kv.value, 1);
-          const done = await client.txn({
-            compare: [
-              {
-                key,
-                target: CompareTarget.MOD,
-                targetUnion: { case: "modRevision", value: kv.modRevision },
-              },
-            ],
-            success: [{ request: { case: "requestPut", value: { key, value } } }],
-          });
-          if (done.succeeded) return;
-        }
-      };
-      await Promise.all(
-        clients.map(async (client) => {
-          for (let times = 0; times < 10; times += 1) await increment(client);
-        }),
-      );
-      const kv = first((await c.range("counter")).kvs);
-      expect(kv.version).toBe(BigInt(1 + 10 * options.members));
-      expect(kv.value.length).toBe(10 * options.members);
-    },
-  );
+  test("cluster: concurrent increments through every member lose nothing", async (c) => {
+    const clients = c.target.members.map((channel) => new EtcdClient(channel));
+    const key = c.key("counter");
+    await c.put("counter", "");
+    const increment = async (client: EtcdClient): Promise<void> => {
+      for (;;) {
+        const kv = first((await client.range({ key })).kvs);
+        const value = Uint8Array.of(...kv.value, 1);
+        const done = await client.txn({
+          compare: [
+            {
+              key,
+              target: CompareTarget.MOD,
+              targetUnion: { case: "modRevision", value: kv.modRevision },
+            },
+          ],
+          success: [{ request: { case: "requestPut", value: { key, value } } }],
+        });
+        if (done.succeeded) return;
+      }
+    };
+    await Promise.all(
+      clients.map(async (client) => {
+        for (let times = 0; times < 10; times += 1) await increment(client);
+      }),
+    );
+    const kv = first((await c.range("counter")).kvs);
+    expect(kv.version).toBe(BigInt(1 + 10 * options.members));
+    expect(kv.value.length).toBe(10 * options.members);
+  });
 };

@@ -336,19 +336,15 @@ export const txnEffects: ApiSuite = (test) => {
  */
 export const txnRefusedRange: ApiSuite = (test, options) => {
   const setting = options.members === 1 ? "" : " on every member";
-  test(
-    `txn: a future revision aborts the whole without effect${setting}`,
-    { tags: "safety" },
-    async (c) => {
-      const now = await c.revision();
-      const range = rangeOp(c.key("a"), { revision: now + 5n });
-      await expectRefused(c.client.txn({ success: [putOp(c.key("a")), range] }), "futureRev");
-      for (const channel of c.target.members) {
-        const response = await new EtcdClient(channel).range(c.everything);
-        expect([revisionOf(response), response.count]).toEqual([now, 0n]);
-      }
-    },
-  );
+  test(`txn: a future revision aborts the whole without effect${setting}`, async (c) => {
+    const now = await c.revision();
+    const range = rangeOp(c.key("a"), { revision: now + 5n });
+    await expectRefused(c.client.txn({ success: [putOp(c.key("a")), range] }), "futureRev");
+    for (const channel of c.target.members) {
+      const response = await new EtcdClient(channel).range(c.everything);
+      expect([revisionOf(response), response.count]).toEqual([now, 0n]);
+    }
+  });
 };
 
 export const txnRefusals: ApiSuite = (test) => {
@@ -444,7 +440,7 @@ export const txnRefusals: ApiSuite = (test) => {
     ],
   ];
   for (const [what, code, operation] of failing) {
-    test(`txn: ${what} aborts the whole without effect`, { tags: "safety" }, async (c) => {
+    test(`txn: ${what} aborts the whole without effect`, async (c) => {
       const before = await c.revision();
       const success = [putOp(c.key("a")), operation(c)];
       await expectRefused(c.client.txn({ success }), code);

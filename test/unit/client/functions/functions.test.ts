@@ -183,7 +183,7 @@ describe("bounds", () => {
   });
 });
 
-describe("copies of one call", { tags: "safety" }, () => {
+describe("copies of one call", () => {
   /** Returns a function that sends a copy to a member, as a client's retry does. */
   function copiesOf({ cluster }: Awaited<ReturnType<typeof start>>, name: string, args: unknown[]) {
     const identity = { client: Uint8Array.of(1), sequence: 1, floor: 0 };

@@ -1,7 +1,5 @@
 /**
  * A restore has exactly the moment that was asked or is refused, and a lag of 0 means that it can succeed.
- *
- * @module-tag safety
  */
 import { createHash } from "node:crypto";
 import { describe, expect, test } from "vitest";
