@@ -36,7 +36,7 @@ export interface CallGroup {
   readonly calls: Bytes;
   /** The number of the edge's RPCs that it stands for. */
   readonly origins: number;
-  /** How many of those came from new callers (`upstream/caller-count.ts`). By default all did. */
+  /** The new callers that those have reported (`upstream/caller-count.ts`). The default is one each. */
   readonly callers?: number | undefined;
   /** The width of the tree that they have entered (`relay-tree.ts`), or 0. */
   readonly width: number;

@@ -166,7 +166,7 @@ export class VoterRole extends Role {
   async #serveRoute(node: PeerNode, request: Request, route: string): Promise<Response> {
     const served = serveObjectRoute(node, request, route, this.#parts.room);
     if (httpKindOf(route) === undefined || wantsSocket(request)) return served;
-    const callers = request.headers.get(CALLERS_HEADER) === "0" ? 0 : 1;
+    const callers = Number(request.headers.get(CALLERS_HEADER) ?? 1);
     this.#tree.count({ origins: 1, callers, width: 0 });
     const response = await served;
     const { width } = this.#tree;
