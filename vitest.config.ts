@@ -35,7 +35,7 @@ function project(name: string) {
       include: [`test/${name}/**/*.test.ts`],
       environment: "node" as const,
       env,
-      tags: [...RETRY_TAGS, { name: "safety" }],
+      tags: [...RETRY_TAGS],
       setupFiles: [
         "test/support/fast-equality.ts",
         "test/support/no-cloud.ts",

@@ -52,7 +52,7 @@ export function proxySuite(label: string, start: StartEdge): void {
     describe("access with tokens", () => tokenSuite(start));
     describe("tenants", () => tenantSuite(startAsUser, peersOf));
     describe("limits", () => rateSuite(start));
-    describe("lost responses", { tags: "safety" }, () => retrySuite(startAsUser, peersOf));
+    describe("lost responses", () => retrySuite(startAsUser, peersOf));
     describe("a member stops", () => {
       test("a read through etcd's gateway goes to the next member", async () => {
         const near = await TcpProxy.start(cluster.addresses[0] as string);
@@ -70,30 +70,26 @@ export function proxySuite(label: string, start: StartEdge): void {
         await jsonOf(await read());
       });
 
-      test(
-        "reads and writes continue, whichever member it is, and no acknowledged write is lost",
-        { tags: "safety" },
-        async () => {
-          for (const [position, member] of cluster.members.entries()) {
-            await member.stop();
-            const init = { method: "PUT", body: `without ${member.name}` };
-            try {
-              await jsonOf(await answered(() => edge.fetch(`/kv/failover-${position}`, init)));
-              for (let read = 0; read <= position; read += 1) {
-                const got = await answered(() => edge.fetch(`/kv/failover-${read}`));
-                expect([got.status, await got.text()]).toEqual([
-                  200,
-                  `without ${cluster.members[read]?.name}`,
-                ]);
-              }
-            } catch (error) {
-              const logs = cluster.members.map(({ name, child }) => `${name}:\n${child.log}`);
-              throw new Error(logs.join("\n"), { cause: error });
+      test("reads and writes continue, whichever member it is, and no acknowledged write is lost", async () => {
+        for (const [position, member] of cluster.members.entries()) {
+          await member.stop();
+          const init = { method: "PUT", body: `without ${member.name}` };
+          try {
+            await jsonOf(await answered(() => edge.fetch(`/kv/failover-${position}`, init)));
+            for (let read = 0; read <= position; read += 1) {
+              const got = await answered(() => edge.fetch(`/kv/failover-${read}`));
+              expect([got.status, await got.text()]).toEqual([
+                200,
+                `without ${cluster.members[read]?.name}`,
+              ]);
             }
-            await member.start();
+          } catch (error) {
+            const logs = cluster.members.map(({ name, child }) => `${name}:\n${child.log}`);
+            throw new Error(logs.join("\n"), { cause: error });
           }
-        },
-      );
+          await member.start();
+        }
+      });
     });
   });
 }
