@@ -23,10 +23,7 @@ const MINUTE = 60_000;
 const REQUESTS_MILLISECONDS = 6 * MINUTE;
 /** Longer than the longest backoff of an alarm. */
 const SETTLE_MILLISECONDS = 70 * MINUTE;
-/**
- * An election timeout is 2500 ms. This time covers an election with one split vote. Voters that tick in step
- * may split their votes again, and then back off for longer, so each further election gets as much again.
- */
+/** An election timeout is 2500 ms. A tied election takes a few ticks. */
 const RESPONSE_MILLISECONDS_MAX = 2000;
 /**
  * How late a key may expire: the skew twice, the leader's scan, a commit, and either the window of
@@ -211,22 +208,14 @@ class SleepingStore {
   async #request<Answer>(run: (peer: Peer) => Promise<Answer>): Promise<Answer | undefined> {
     const { world } = this;
     const sent = world.now;
-    let elections = 0;
     try {
-      return await world.prng.pick(this.#platform.objects).request(async (peer) => {
-        const { term, role } = peer.raftStatus();
-        const decidedTerm = role === "candidate" ? term - 1 : term;
-        const answer = await run(peer);
-        elections = peer.raftStatus().term - decidedTerm;
-        return answer;
-      });
+      return await world.prng.pick(this.#platform.objects).request(run);
     } catch (error) {
       if (!this.#hasFaults) world.fail(`a request failed: ${String(error)}`);
       return undefined;
     } finally {
       const waited = world.now - sent;
-      const allowed = RESPONSE_MILLISECONDS_MAX * Math.max(1, elections - 1);
-      const isSlow = !this.#hasFaults && waited > allowed;
+      const isSlow = !this.#hasFaults && waited > RESPONSE_MILLISECONDS_MAX;
       if (isSlow) world.fail(`a request waited ${waited} ms`);
     }
   }
