@@ -22,6 +22,8 @@ import type { ClientPlatform } from "./platform.ts";
 const ELECTION_MILLISECONDS = 4000;
 /** A short lease is renewed early so that it outlasts an election, but not more often than this. */
 const EARLY_RENEWAL_MILLISECONDS_MIN = 1000;
+/** The least time before a renewal in flight gets a second one. It exceeds the time that gathers renewals. */
+const OVERLAP_MILLISECONDS_MIN = 250;
 
 /** Options of `Store.lease`. */
 export interface LeaseOptions extends CallOptions {
@@ -174,7 +176,7 @@ export class LeaseKeeper {
       } else if (lease.renewAt <= now + LIMITS.leaseRenewGatherMilliseconds) {
         due.push(lease);
         // The response may never arrive, or this request may finish first. Another renewal then follows.
-        lease.renewAt = now + remaining / 2;
+        lease.renewAt = now + Math.max(remaining / 2, OVERLAP_MILLISECONDS_MIN);
       }
       next = Math.min(next, lease.dueAt);
     }

@@ -51,6 +51,21 @@ test("a lease of a hundred days stays idle, although that exceeds the timer limi
   timers.mockRestore();
 });
 
+test("renewals that wait for a leader overlap, but don't pile up as the lease runs out", async () => {
+  const lease = await store.lease(5);
+  let renewals = 0;
+  services.fault = {
+    before: (method) => {
+      if (method === "status") return undefined;
+      renewals += 1;
+      return new Promise(() => undefined);
+    },
+  };
+  await pass(5000);
+  expect(lease.signal.aborted).toBe(true);
+  expect(renewals).toBe(5);
+});
+
 test("many leases are renewed in few messages", async () => {
   await Promise.all(Array.from({ length: 200 }, () => store.lease(30)));
   await pass(31_000);
