@@ -19,6 +19,7 @@ const BINDINGS = `## Bindings
 | \`LEASE_HUB\` | [lease hubs](../edge/leases.md) |
 | \`REPLICA\` | [replicas](../edge/replicas.md) |
 | \`MEMBER_NETWORK\` | carries the requests to Node members [in a private network](../edge/deploy.md) |
+| \`RATE_LIMITER\` | Cloudflare's rate limiter, which [limits each caller's requests](../operate/security.md) |
 | \`QUORATE_BACKUP\` | the R2 bucket of the [continuous backup](../operate/backup.md) |
 | \`QUORATE_BACKUP_EU\`, \`QUORATE_BACKUP_US\`, ... | the R2 bucket for [named stores in that jurisdiction](../operate/backup.md#jurisdictions), or a variable with the value \`off\` |
 `;
