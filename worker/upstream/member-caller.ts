@@ -80,9 +80,9 @@ export class MemberCaller extends PostCaller {
 
   /** Returns the core of a `Store`, over this client or over one of its links. */
   core(caller: Caller = this): ClientCore {
-    const { endpoints, platform } = this.options;
+    const { endpoints, lanes, platform } = this.options;
     const leases = new LeaseKeeper(caller, platform);
-    return { caller, endpoints, leases, session: new SessionMark(endpoints) };
+    return { caller, endpoints, leases, session: new SessionMark(endpoints), sharedLanes: lanes };
   }
 
   /** Makes one attempt at the current member. If that member has failed, the next call goes to another. */

@@ -15,7 +15,7 @@ import { LinkCaller } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { PostCaller } from "./post-caller.ts";
 import type { Credentials } from "./token.ts";
-import { WriteLanes } from "./write-lanes.ts";
+import { WriteLanes, type Lanes } from "./write-lanes.ts";
 
 export interface ClientCore {
   readonly caller: Caller;
@@ -26,6 +26,8 @@ export interface ClientCore {
   readonly dialer?:
     | Pick<CallerOptions, "endpoints" | "platform" | "role" | "token" | "fallback">
     | undefined;
+  /** The write lanes, if all of an isolate's clients of this store share them. They then identify the store. */
+  readonly sharedLanes?: Lanes;
   /** Absent if the client's credentials are fixed. */
   signIn?(credentials: Credentials | undefined): void;
   /** Called when the client is closed. */

@@ -26,6 +26,6 @@ export function kvNamespace(store: AnyStore, options: KvOptions = {}): KVNamespa
   const view = store.as(relayedBytes);
   const { core, prefix } = view.scope;
   // `openStore` makes a client for each request, and those of one store share their write lanes.
-  const owner = "lanes" in core ? (core.lanes as object) : core.caller;
+  const owner = core.sharedLanes ?? core.caller;
   return namespaceOver(new CachedStorage(new StoreStorage(view), owner, hexOf(prefix)), options);
 }
