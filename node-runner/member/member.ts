@@ -33,7 +33,7 @@ import { Origin } from "./discovery/origin.ts";
 import { createAuditLog } from "./logging/audit-log.ts";
 import { openLogOutputs } from "./logging/log-outputs.ts";
 import { clusterProgress } from "./http/progress.ts";
-import { inFlightTimeout } from "../network/drain.ts";
+import { inFlightTimeout, STOP_RESPONSE_SHARE } from "../network/drain.ts";
 import type { Logger } from "../system/logging/logger.ts";
 import { createSetHost } from "./member-set/node-set-host.ts";
 import type { SetKeeper } from "./member-set/set-keeper.ts";
@@ -345,7 +345,7 @@ interface MemberParts {
 }
 
 async function stopInOrder({ config, peer, transport, ...parts }: MemberParts): Promise<void> {
-  const lastMilliseconds = ((1 - LIMITS.stopResponseShare) * config.stopMilliseconds) / 3;
+  const lastMilliseconds = ((1 - STOP_RESPONSE_SHARE) * config.stopMilliseconds) / 3;
   const start = performance.now();
   const grace = { milliseconds: Infinity };
   // Close the listeners first, so that a client whose watch ends opens the next one elsewhere.

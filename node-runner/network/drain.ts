@@ -3,7 +3,18 @@
  * responses and disconnect.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import { LIMITS } from "../../shared/base/limits.ts";
+
+/**
+ * During a graceful shutdown, how long a client that has all its responses may take to
+ * disconnect. After half of it, the server refuses requests from clients that haven't noticed the
+ * shutdown.
+ */
+export const STOP_LINGER_MILLISECONDS = 300;
+/**
+ * The share of the shutdown timeout in which calls in flight may complete. The rest is for
+ * failing the others, and for closing member connections and storage.
+ */
+export const STOP_RESPONSE_SHARE = 0.8;
 
 const POLL_MILLISECONDS = 10;
 
@@ -21,7 +32,7 @@ export interface Drainable {
 
 /**
  * Resolves when all clients have disconnected, when no request has been in flight for
- * `LIMITS.stopLingerMilliseconds`, or when the grace period ends. The caller closes the remaining
+ * `STOP_LINGER_MILLISECONDS`, or when the grace period ends. The caller closes the remaining
  * connections.
  */
 export async function clientsLeft(listener: Drainable, grace: Grace): Promise<void> {
@@ -37,8 +48,7 @@ export async function clientsLeft(listener: Drainable, grace: Grace): Promise<vo
     now = performance.now();
     idlePolls = listener.isBusy() ? 0 : idlePolls + 1;
     const most = typeof grace === "number" ? grace : grace.milliseconds;
-    if (now - start >= most || idlePolls * POLL_MILLISECONDS >= LIMITS.stopLingerMilliseconds)
-      return;
+    if (now - start >= most || idlePolls * POLL_MILLISECONDS >= STOP_LINGER_MILLISECONDS) return;
   }
 }
 
@@ -56,7 +66,7 @@ export interface StopTimes {
  */
 export async function inFlightTimeout(times: StopTimes, canRespond: () => boolean): Promise<void> {
   const { stopMilliseconds, stopMillisecondsMax } = times;
-  const least = LIMITS.stopResponseShare * stopMilliseconds;
+  const least = STOP_RESPONSE_SHARE * stopMilliseconds;
   const most = stopMillisecondsMax - (stopMilliseconds - least);
   const start = performance.now();
   await pause(least, undefined, { ref: false });

@@ -1,5 +1,5 @@
 /**
- * The limits that several files share or that depend on each other, each with its reason. Where
+ * The limits that several parts share or that depend on each other, each with its reason. Where
  * etcd has the same limit, the value is etcd's default. Configuration may override those that
  * `PeerConfig` or a host's flags name; the rest are constants. The assertions at the end relate
  * them.
@@ -30,12 +30,6 @@ export const LIMITS = {
    * is too deep must still be decoded, so that it is refused for its operations, as in etcd.
    */
   messageDepthMax: 512,
-
-  /**
-   * The delay before a wrong password is refused: long for a guesser, short for somebody who
-   * mistyped.
-   */
-  passwordRefusalMilliseconds: 500,
 
   /** Raft's tick, and ticks between heartbeats and before an election (etcd: 100 ms, 1, 10). */
   tickMilliseconds: 100,
@@ -91,39 +85,6 @@ export const LIMITS = {
   compactLogEvery: 10_000,
 
   /**
-   * The size of a write-ahead log segment. Compaction removes whole segments, and a restart reads
-   * all that remain: 64 MiB (etcd: SegmentSizeBytes) cost it 0.6 s and as much memory.
-   */
-  walSegmentBytes: 16 * MIB,
-
-  /**
-   * An LMDB batch starts at the latest with this many rows or bytes (etcd: 10 000 rows).
-   * Keys that are spread over the tree dirty a page each, so a larger batch writes fewer pages per
-   * row, unless the tree is far larger than a batch. The log makes a write durable; a larger batch
-   * only means that a restart replays more of it.
-   */
-  backendBatchRowsMax: 96_000,
-  backendBatchBytesMax: 24 * MIB,
-  /**
-   * The largest batch that LMDB gets in one transaction. Queuing a row takes the main thread a
-   * microsecond, and LMDB up to a page of memory.
-   */
-  backendUncutRowsMax: 8000,
-  /**
-   * Rows and bytes waiting for LMDB, past which the backend applies backpressure. Half as many new
-   * ones may always wait beside the batch in progress. If LMDB can't keep up, its batches grow to
-   * this size, which lowers its cost per row.
-   */
-  backendPendingRowsMax: 240_000,
-  backendPendingBytesMax: 64 * MIB,
-
-  /**
-   * Bytes of batches that a defragmentation buffers for its copy, past which writes wait for the
-   * copy.
-   */
-  defragmentBytesMax: 256 * MIB,
-
-  /**
    * The keys and values in the response to one write (--max-write-response-bytes). Building and
    * sending it takes about three times as much memory.
    */
@@ -169,9 +130,6 @@ export const LIMITS = {
    */
   sharedLeaseKeysMax: 100,
 
-  /** A range that has read this many rows without finding a key tries to skip the deleted ones. */
-  deletedRowsMax: 32,
-
   /** Watches of one connection (--max-watches-per-connection). Kubernetes has a few hundred. */
   watchesPerConnectionMax: 100_000,
   /** The watches of a member that can't tell its memory. They take under half of a Durable Object's. */
@@ -201,8 +159,6 @@ export const LIMITS = {
 
   /** The longest deadline for a response that a caller of the edge may ask for. */
   edgeTimeoutMillisecondsMax: 60_000,
-  /** Consecutive hedges that a member may lose before other members are asked first. */
-  hedgeLossesMax: 3,
   /** The size of a bearer token, and the prefixes that it may name per permission. */
   jwtBytesMax: 8 * KIB,
   jwtPrefixesMax: 64,
@@ -217,26 +173,14 @@ export const LIMITS = {
    * message.
    */
   durableFrameBytesMax: 32 * MIB,
-  /** Keys in one JSON listing of the edge, by default. */
-  edgePageKeys: 1000,
   /** Undelivered bytes of one reader's watch at the edge: thousands of slow ones fit an isolate. */
   edgeWatchBytesMax: 64 * KIB,
-  /** Bytes that an isolate (128 MB) buffers for slow readers: in total, and per reader. */
-  edgeReadersBytesMax: 32 * MIB,
-  edgeReaderBytesMax: 16 * MIB,
   /**
    * How often a hub renews its idle leases, and how soon it retries if the members didn't confirm
    * all of them.
    */
   idleRoundMilliseconds: 60_000,
   idleRetryMilliseconds: 10_000,
-  /**
-   * Idle leases of one hub. After a deploy all come back within a ping's time, with two events each, and a Durable
-   * Object takes about 1000 a second.
-   */
-  idleLeasesMax: 20_000,
-  /** How long the edge skips a replica that did not respond in time. */
-  replicaRestMilliseconds: 1000,
 
   /**
    * The bytes of one chunk of a snapshot stream, and the chunks in flight that the receiver hasn't
@@ -260,11 +204,6 @@ export const LIMITS = {
    * stream's queue, about 4 KiB per second.
    */
   streamStallMilliseconds: 120_000,
-  /**
-   * Pinned LMDB views of distinct commits: for snapshots, and for ranges and hashes in progress,
-   * which may outlast many commits on a busy machine. Exceeding it stops the member.
-   */
-  backendViewsMax: 1024,
 
   /**
    * Bytes buffered for a connection to a member. Past it messages are dropped; Raft resends what
@@ -286,48 +225,6 @@ export const LIMITS = {
   peerPingMilliseconds: 1000,
   peerIdleMillisecondsMax: 5000,
 
-  /**
-   * The HTTP/2 server. Frames keep the protocol's default size, so that a large message never
-   * delays others for long. A stream's window lets a bulk writer reach a few MB/s at 100 ms of
-   * latency. A connection's window bounds what its paused streams may buffer together.
-   */
-  http2FrameBytesMax: 16 * KIB,
-  http2StreamWindowBytes: 256 * KIB,
-  http2ConnectionWindowBytes: 1 * MIB,
-  /** Streams open at once on one connection (etcd sets no bound; a Go client waits for a free one). */
-  http2StreamsMax: 10_000,
-  /**
-   * One header list, uncompressed and counted as in RFC 9113 10.5.1. It is what etcd accepts with
-   * TLS (Go: DefaultMaxHeaderBytes). gRPC clients send their own metadata, and respect the
-   * announced limit.
-   */
-  http2HeaderListBytesMax: 1 * MIB,
-  /**
-   * One header block as sent, and the CONTINUATION frames that it may be split into, allowing for
-   * some that aren't full.
-   */
-  http2HeaderBlockBytesMax: 1 * MIB,
-  http2ContinuationsMax: 80,
-  /**
-   * Reply bytes queued on one connection: past it further writes reset their stream, new streams
-   * are refused.
-   */
-  http2ConnectionQueueBytesMax: 64 * MIB,
-  /** Request bytes held for unfinished messages on one connection; past it a request is refused. */
-  http2ConnectionHeldBytesMax: 128 * MIB,
-  /** Time for the first bytes, the preface with its SETTINGS, and for the rest of a header block. */
-  http2HandshakeSeconds: 10,
-  /**
-   * During a graceful shutdown, how long a client that has all its responses may take to
-   * disconnect. After half of it, the server refuses requests from clients that haven't noticed the
-   * shutdown.
-   */
-  stopLingerMilliseconds: 300,
-  /**
-   * The share of the shutdown timeout in which calls in flight may complete. The rest is for
-   * failing the others, and for closing member connections and storage.
-   */
-  stopResponseShare: 0.8,
   /** Files, and connections to members, that a process may open besides those to clients (etcd: 150). */
   ownFilesMax: 150,
 } as const;
@@ -357,25 +254,4 @@ assert(
 assert(
   LIMITS.dedupBytesMax >= 1024 * LIMITS.dedupOutcomeBytesMax,
   "a thousand of the largest outcomes are remembered",
-);
-assert(
-  LIMITS.backendViewsMax >= 16 * (LIMITS.snapshotSavesMax + LIMITS.snapshotStreamsMax),
-  "snapshots leave most views to reads",
-);
-assert(
-  LIMITS.http2StreamWindowBytes >= 65_535 && LIMITS.http2ConnectionWindowBytes >= 65_535,
-  "windows only grow from HTTP/2's initial ones, so no client can exceed them before it has read the settings",
-);
-assert(
-  LIMITS.http2ContinuationsMax * LIMITS.http2FrameBytesMax > LIMITS.http2HeaderBlockBytesMax,
-  "the largest header block fits in the frames that it may have",
-);
-assert(
-  LIMITS.http2ConnectionHeldBytesMax >= 8 * (LIMITS.requestBytesMax + LIMITS.requestOverheadBytes),
-  "some of the largest requests fit on one connection at once",
-);
-assert(
-  LIMITS.backendPendingRowsMax >= 2 * LIMITS.backendBatchRowsMax &&
-    LIMITS.backendPendingBytesMax >= 2 * LIMITS.backendBatchBytesMax,
-  "a batch can gather while another one is being committed",
 );

@@ -8,10 +8,12 @@
  *     delete c, skip    a [x x x x x x x x x] b     reads c, and joins the spans
  */
 import { type Bytes, compareBytes } from "../base/bytes.ts";
-import { LIMITS } from "../base/limits.ts";
 import type { BackendReader, KeyIndex, Skip, Skipped } from "../backend/backend.ts";
 import { beforeRowsOf, escapeKey, isDeletedBy, mainOfKeyRow, pastRowsOf } from "./key-layout.ts";
 import { scanNewestRows, type ScanRows } from "./newest-rows.ts";
+
+/** A range that has read this many rows without finding a key tries to skip the deleted ones. */
+export const DELETED_ROWS_MAX = 32;
 
 /** Beyond this many spans, the half that was used least recently is forgotten. */
 const SPANS_MAX = 4096;
@@ -71,7 +73,7 @@ export class EmptySpans implements Pick<KeyIndex, "skip"> {
         else bound = limit;
       }
     }
-    if (hasJumped || rows >= LIMITS.deletedRowsMax) {
+    if (hasJumped || rows >= DELETED_ROWS_MAX) {
       const [start, end] = reverse ? [bound, from] : [from, bound];
       this.#note({ start, end, since, usedAt: (this.#skips += 1) });
     }
@@ -100,9 +102,9 @@ export class EmptySpans implements Pick<KeyIndex, "skip"> {
     let rows = 0;
     this.#scan({ start, end, keysOnly: true, lent: true }, () => {
       rows += 1;
-      return rows < LIMITS.deletedRowsMax;
+      return rows < DELETED_ROWS_MAX;
     });
-    return rows === LIMITS.deletedRowsMax;
+    return rows === DELETED_ROWS_MAX;
   }
 
   /** Returns the span that a scan from `bound` is in, or reaches first. */

@@ -5,10 +5,9 @@
  *
  * A key with many versions must not cost a row for each. After `IDLE_ROWS_MAX` irrelevant rows the
  * scan seeks, either to the key's row at the revision or past the key's last row. Nor must deleted
- * keys: after `LIMITS.deletedRowsMax` rows without an existing key, it skips them (`live-keys.ts`).
+ * keys: after `DELETED_ROWS_MAX` rows without an existing key, it skips them (`live-keys.ts`).
  */
 import { type Bytes, compareBytes } from "../base/bytes.ts";
-import { LIMITS } from "../base/limits.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import {
   beforeRowsOf,
@@ -23,6 +22,7 @@ import {
 } from "./key-layout.ts";
 import type { LiveKeys } from "./live-keys.ts";
 import type { StepBudget } from "./store.ts";
+import { DELETED_ROWS_MAX } from "./empty-spans.ts";
 
 export const UNBOUNDED: StepBudget = { rows: Infinity, bytes: Infinity };
 
@@ -74,7 +74,7 @@ export abstract class BaseKeyWalk {
   }
 
   protected get shouldSkip(): boolean {
-    return this.passed >= LIMITS.deletedRowsMax && this.#live !== undefined;
+    return this.passed >= DELETED_ROWS_MAX && this.#live !== undefined;
   }
 
   /** Moves the bound `from` past deleted keys. Returns the rows that it has spent. */

@@ -9,9 +9,9 @@
  * measures the leader's work, and whether a second level of hubs would reduce it.
  */
 import { parseArgs } from "node:util";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { listOf, nameOf } from "../../shared/lease/lease-groups.ts";
 import { World } from "../../shared/sdk/testing/simulation/virtual-time.ts";
+import { IDLE_LEASES_MAX } from "../../worker/objects/lease-hub/idle-leases.ts";
 
 const { values } = parseArgs({
   options: {
@@ -66,7 +66,7 @@ for (const levels of LEVELS) {
 
 /** The leader's work for one full hub, in real time. */
 const { cluster } = new IdleWorld({ client: 1, cluster: 1 }, "none");
-const ids = Array.from({ length: LIMITS.idleLeasesMax }, () => cluster.grant());
+const ids = Array.from({ length: IDLE_LEASES_MAX }, () => cluster.grant());
 cluster.renew(listOf(ids));
 const { head, tail } = nameOf(ids);
 const times = Array.from({ length: 21 }, () => {

@@ -9,9 +9,8 @@ import { afterEach, describe, expect, test } from "vitest";
 import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/member/listeners/link-listener.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { OWN_CALL } from "../../shared/peer/services.ts";
-import { HEDGE_BURST, HEDGE_SHARE } from "../../worker/upstream/members/hedge.ts";
+import { HEDGE_BURST, HEDGE_SHARE, HEDGE_LOSSES_MAX } from "../../worker/upstream/members/hedge.ts";
 import { MemoryServices } from "../support/peers/memory-services.ts";
 import { startOnNode, startWorkerd } from "./edge.ts";
 import type { Edge, EdgeVariables, StartEdge } from "./edge.ts";
@@ -147,12 +146,9 @@ describe.each<[string, StartEdge, boolean]>([
     near.hold(() => order.push("near"));
     far.services.fault = { before: () => void order.push("far") };
     const read = async (): Promise<string> => (await edge.fetch("/kv/who", long())).text();
-    const losses = await Promise.all(Array.from({ length: LIMITS.hedgeLossesMax }, read));
+    const losses = await Promise.all(Array.from({ length: HEDGE_LOSSES_MAX }, read));
     expect(new Set(losses)).toEqual(new Set(["far"]));
-    expect([near.asked("range"), far.asked("range")]).toEqual([
-      LIMITS.hedgeLossesMax,
-      LIMITS.hedgeLossesMax,
-    ]);
+    expect([near.asked("range"), far.asked("range")]).toEqual([HEDGE_LOSSES_MAX, HEDGE_LOSSES_MAX]);
     order.length = 0;
     // If the machine stalls, the other member may get a request too.
     expect([await read(), order[0]]).toEqual(["far", "far"]);

@@ -9,7 +9,6 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import { attachLink } from "../support/peers/attach-link.ts";
 import type { LinkListener } from "../../node-runner/member/listeners/link-listener.ts";
-import { LIMITS } from "../../shared/base/limits.ts";
 import { EMPTY, prefixEnd, utf8 } from "../../shared/base/bytes.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
@@ -24,6 +23,7 @@ import type { Edge } from "./edge.ts";
 import { EventSourceReader } from "./event-source.ts";
 import type { SentEvent } from "./event-source.ts";
 import type { SlowReadersReport, SlowReadersTask } from "./slow-readers-child.ts";
+import { READERS_BYTES_MAX, READER_BYTES_MAX } from "../../worker/http/readers.ts";
 
 const MIB = 1024 * 1024;
 const server = createServer();
@@ -88,7 +88,7 @@ test("2000 readers that stop reading: memory stays bounded, others are served, n
     `2000 slow readers of ${Math.round(sentMib)} MiB: the edge grew by ${grownMib} MiB, ` +
       `held ${heldMib} MiB for ${waiting} of them`,
   );
-  expect(heldMib * MIB).toBeLessThanOrEqual(LIMITS.edgeReadersBytesMax);
+  expect(heldMib * MIB).toBeLessThanOrEqual(READERS_BYTES_MAX);
   expect(waiting).toBeLessThan(task.slow);
   expect(grownMib).toBeLessThan(sentMib / 4);
   expect(written.length).toBe(task.writes);
@@ -188,13 +188,13 @@ test("a link client that sends no acknowledgements is closed with 1013, and the 
   const revisions: number[] = [];
   const events = watch[Symbol.asyncIterator]();
   // The writes go one by one, so that the reader that keeps up has room for each.
-  while (revisions.length * bytes < LIMITS.edgeReaderBytesMax + 4 * MIB) {
+  while (revisions.length * bytes < READER_BYTES_MAX + 4 * MIB) {
     revisions.push(await put("flood/key", bytes));
     const next = await events.next();
     expect(next.done === true ? undefined : next.value.revision).toBe(revisions.at(-1));
   }
   expect((await closed).code).toBe(1013);
-  expect(received).toBeGreaterThan(LIMITS.edgeReaderBytesMax / 2);
+  expect(received).toBeGreaterThan(READER_BYTES_MAX / 2);
   expect(services.calls.filter((call) => call === "watch").length).toBe(opened);
 });
 

@@ -9,6 +9,7 @@ import * as LIMITS from "../../shared/base/link-limits.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { jsonOf, PATIENT, startServerless, type StrictEdge, untilHealthy } from "../edge/edge.ts";
+import { SILENT_MILLISECONDS } from "../../shared/sdk/client/transport/link-connection.ts";
 
 describe.each([1, 3])("a store of %i voters", (voters) => {
   const dataDir = makeTempDir("sleep");
@@ -104,7 +105,7 @@ describe.each([1, 3])("a store of %i voters", (voters) => {
     await evictAll();
     const before = await meter();
     // Long enough for the clients to check their idle links.
-    await pause(2 * LIMITS.clientSilenceMilliseconds + LIMITS.clientSilentMilliseconds + 2000);
+    await pause(2 * LIMITS.clientSilenceMilliseconds + SILENT_MILLISECONDS + 2000);
     expect(await meter()).toEqual(before);
     await store.put("i/1", "x");
     await expect.poll(() => seen).toEqual(["put i/1"]);

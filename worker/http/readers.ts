@@ -16,6 +16,10 @@ import { assert } from "../../shared/base/assert.ts";
 import { deferred } from "../../shared/base/deferred.ts";
 import { RpcError } from "../../shared/api/errors.ts";
 
+/** Bytes that an isolate (128 MB) buffers for slow readers: in total, and per reader. */
+export const READERS_BYTES_MAX = 32 * 1024 * 1024;
+export const READER_BYTES_MAX = 16 * 1024 * 1024;
+
 export interface ReaderLimits {
   /** The limit for all readers together. One message may exceed it briefly. */
   readonly bytesMax: number;

@@ -2,7 +2,6 @@
  * What the requests of an isolate share for one store: the settings, the route to its members, and the
  * counts and caches that outlive a request. None of it holds a socket, a stream or a timer.
  */
-import { LIMITS } from "../../shared/base/limits.ts";
 import { defaultPlatform, type ClientPlatform } from "../../shared/sdk/client/platform.ts";
 import { WriteLanes } from "../../shared/sdk/client/transport/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
@@ -12,7 +11,7 @@ import { JwtVerifier } from "../auth/jwt.ts";
 import type { PermissionsHook } from "../auth/permissions.ts";
 import { WatchTickets } from "../auth/watch-ticket.ts";
 import { stubNamed } from "../cluster/stubs.ts";
-import { Readers } from "../http/readers.ts";
+import { Readers, READERS_BYTES_MAX, READER_BYTES_MAX } from "../http/readers.ts";
 import { readBackupSettings } from "../settings/backup-settings.ts";
 import { objectNameOf } from "../settings/hosted-members.ts";
 import { locationHintOf } from "../settings/location.ts";
@@ -98,8 +97,8 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
     platform,
     hedges: createHedges(settings, platform),
     readers: new Readers({
-      bytesMax: LIMITS.edgeReadersBytesMax,
-      readerBytesMax: LIMITS.edgeReaderBytesMax,
+      bytesMax: READERS_BYTES_MAX,
+      readerBytesMax: READER_BYTES_MAX,
       stallMilliseconds: settings.stallMilliseconds,
       now: () => platform.now(),
     }),

@@ -29,7 +29,6 @@ import { Store } from "../../shared/sdk/client/store.ts";
 import { relayedBytes } from "../../shared/sdk/client/values.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { RpcError, rpcError } from "../../shared/api/errors.ts";
-import { LIMITS } from "../../shared/base/limits.ts";
 import type {
   LinkResponse,
   LinkResponseOf,
@@ -49,6 +48,7 @@ import { ReplicaRouter } from "./replicas/replica-router.ts";
 import { servedBy } from "../http/served.ts";
 import type { Served } from "../http/served.ts";
 import { membersAs, type Members } from "./members/members.ts";
+import { HEDGE_LOSSES_MAX } from "./members/hedge.ts";
 
 /**
  * Consecutive sockets that one edge request opens for its watch: over a minute's worth, and fewer
@@ -173,7 +173,7 @@ export class Upstream implements Caller {
           return this.#client.send(next, request, { ...how, ...bounds });
         },
       });
-      if (losses >= LIMITS.hedgeLossesMax) members.leave(asked);
+      if (losses >= HEDGE_LOSSES_MAX) members.leave(asked);
       if (reply.welcome !== undefined) heard(this.#client.options, reply.welcome);
       return reply.response;
     } catch (error) {

@@ -16,6 +16,7 @@ import type { GrpcObserver, Method, MethodInfo, Services } from "./service.ts";
 import { type Failure, failureReply } from "./status.ts";
 import { StreamingCall } from "./stream-call.ts";
 import { UnaryCall } from "./unary-call.ts";
+import { STREAMS_MAX } from "../http2/limits.ts";
 
 export interface GrpcOptions {
   readonly services: Services;
@@ -57,7 +58,7 @@ export class GrpcServer {
         options.observer?.serves?.(info);
       }
     }
-    this.#callsMax = options.callsMax ?? LIMITS.http2StreamsMax;
+    this.#callsMax = options.callsMax ?? STREAMS_MAX;
     this.#environment = {
       messageBytesMax:
         options.messageBytesMax ?? LIMITS.requestBytesMax + LIMITS.requestOverheadBytes,

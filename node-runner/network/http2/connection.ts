@@ -5,7 +5,6 @@
  */
 import type { Socket } from "node:net";
 import { readUint32 } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { RisingMap } from "../../../shared/base/rising-map.ts";
 import { FloodGuard } from "./flood-guard.ts";
 import { FrameReader, type FrameHeader, type FrameSink } from "./frame-reader.ts";
@@ -19,6 +18,14 @@ import { RequestHead } from "./request-head.ts";
 import { Sender } from "./sender.ts";
 import { readSettings } from "./settings.ts";
 import { Http2Stream, type StreamListener, type StreamOwner } from "./stream.ts";
+import {
+  STREAM_WINDOW_BYTES,
+  CONNECTION_WINDOW_BYTES,
+  HEADER_LIST_BYTES_MAX,
+  CONNECTION_QUEUE_BYTES_MAX,
+  CONNECTION_HELD_BYTES_MAX,
+  HANDSHAKE_SECONDS,
+} from "./limits.ts";
 
 /** Request bytes held for unfinished messages on all connections; past it a request is refused. */
 export const SERVER_HELD_BYTES_MAX = 512 * 1024 * 1024;
@@ -50,7 +57,7 @@ export interface ConnectionOptions {
 }
 
 const HEADERS_TOO_LARGE = prepareHeaders([[":status", "431"]]);
-const WINDOW_STEP = LIMITS.http2ConnectionWindowBytes / 2;
+const WINDOW_STEP = CONNECTION_WINDOW_BYTES / 2;
 /** How many recently reset streams are remembered. Frames that were in flight on them aren't errors. */
 const RECENT_RESETS_MAX = 128;
 const KEEPALIVE_PING = Buffer.from("quorate?", "latin1");
@@ -83,7 +90,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
   /** The value of `#lastId` before the current chunk. */
   #formerId = 0;
   #block: HeaderBlock | undefined;
-  #receiveWindow: number = LIMITS.http2ConnectionWindowBytes;
+  #receiveWindow: number = CONNECTION_WINDOW_BYTES;
   #consumedBytes = 0;
   #hasSettings = false;
   #replyFramesSeen = 0;
@@ -118,10 +125,10 @@ export class Http2Connection implements FrameSink, StreamOwner {
     socket.on("error", () => this.#closed());
     this.sender.settings([
       [SETTING.maxConcurrentStreams, options.streamsMax],
-      [SETTING.initialWindowSize, LIMITS.http2StreamWindowBytes],
-      [SETTING.maxHeaderListSize, LIMITS.http2HeaderListBytesMax],
+      [SETTING.initialWindowSize, STREAM_WINDOW_BYTES],
+      [SETTING.maxHeaderListSize, HEADER_LIST_BYTES_MAX],
     ]);
-    this.sender.windowUpdate(0, LIMITS.http2ConnectionWindowBytes - INITIAL_WINDOW);
+    this.sender.windowUpdate(0, CONNECTION_WINDOW_BYTES - INITIAL_WINDOW);
   }
 
   get streamCount(): number {
@@ -299,7 +306,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
     if (
       this.#streams.size >= this.#options.streamsMax ||
       this.#openHeaderBytes > HTTP2_OPEN_HEADER_BYTES_MAX ||
-      this.sender.queuedBytes > LIMITS.http2ConnectionQueueBytesMax
+      this.sender.queuedBytes > CONNECTION_QUEUE_BYTES_MAX
     ) {
       return this.#streamError(id, ERROR.refusedStream);
     }
@@ -413,17 +420,14 @@ export class Http2Connection implements FrameSink, StreamOwner {
     const { held } = this.#options;
     this.#heldBytes += bytes;
     held.bytes += bytes;
-    return (
-      this.#heldBytes <= LIMITS.http2ConnectionHeldBytesMax && held.bytes <= SERVER_HELD_BYTES_MAX
-    );
+    return this.#heldBytes <= CONNECTION_HELD_BYTES_MAX && held.bytes <= SERVER_HELD_BYTES_MAX;
   }
 
   streamOver(stream: Http2Stream, isReset: boolean): void {
     this.#streams.delete(stream.id);
     this.#openHeaderBytes -= stream.head.bytes;
     if (isReset) this.#rememberReset(stream.id);
-    if (this.#state === "drained" && this.#streams.size === 0)
-      this.#end(LIMITS.http2HandshakeSeconds);
+    if (this.#state === "drained" && this.#streams.size === 0) this.#end(HANDSHAKE_SECONDS);
   }
 
   #rememberReset(id: number): void {
@@ -507,7 +511,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
     this.#state = "drained";
     this.#goawayId = this.#lastId;
     this.sender.goaway(this.#goawayId, ERROR.none, "shutdown");
-    if (this.#streams.size === 0) this.#end(LIMITS.http2HandshakeSeconds);
+    if (this.#streams.size === 0) this.#end(HANDSHAKE_SECONDS);
   }
 
   destroy(): void {
@@ -524,7 +528,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
       return;
     }
     const isWaiting = !this.#hasSettings || this.#block !== undefined;
-    if (isWaiting && this.#seconds > LIMITS.http2HandshakeSeconds) {
+    if (isWaiting && this.#seconds > HANDSHAKE_SECONDS) {
       this.#fail(ERROR.enhanceYourCalm, "too slow");
       return;
     }

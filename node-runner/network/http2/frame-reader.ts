@@ -3,8 +3,8 @@
  * delivered without a copy. One that spans chunks is collected in a buffer of its own size, so a
  * slow client costs no more than the frame that it announced.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { FRAME_HEADER_BYTES, PREFACE } from "./protocol.ts";
+import { FRAME_BYTES_MAX } from "./limits.ts";
 
 export interface FrameSink {
   /** One frame; its payload is `source[start, end)`. Returns false to stop reading. */
@@ -71,7 +71,7 @@ export class FrameReader {
       ((source[at] as number) << 16) |
       ((source[at + 1] as number) << 8) |
       (source[at + 2] as number);
-    if (length > LIMITS.http2FrameBytesMax) {
+    if (length > FRAME_BYTES_MAX) {
       this.#isStopped = true;
       this.#sink.unreadable("frame size");
     }

@@ -2,7 +2,7 @@
  * Collects an incomplete header block from HEADERS and CONTINUATION frames, with limits on bytes
  * and frames. Until it is complete, it counts against the server's memory budget.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
+import { HEADER_BLOCK_BYTES_MAX, CONTINUATIONS_MAX } from "./limits.ts";
 
 export class HeaderBlock {
   readonly id: number;
@@ -22,8 +22,8 @@ export class HeaderBlock {
   add(source: Buffer, start: number, end: number): boolean {
     this.#bytes += end - start;
     if (!this.#hold(end - start)) return false;
-    if (this.#bytes > LIMITS.http2HeaderBlockBytesMax) return false;
-    if (this.#parts.length > LIMITS.http2ContinuationsMax) return false;
+    if (this.#bytes > HEADER_BLOCK_BYTES_MAX) return false;
+    if (this.#parts.length > CONTINUATIONS_MAX) return false;
     this.#parts.push(Buffer.from(source.subarray(start, end)));
     return true;
   }

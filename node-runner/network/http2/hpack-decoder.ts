@@ -3,10 +3,10 @@
  * the dynamic table must stay in sync with the client's. The caller passes only complete, bounded
  * blocks, so lengths need no limit of their own.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { makeField, type HeaderField } from "./header-field.ts";
 import { huffmanDecode, huffmanDecodedBytesMax } from "./huffman.ts";
 import { DynamicTable, STATIC_COUNT, STATIC_FIELDS } from "./hpack-table.ts";
+import { HEADER_BLOCK_BYTES_MAX } from "./limits.ts";
 
 /** The decoder's dynamic table: HPACK's default, enough for the dozen fields that clients repeat. */
 export const HTTP2_HEADER_TABLE_BYTES = 4096;
@@ -22,7 +22,7 @@ export interface FieldSink {
 const INTEGER_OCTETS_MAX = 4;
 
 /** Shared by all decoders: a decoded string is copied out of it at once. */
-const scratch = Buffer.allocUnsafeSlow(huffmanDecodedBytesMax(LIMITS.http2HeaderBlockBytesMax));
+const scratch = Buffer.allocUnsafeSlow(huffmanDecodedBytesMax(HEADER_BLOCK_BYTES_MAX));
 
 export class HeaderDecoder {
   readonly table: DynamicTable;

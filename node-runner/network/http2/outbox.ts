@@ -5,14 +5,14 @@
  * pausing the connection's input.
  */
 import type { Socket } from "node:net";
-import { LIMITS } from "../../../shared/base/limits.ts";
+import { FRAME_BYTES_MAX } from "./limits.ts";
 
 /** Bytes given to the socket and not yet taken by the kernel, past which no further DATA is framed. */
 const HTTP2_OUTBOX_BYTES = 256 * 1024;
 
 /** Most iterations produce little, so the first chunk is small. A large one holds any frame. */
 const SMALL_CHUNK_BYTES = 2048;
-const LARGE_CHUNK_BYTES = 2 * LIMITS.http2FrameBytesMax;
+const LARGE_CHUNK_BYTES = 2 * FRAME_BYTES_MAX;
 const POOLED_CHUNKS_MAX = 64;
 
 const NONE = Buffer.alloc(0);

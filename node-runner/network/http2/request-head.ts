@@ -2,8 +2,8 @@
  * Collects the header list of a request or its trailers, and checks that it is well-formed (RFC
  * 9113 sections 8.1 to 8.3). Fields beyond the size limit are counted but not kept.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { KIND, type HeaderField } from "./header-field.ts";
+import { HEADER_LIST_BYTES_MAX } from "./limits.ts";
 
 export class RequestHead {
   method = "";
@@ -27,7 +27,7 @@ export class RequestHead {
 
   add(field: HeaderField): void {
     this.bytes += field.size;
-    if (this.bytes > LIMITS.http2HeaderListBytesMax) return;
+    if (this.bytes > HEADER_LIST_BYTES_MAX) return;
     switch (field.kind) {
       case KIND.regular:
         break;
@@ -64,7 +64,7 @@ export class RequestHead {
   }
 
   get isTooLarge(): boolean {
-    return this.bytes > LIMITS.http2HeaderListBytesMax;
+    return this.bytes > HEADER_LIST_BYTES_MAX;
   }
 
   /** Returns whether the list is a well-formed request. */

@@ -7,11 +7,11 @@
 import { assert } from "../../../shared/base/assert.ts";
 import { writeUint32 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { HeaderEncoder, type PreparedHeaders } from "./hpack-encoder.ts";
 import type { SocketOutbox } from "./outbox.ts";
 import { PingAcks } from "./ping-acks.ts";
 import { FLAG, FRAME, FRAME_HEADER_BYTES, INITIAL_WINDOW } from "./protocol.ts";
+import { FRAME_BYTES_MAX } from "./limits.ts";
 
 /** What the sender knows of a stream. */
 export interface SendingStream {
@@ -120,7 +120,7 @@ export class Sender {
     this.replyFrames += 1;
     const flags = endsStream ? FLAG.endStream : 0;
     const bytesMax = this.#encoder.bytesMax(headers);
-    if (bytesMax > LIMITS.http2FrameBytesMax) {
+    if (bytesMax > FRAME_BYTES_MAX) {
       this.#longHeaders(id, headers, flags);
       return;
     }
@@ -137,8 +137,8 @@ export class Sender {
   #longHeaders(id: number, headers: PreparedHeaders, flags: number): void {
     const block = Buffer.allocUnsafe(this.#encoder.bytesMax(headers));
     const length = this.#encoder.encode(headers, block, 0);
-    for (let from = 0; from < length; from += LIMITS.http2FrameBytesMax) {
-      const to = Math.min(from + LIMITS.http2FrameBytesMax, length);
+    for (let from = 0; from < length; from += FRAME_BYTES_MAX) {
+      const to = Math.min(from + FRAME_BYTES_MAX, length);
       const at = this.#frame(
         from === 0 ? FRAME.headers : FRAME.continuation,
         (from === 0 ? flags : 0) | (to === length ? FLAG.endHeaders : 0),
@@ -152,7 +152,7 @@ export class Sender {
   /** True when one frame of `length` bytes may leave now. */
   canSend(stream: SendingStream, length: number): boolean {
     return (
-      length <= LIMITS.http2FrameBytesMax &&
+      length <= FRAME_BYTES_MAX &&
       length <= stream.sendWindow &&
       length <= this.window &&
       this.#outbox.hasRoom
@@ -182,7 +182,7 @@ export class Sender {
   /** Extends the last frame, if it is this stream's and hasn't been flushed. */
   #continued(id: number, more: number): number | undefined {
     const length = this.#openLength + more;
-    if (this.#openId !== id || length > LIMITS.http2FrameBytesMax) return undefined;
+    if (this.#openId !== id || length > FRAME_BYTES_MAX) return undefined;
     if (!this.#outbox.hasPlace(more)) return undefined;
     const at = this.#outbox.reserve(more);
     const header = this.#openOffset - FRAME_HEADER_BYTES;
@@ -234,12 +234,7 @@ export class Sender {
 
   #sendQueued(stream: SendingStream): void {
     stream.isReady = false;
-    const length = Math.min(
-      stream.queuedBytes,
-      stream.sendWindow,
-      this.window,
-      LIMITS.http2FrameBytesMax,
-    );
+    const length = Math.min(stream.queuedBytes, stream.sendWindow, this.window, FRAME_BYTES_MAX);
     // The stream was reset, or its window shrank, while it was queued.
     if (length <= 0) return;
     this.acks.beforeData(length);

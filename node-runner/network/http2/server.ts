@@ -17,14 +17,14 @@ import {
 } from "node:tls";
 import type { TLSSocket, TlsOptions } from "node:tls";
 import { assert } from "../../../shared/base/assert.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { Http2Connection, type ConnectionOptions } from "./connection.ts";
 import { Listeners } from "./listeners.ts";
 import { PREFACE } from "./protocol.ts";
 import { refuseUpgrade } from "./upgrade.ts";
-import { clientsLeft, type Grace } from "../drain.ts";
+import { clientsLeft, type Grace, STOP_LINGER_MILLISECONDS } from "../drain.ts";
 import { remoteAlert, speaksWithoutTls } from "../tls/remote-alert.ts";
 import type { Http2Stream, StreamListener } from "./stream.ts";
+import { STREAMS_MAX, HANDSHAKE_SECONDS } from "./limits.ts";
 
 /**
  * Server pings on an idle connection, and the wait for any sign of life (etcd: --grpc-keepalive-interval,
@@ -106,7 +106,7 @@ export class Http2Server {
       onStream: (stream, connection) => options.onStream(stream, connection),
       onClose: (connection) => this.#connections.delete(connection),
       held: { bytes: 0 },
-      streamsMax: Math.min(options.streamsMax ?? LIMITS.http2StreamsMax, LIMITS.http2StreamsMax),
+      streamsMax: Math.min(options.streamsMax ?? STREAMS_MAX, STREAMS_MAX),
       keepaliveSeconds: options.keepaliveSeconds ?? HTTP2_KEEPALIVE_SECONDS,
       keepaliveTimeoutSeconds: options.keepaliveTimeoutSeconds ?? HTTP2_KEEPALIVE_TIMEOUT_SECONDS,
     };
@@ -130,7 +130,7 @@ export class Http2Server {
     const server = createTlsServer({
       ...tls,
       ALPNProtocols: ["h2", "http/1.1"],
-      handshakeTimeout: LIMITS.http2HandshakeSeconds * 1000,
+      handshakeTimeout: HANDSHAKE_SECONDS * 1000,
     });
     server.on("connection", (socket: Socket) => {
       const caller = callerOf(socket);
@@ -224,7 +224,7 @@ export class Http2Server {
       isBusy: () => this.#isBusy(),
       isGone: () => isGone,
       looked: (milliseconds: number) => {
-        if (milliseconds >= LIMITS.stopLingerMilliseconds / 2) this.#refuseLate();
+        if (milliseconds >= STOP_LINGER_MILLISECONDS / 2) this.#refuseLate();
       },
     };
     await clientsLeft(clients, grace);
@@ -306,7 +306,7 @@ export class Http2Server {
     for (const connection of this.#connections) connection.sweep();
     for (const [socket, waiting] of this.#undecided) {
       waiting.seconds += 1;
-      if (waiting.seconds > LIMITS.http2HandshakeSeconds) socket.destroy();
+      if (waiting.seconds > HANDSHAKE_SECONDS) socket.destroy();
     }
   }
 }

@@ -5,11 +5,11 @@
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { type Bytes, type BytesInParts, lengthOf } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { PreparedHeaders } from "./hpack-encoder.ts";
 import { ERROR } from "./protocol.ts";
 import type { RequestHead } from "./request-head.ts";
 import type { Sender, SendingStream } from "./sender.ts";
+import { STREAM_WINDOW_BYTES, CONNECTION_QUEUE_BYTES_MAX } from "./limits.ts";
 
 /** Reply bytes queued on one stream, past which its writer is asked to wait for `onDrain`. */
 const HTTP2_STREAM_QUEUE_BYTES = 1024 * 1024;
@@ -45,7 +45,7 @@ export interface StreamOwner {
 
 /** The listener for a request that needs no further handling. */
 export const IGNORED: StreamListener = { onData() {}, onEnd() {}, onWritable() {}, onReset() {} };
-const WINDOW_STEP = LIMITS.http2StreamWindowBytes / 2;
+const WINDOW_STEP = STREAM_WINDOW_BYTES / 2;
 
 export class Http2Stream implements SendingStream {
   readonly id: number;
@@ -54,7 +54,7 @@ export class Http2Stream implements SendingStream {
   listener: StreamListener = IGNORED;
 
   /** Bytes that the client may still send, and those consumed since its window was last raised. */
-  #receiveWindow: number = LIMITS.http2StreamWindowBytes;
+  #receiveWindow: number = STREAM_WINDOW_BYTES;
   #consumedBytes = 0;
   #bodyBytes = 0;
   #isPaused = false;
@@ -215,7 +215,7 @@ export class Http2Stream implements SendingStream {
 
   /** True if the connection is congested, so that responses that can wait should. */
   get isCrowded(): boolean {
-    return this.#owner.sender.queuedBytes > LIMITS.http2ConnectionQueueBytesMax / 2;
+    return this.#owner.sender.queuedBytes > CONNECTION_QUEUE_BYTES_MAX / 2;
   }
 
   /**
@@ -234,7 +234,7 @@ export class Http2Stream implements SendingStream {
       sender.data(this, prefix, bytes);
       return true;
     }
-    if (sender.queuedBytes > LIMITS.http2ConnectionQueueBytesMax) {
+    if (sender.queuedBytes > CONNECTION_QUEUE_BYTES_MAX) {
       this.fail(ERROR.enhanceYourCalm);
       return false;
     }

@@ -17,11 +17,11 @@
  */
 import { rmSync } from "node:fs";
 import { type Overlay, OverlayWalk } from "../../../shared/backend/overlay.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { batchPath, readBatchFile, removeBatchFile, writeBatchFile } from "./batch-file.ts";
 import type { Environment } from "./environment.ts";
 import { fullDisk } from "./full-disk.ts";
 import { layersHaveLonger } from "./layers.ts";
+import { UNCUT_ROWS_MAX } from "./limits.ts";
 
 /**
  * The rows per step of a batch that is too large for one transaction. Each step costs two flushes.
@@ -67,7 +67,7 @@ export class Batch {
     const { directory, isPartial: hasFile } = environment;
     const rows = new OverlayWalk([overlay]);
     const count = rows.left;
-    const isCut = hasFile || count > LIMITS.backendUncutRowsMax;
+    const isCut = hasFile || count > UNCUT_ROWS_MAX;
     if (isCut && !hasFile) {
       await writeBatchFile(directory, overlay, index).catch((cause: unknown) => {
         throw fullDisk(cause, directory) ?? cause;

@@ -12,16 +12,16 @@
  *   (`environment-folders.ts`).
  *
  * A crash before that step leaves the old environment intact, and one after it the new one. Memory
- * is bounded: beyond `LIMITS.defragmentBytesMax`, the backend applies backpressure.
+ * is bounded: beyond `DEFRAGMENT_BYTES_MAX`, the backend applies backpressure.
  */
 import type { BackendSizes } from "../../../shared/backend/backend.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { syncInPool } from "../../system/files/node-files.ts";
 import type { Batch } from "./batch.ts";
 import { Environment } from "./environment.ts";
 import type { EnvironmentFolders } from "./environment-folders.ts";
 import { layersHaveLonger } from "./layers.ts";
 import { OverlayWalk } from "../../../shared/backend/overlay.ts";
+import { UNCUT_ROWS_MAX } from "./limits.ts";
 
 /** Catch-up rounds before the writers are paused. */
 const ROUNDS_MAX = 5;
@@ -110,7 +110,7 @@ export class Defragmentation {
       const hasLonger = layersHaveLonger(overlays.toReversed(), copy);
       const rows = new OverlayWalk(overlays);
       // The copy isn't in use yet, so a crash between these steps needs no batch file.
-      do await copy.commit({ rows, rowsMax: LIMITS.backendUncutRowsMax, index, hasLonger });
+      do await copy.commit({ rows, rowsMax: UNCUT_ROWS_MAX, index, hasLonger });
       while (rows.left > 0);
       copy.refresh();
       for (const overlay of overlays) this.#keptBytes -= overlay.bytes;
@@ -121,7 +121,7 @@ export class Defragmentation {
   #takeBatches(most: number): readonly Batch[] {
     let count = 0;
     let rows = 0;
-    while (count < most && rows < LIMITS.backendUncutRowsMax) {
+    while (count < most && rows < UNCUT_ROWS_MAX) {
       rows += (this.#kept[count] as Batch).overlay.rows;
       count += 1;
     }

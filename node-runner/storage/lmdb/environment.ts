@@ -23,7 +23,6 @@ import {
   readUint64,
 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { BackendError, byTable, TABLES } from "../../../shared/backend/backend.ts";
 import { NODE_ID_BYTES, POINTER_VALUE, rootOf } from "../../../shared/backend/long-keys.ts";
 import type {
@@ -40,6 +39,7 @@ import { nextOf, readFault, TREE_OPTIONS, TreeScans } from "./tree.ts";
 import type { Rows, Tree, TreeRange } from "./tree.ts";
 import { DELETED } from "../../../shared/backend/overlay.ts";
 import type { OverlayWalk } from "../../../shared/backend/overlay.ts";
+import { VIEWS_MAX } from "./limits.ts";
 
 /** The format increases when older versions can no longer read the database. */
 const WHOLE_FORMAT = 1;
@@ -113,7 +113,7 @@ export class Environment {
       pageSize: PAGE_BYTES,
       mapSize: mapBytesFor(statSync(`${directory}/data.mdb`, { throwIfNoEntry: false })?.size ?? 0),
       maxDbs: TREES_MAX,
-      maxReaders: LIMITS.backendViewsMax,
+      maxReaders: VIEWS_MAX,
       ...TREE_OPTIONS,
     });
     const tree = (name: string): Tree => this.#root.openDB<Bytes, Bytes>(name, TREE_OPTIONS);

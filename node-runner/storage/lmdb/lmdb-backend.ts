@@ -17,7 +17,6 @@
  */
 import { assert, assertCount } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { BackendError } from "../../../shared/backend/backend.ts";
 import type {
@@ -39,6 +38,13 @@ import { HeldEnvironment } from "./held-environment.ts";
 import { Overlay } from "../../../shared/backend/overlay.ts";
 import { LmdbPin } from "./pin.ts";
 import { LmdbShadow } from "./shadow.ts";
+import {
+  BATCH_ROWS_MAX,
+  BATCH_BYTES_MAX,
+  PENDING_ROWS_MAX,
+  PENDING_BYTES_MAX,
+  DEFRAGMENT_BYTES_MAX,
+} from "./limits.ts";
 
 /** A batch that is not full starts after this time (etcd: 100 ms). */
 const BATCH_MILLISECONDS = 1000;
@@ -132,10 +138,9 @@ export class LmdbBackend implements Backend {
 
   get congested(): boolean {
     const { rows, bytes } = this.#active;
-    if (rows > roomBeside(this.#frozen?.rowsLeft ?? 0, LIMITS.backendPendingRowsMax)) return true;
-    if (bytes > roomBeside(this.#frozen?.bytesLeft ?? 0, LIMITS.backendPendingBytesMax))
-      return true;
-    return (this.#defragmentation?.work.keptBytes ?? 0) > LIMITS.defragmentBytesMax;
+    if (rows > roomBeside(this.#frozen?.rowsLeft ?? 0, PENDING_ROWS_MAX)) return true;
+    if (bytes > roomBeside(this.#frozen?.bytesLeft ?? 0, PENDING_BYTES_MAX)) return true;
+    return (this.#defragmentation?.work.keptBytes ?? 0) > DEFRAGMENT_BYTES_MAX;
   }
 
   get(table: Table, key: Bytes): Bytes | undefined {
@@ -289,7 +294,7 @@ export class LmdbBackend implements Backend {
 
   get #isBatchFull(): boolean {
     const { rows, bytes } = this.#active;
-    return rows >= LIMITS.backendBatchRowsMax || bytes >= LIMITS.backendBatchBytesMax;
+    return rows >= BATCH_ROWS_MAX || bytes >= BATCH_BYTES_MAX;
   }
 
   #startBatchSoon(): void {

@@ -9,6 +9,7 @@ import type { BatchWriter, ShadowBackend } from "../../../shared/backend/backend
 import type { Environment } from "./environment.ts";
 import { layersHaveLonger } from "./layers.ts";
 import { Overlay, OverlayWalk } from "../../../shared/backend/overlay.ts";
+import { UNCUT_ROWS_MAX, PENDING_BYTES_MAX } from "./limits.ts";
 
 /** Two batches keep the disk busy; latency doesn't matter here. */
 const BATCHES_WAITING_MAX = 2;
@@ -38,8 +39,8 @@ export class LmdbShadow implements ShadowBackend {
 
   /** True while too many rows wait for the disk. */
   get congested(): boolean {
-    const rowsMax = BATCHES_WAITING_MAX * LIMITS.backendUncutRowsMax;
-    return this.#pendingRows > rowsMax || this.#pendingBytes > LIMITS.backendPendingBytesMax;
+    const rowsMax = BATCHES_WAITING_MAX * UNCUT_ROWS_MAX;
+    return this.#pendingRows > rowsMax || this.#pendingBytes > PENDING_BYTES_MAX;
   }
 
   /** Throws if rows of earlier calls couldn't be written. */
@@ -47,7 +48,7 @@ export class LmdbShadow implements ShadowBackend {
     assert(this.#open, "the shadow is gone");
     if (this.#fault !== undefined) throw this.#fault;
     fill(this.#overlay);
-    if (this.#overlay.rows >= LIMITS.backendUncutRowsMax) this.#commit(0);
+    if (this.#overlay.rows >= UNCUT_ROWS_MAX) this.#commit(0);
     else if (this.#overlay.bytes >= LIMITS.stepBytesMax) this.#commit(0);
   }
 

@@ -24,7 +24,6 @@
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { concatBytes } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { LogStore, LogWrite } from "../../../shared/raft/log-store.ts";
 import type { MemoryLog } from "../../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../../shared/raft/types.ts";
@@ -34,6 +33,12 @@ import { SPARE_NAME, encodeSegmentHeader, segmentName } from "./layout.ts";
 import { RecordWriter } from "./record-writer.ts";
 import { noteRewritten, recoverLog } from "./recovery.ts";
 import type { RecoveredLog, Segment } from "./recovery.ts";
+
+/**
+ * The size of a write-ahead log segment. Compaction removes whole segments, and a restart reads
+ * all that remain: 64 MiB (etcd: SegmentSizeBytes) cost it 0.6 s and as much memory.
+ */
+const SEGMENT_BYTES = 16 * 1024 * 1024;
 
 export interface WalOptions {
   readonly files: Files;
@@ -113,7 +118,7 @@ export class WriteAheadLog implements LogStore {
 
   private constructor(options: WalOptions, { entries, hardState, segments, end }: RecoveredLog) {
     this.#options = options;
-    this.#segmentBytes = options.segmentBytes ?? LIMITS.walSegmentBytes;
+    this.#segmentBytes = options.segmentBytes ?? SEGMENT_BYTES;
     this.#schedule = options.schedule ?? queueMicrotask;
     assert(this.#segmentBytes >= 4096, "a segment holds its first record and more");
     this.#entries = entries;

@@ -18,6 +18,18 @@ import type { CallOptions, Caller } from "./transport/caller.ts";
 import { limit, markRequest } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
 
+/** One client's renewals that fall due within this time share a message. */
+const RENEW_GATHER_MILLISECONDS = 100;
+/**
+ * A lease's owner considers it expired this share of its TTL early, to allow for clock drift
+ * against the members.
+ */
+const DRIFT_SHARE = 0.01;
+/** The minimum of that margin: a busy event loop fires a timer late, however short the TTL. */
+const MARGIN_MILLISECONDS_MIN = 100;
+/** A timer that is this late belonged to a Worker request that has ended. */
+const MINDER_LATE_MILLISECONDS = 1000;
+
 /** An election with the members' default timing takes up to this long if its first vote is split. */
 const ELECTION_MILLISECONDS = 4000;
 /** A short lease is renewed early so that it outlasts an election, but not more often than this. */
@@ -157,8 +169,7 @@ export class LeaseKeeper {
     for (const renewer of this.#renewers) {
       if (renewer.isHere()) return renewer;
       // The timer of a finished request never fires.
-      if (renewer.timerAt < now - LIMITS.leaseMinderLateMilliseconds)
-        this.#renewers.delete(renewer);
+      if (renewer.timerAt < now - MINDER_LATE_MILLISECONDS) this.#renewers.delete(renewer);
     }
     return { isHere: markRequest(), signals: new Map(), off() {}, timerAt: Infinity };
   }
@@ -173,7 +184,7 @@ export class LeaseKeeper {
       if (remaining === 0) {
         lease.over ??= expired();
         this.#leases.delete(lease);
-      } else if (lease.renewAt <= now + LIMITS.leaseRenewGatherMilliseconds) {
+      } else if (lease.renewAt <= now + RENEW_GATHER_MILLISECONDS) {
         due.push(lease);
         // The response may never arrive, or this request may finish first. Another renewal then follows.
         lease.renewAt = now + Math.max(remaining / 2, OVERLAP_MILLISECONDS_MIN);
@@ -285,7 +296,7 @@ export class HeldLease implements Lease {
   /** Records a successful renewal that was sent at `sentAt`. */
   renewed(sentAt: number, ttlSeconds: number): void {
     const ttl = ttlSeconds * 1000;
-    const margin = Math.max(LIMITS.leaseMarginMillisecondsMin, ttl * LIMITS.leaseDriftShare);
+    const margin = Math.max(MARGIN_MILLISECONDS_MIN, ttl * DRIFT_SHARE);
     this.#heldUntil = Math.max(this.#heldUntil, sentAt + ttl - margin);
     const early = Math.max(ttl - ELECTION_MILLISECONDS, EARLY_RENEWAL_MILLISECONDS_MIN);
     this.renewAt = sentAt + Math.min(ttl / 3, early);

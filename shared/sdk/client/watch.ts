@@ -22,6 +22,12 @@ import { rangeOp, type View } from "./operations.ts";
 import { limit, pause } from "./platform.ts";
 import { Entry } from "./values.ts";
 
+/**
+ * The minimum delay before a disconnected watch retries. Jitter of up to as much again spreads the
+ * clients out.
+ */
+const RETRY_MILLISECONDS = 100;
+
 /** Options of `Store.watch`. */
 export interface WatchOptions {
   /** The first revision to deliver. By default the watch starts after the current revision. */
@@ -288,10 +294,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
         } catch (error) {
           if (!mayRepeat(error)) throw error;
           this.#lastError = error;
-          await pause(
-            LIMITS.clientWatchRetryMilliseconds * (1 + Math.random()),
-            this.#options.signal,
-          );
+          await pause(RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
         }
       }
     } catch (error) {
@@ -421,7 +424,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
    * later.
    */
   async #resume(): Promise<void> {
-    await pause(LIMITS.clientWatchRetryMilliseconds * Math.random(), this.#options.signal);
+    await pause(RETRY_MILLISECONDS * Math.random(), this.#options.signal);
     if (this.#queuedBytes === 0) await this.#open();
   }
 

@@ -11,11 +11,11 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import * as LIMITS from "../../base/link-limits.ts";
 import { invalid } from "../client/arguments.ts";
 import { connect } from "../client/connect.ts";
 import type { ConnectOptions } from "../client/connect.ts";
 import type { Store } from "../client/store.ts";
+import { LINGER_MILLISECONDS } from "./shared-range.ts";
 
 /** The props of `StoreProvider`: these, and the options of `connect`. */
 export interface StoreProviderProps extends Omit<ConnectOptions, "signal"> {
@@ -117,7 +117,7 @@ function Connected(props: { options: ConnectOptions; children: unknown }): unkno
     }
     return () => {
       // The delay lets the children leave their rooms, and a remount keep the connection.
-      closeTimer.current = setTimeout(() => store.close(), LIMITS.liveLingerMilliseconds);
+      closeTimer.current = setTimeout(() => store.close(), LINGER_MILLISECONDS);
     };
   }, [store]);
   return isMounted ? createElement(StoreContext.Provider, { value: store }, children) : null;

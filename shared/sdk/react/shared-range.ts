@@ -4,12 +4,17 @@
  */
 import type { RpcError } from "../../api/errors.ts";
 import { deferred } from "../../base/deferred.ts";
-import * as LIMITS from "../../base/link-limits.ts";
 import { isClosed } from "../client/transport/caller.ts";
 import type { LiveRange } from "../client/recipes/live/live.ts";
 import type { Store } from "../client/store.ts";
 import type { Entry } from "../client/values.ts";
 import { renewToken } from "./renew-token.ts";
+
+/**
+ * How long a page keeps following a value that no component shows any more, in case one returns at
+ * once.
+ */
+export const LINGER_MILLISECONDS = 1000;
 
 /** The part of a store that the hooks need, whatever its codec. */
 export type AnyView = Pick<Store<unknown>, "as" | "scope" | "connection">;
@@ -70,7 +75,7 @@ class SharedRange {
     this.#subscribers.add(changed);
     return () => {
       this.#subscribers.delete(changed);
-      this.#closeIfUnused(LIMITS.liveLingerMilliseconds);
+      this.#closeIfUnused(LINGER_MILLISECONDS);
     };
   }
 

@@ -6,6 +6,7 @@ import { LIMITS } from "../../../shared/base/limits.ts";
 import { encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_VERSION } from "../../../shared/wire/link.ts";
 import { startQuorate, type Cluster } from "../../support/processes/cluster.ts";
+import { CONNECTION_HELD_BYTES_MAX } from "../../../node-runner/network/http2/limits.ts";
 
 interface Call {
   readonly method: string;
@@ -79,7 +80,7 @@ test("without a secret, the link refuses a host other than loopback over HTTP/2 
 test("a batch on a connection that holds too many bytes gets 429, since it isn't too large itself", async () => {
   const session = openSession();
   const body = new Uint8Array(LIMITS.frameBytesMax);
-  const length = LIMITS.http2ConnectionHeldBytesMax / body.length + 1;
+  const length = CONNECTION_HELD_BYTES_MAX / body.length + 1;
   const responses = Array.from({ length }, () => {
     const stream = session.request({ ...CBOR, ":method": "POST", ":path": "/link" });
     stream.write(body);

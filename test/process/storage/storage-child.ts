@@ -7,16 +7,16 @@
 import { writeSync } from "node:fs";
 import { openStorage } from "../../../node-runner/storage/data-dir/storage.ts";
 import { EMPTY, readUint64, writeUint64 } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Backend, BatchWriter } from "../../../shared/backend/backend.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { UNCUT_ROWS_MAX } from "../../../node-runner/storage/lmdb/limits.ts";
 
 export const IDENTITY = { clusterId: 5n, memberId: 6n };
 export const KEYS = 500;
 export const TERM = 3;
 /** Some entries write more rows than LMDB gets in one transaction. */
 const LARGE_EVERY = 300;
-const LARGE_ROWS = 2 * LIMITS.backendUncutRowsMax;
+const LARGE_ROWS = 2 * UNCUT_ROWS_MAX;
 
 function bytesOf(number: number): Bytes {
   const bytes = new Uint8Array(8);

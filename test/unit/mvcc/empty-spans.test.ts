@@ -1,8 +1,8 @@
 /** Ranges among the rows of deleted keys, as queues and locks leave them until the next compaction. */
 import { expect, test } from "vitest";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { Prng } from "../../../shared/base/prng.ts";
 import { asResult, CountedBackend, query, TestStore, textOf, utf8 } from "./support.ts";
+import { DELETED_ROWS_MAX } from "../../../shared/mvcc/empty-spans.ts";
 
 const seed = Number(process.env["SEED"] ?? 77);
 const replay = `replay: SEED=${seed} npx vitest run --project unit empty-spans`;
@@ -26,7 +26,7 @@ test("taking the first key of a queue doesn't read all that were taken before", 
     store.delete(nameOf(count + taken));
   }
   expect(first()).toBe("none");
-  expect(backend.rows).toBeLessThan(50 * 6 * LIMITS.deletedRowsMax);
+  expect(backend.rows).toBeLessThan(50 * 6 * DELETED_ROWS_MAX);
 });
 
 test.each(["none", "descend"] as const)(
@@ -46,7 +46,7 @@ test.each(["none", "descend"] as const)(
       if (count >= 2900) expect(holders(), replay).toEqual([key]);
       store.delete(key);
     }
-    expect(backend.rows / 100).toBeLessThan(15 * LIMITS.deletedRowsMax);
+    expect(backend.rows / 100).toBeLessThan(15 * DELETED_ROWS_MAX);
   },
 );
 

@@ -1,12 +1,12 @@
 /** Tests that wrong passwords and floods of sign-ins keep no other caller from signing in. */
 import { expect, test } from "vitest";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import {
   SIMPLE_TOKENS_MAX,
   SimpleTokens,
 } from "../../../shared/peer/service/auth/simple-tokens.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { startDriven } from "./driven-cluster.ts";
+import { PASSWORD_REFUSAL_MILLISECONDS } from "../../../shared/peer/service/auth/password-gate.ts";
 
 async function start() {
   const { cluster, clock, settled } = await startDriven({ members: 1 });
@@ -43,8 +43,8 @@ test("an outdated password that is tried 200 times a second delays nobody at its
     for (let each = 0; each < 20; each += 1) tries.push(signIn("ann", "outdated"));
     await clock.advance(100);
   }
-  expect(await millisecondsFor("ann")).toBeLessThan(LIMITS.passwordRefusalMilliseconds);
-  expect(await millisecondsFor("root")).toBeLessThan(LIMITS.passwordRefusalMilliseconds);
+  expect(await millisecondsFor("ann")).toBeLessThan(PASSWORD_REFUSAL_MILLISECONDS);
+  expect(await millisecondsFor("root")).toBeLessThan(PASSWORD_REFUSAL_MILLISECONDS);
   expect(new Set(await settled(Promise.all(tries)))).toEqual(new Set(["invalidArgument"]));
 });
 
@@ -61,8 +61,8 @@ test("guesses from one address are bounded, and another address gets the next tu
     signIn(each < 500 ? "ann" : `nobody ${each}`, `guess ${each}`, "127.0.0.2"),
   );
   await clock.advance(50);
-  expect(await millisecondsFor("root")).toBeLessThan(LIMITS.passwordRefusalMilliseconds);
-  expect(await millisecondsFor("ann")).toBeLessThan(1.5 * LIMITS.passwordRefusalMilliseconds);
+  expect(await millisecondsFor("root")).toBeLessThan(PASSWORD_REFUSAL_MILLISECONDS);
+  expect(await millisecondsFor("ann")).toBeLessThan(1.5 * PASSWORD_REFUSAL_MILLISECONDS);
   const outcomes = await settled(Promise.all(guesses));
   expect(outcomes.slice(0, 500).filter((each) => each === "invalidArgument")).toHaveLength(20);
 });
@@ -72,7 +72,7 @@ test("attempts whose callers have gone give up their place", async () => {
   for (let each = 0; each < 20; each += 1) void signIn("ann", `guess ${each}`);
   await clock.advance(50);
   for (const cancel of cancels) cancel();
-  expect(await millisecondsFor("ann")).toBeLessThan(1.5 * LIMITS.passwordRefusalMilliseconds);
+  expect(await millisecondsFor("ann")).toBeLessThan(1.5 * PASSWORD_REFUSAL_MILLISECONDS);
 });
 
 test("a user who signs in without end evicts only its own tokens", () => {

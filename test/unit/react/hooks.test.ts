@@ -6,7 +6,6 @@ import { renderToString } from "react-dom/server";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import {
   RpcError,
   bytes,
@@ -31,6 +30,7 @@ import type { Live, LiveEntries, Present } from "../../../shared/sdk/react/index
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { club } from "../../support/club-functions.ts";
+import { LINGER_MILLISECONDS } from "../../../shared/sdk/react/shared-range.ts";
 
 let cluster: TestCluster;
 let store: Store<string>;
@@ -226,7 +226,7 @@ describe("useLive", () => {
     const again = render(() => useLive(store, "a/"));
     expect(again.shown[0]?.isLoading).toBe(false);
     expect(watches).toBe(1);
-    expect(LIMITS.liveLingerMilliseconds).toBeGreaterThan(0);
+    expect(LINGER_MILLISECONDS).toBeGreaterThan(0);
   });
 
   test("a component that mounts after a denial retries, for all that show the same keys", async () => {

@@ -17,6 +17,7 @@ import { startInProcessCluster } from "../../support/peers/in-process-cluster.ts
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { deleteOp, putOp } from "../peer/driven-cluster.ts";
 import { configOver } from "../../support/peers/edge-config.ts";
+import { READERS_BYTES_MAX } from "../../../worker/http/readers.ts";
 
 /** With their previous values, their deletions exceed a link's response and the edge's budget. */
 const KEYS = Array.from({ length: 26 }, (_, at) => `k${10 + at}`);
@@ -28,7 +29,7 @@ let services: Services;
 let revision: number;
 
 beforeAll(async () => {
-  expect(KEYS.length * VALUE.length).toBeGreaterThan(LIMITS.edgeReadersBytesMax);
+  expect(KEYS.length * VALUE.length).toBeGreaterThan(READERS_BYTES_MAX);
   await cluster.ready();
   ({ services } = cluster.member(0).peer);
   for (const key of KEYS) await services.kv.put(putOp(key, VALUE), OWN_CALL);

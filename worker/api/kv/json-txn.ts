@@ -27,6 +27,7 @@ import { selectorOf } from "../../http/selector.ts";
 import type { Exchange } from "../exchange.ts";
 import { writerOf } from "../idempotency.ts";
 import { storeOver } from "../../upstream/upstream.ts";
+import { PAGE_KEYS } from "./listing.ts";
 
 type Members = Readonly<Record<string, unknown>>;
 
@@ -194,7 +195,7 @@ function getAt(value: unknown, at: FieldContext): Operation<Bytes> {
     ...bothForms("key", "prefix", "from", "to"),
   ]);
   return get(selectorAt(members, at, false), {
-    limit: countAt(members, "limit", at.path) ?? LIMITS.edgePageKeys,
+    limit: countAt(members, "limit", at.path) ?? PAGE_KEYS,
     revision: countAt(members, "revision", at.path),
     keysOnly: booleanAt(members, "keysOnly", at.path),
     countOnly: booleanAt(members, "countOnly", at.path),

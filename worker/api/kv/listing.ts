@@ -20,6 +20,9 @@ import type { Params } from "../../http/params.ts";
 import { HttpError, problemOf } from "../../http/problem.ts";
 import type { ReadLevel } from "../../http/read-level.ts";
 
+/** Keys in one JSON listing of the edge, by default. */
+export const PAGE_KEYS = 1000;
+
 /** The most keys that a caller may ask for in one JSON listing. */
 export const PAGE_KEYS_MAX = 10_000;
 
@@ -137,7 +140,7 @@ export async function listKeys(
   read: ReadRequest,
 ): Promise<Response> {
   // As in etcd, a limit of 0 means that the caller sets none.
-  const limit = read.params.count("limit", PAGE_KEYS_MAX) || LIMITS.edgePageKeys;
+  const limit = read.params.count("limit", PAGE_KEYS_MAX) || PAGE_KEYS;
   const limitBytes = LIMITS.appPageBytes;
   const asked = parsePageRequest(range, read.params);
   const { page, storeRevision } = await readPage(store, asked, { ...read, limit, limitBytes });
@@ -161,7 +164,7 @@ async function* linesFrom(
       if (page.kvs.length > 0) yield page.kvs.map(lineOf).join("");
       if (rest === undefined || sent >= read.limit) break;
       // Large values shrink pages, so the next limit is based on the size of this page.
-      const limit = Math.min(read.limit - sent, 2 * page.kvs.length, LIMITS.edgePageKeys);
+      const limit = Math.min(read.limit - sent, 2 * page.kvs.length, PAGE_KEYS);
       ({ page, rest } = await readPage(store, rest, { ...read, limit }));
       sent += page.kvs.length;
     }
@@ -184,7 +187,7 @@ export async function streamKeys(
 ): Promise<Response> {
   const given = read.params.count("limit") ?? 0;
   const limit = given === 0 ? Number.POSITIVE_INFINITY : given;
-  const firstLimit = Math.min(limit, LIMITS.edgePageKeys);
+  const firstLimit = Math.min(limit, PAGE_KEYS);
   const limitBytes = LIMITS.clientPageBytes;
   // The first page is read before responding, so that an error can still set the HTTP status.
   const first = await readPage(store, parsePageRequest(range, read.params), {

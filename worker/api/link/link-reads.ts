@@ -2,7 +2,6 @@
  * Serves the authorized reads of a client's link from the nearest replicas. On a WebSocket, a call for each
  * read would use up the request's subrequests, so each replica gets one link, opened at its first read.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { LinkConnection } from "../../../shared/sdk/client/transport/link-connection.ts";
@@ -16,6 +15,7 @@ import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { MemberCaller } from "../../upstream/members/member-caller.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import type { Exchange } from "../exchange.ts";
+import { REPLICA_REST_MILLISECONDS } from "../../upstream/replicas/replica-router.ts";
 
 /** Further reads go to the member, whose link has backpressure. */
 const IN_FLIGHT_MAX = 128;
@@ -104,7 +104,7 @@ export class LinkReads {
       if (this.#links.get(replica.name) === opening) this.#drop(replica.name);
       // A caller's short timeout says nothing about the replica.
       if (milliseconds === settings.replicaWaitMilliseconds)
-        this.#config.followed?.rest(replica.name, platform.now() + LIMITS.replicaRestMilliseconds);
+        this.#config.followed?.rest(replica.name, platform.now() + REPLICA_REST_MILLISECONDS);
       return undefined;
     }
   }

@@ -18,6 +18,7 @@ import { withDeadline } from "../../cluster/timers.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
+import { READER_BYTES_MAX } from "../../http/readers.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
 const SERVICE_RESTART = 1012;
@@ -77,7 +78,7 @@ export class UpstreamSocket {
     if (this.#socket === undefined) return this.#hold(batch);
     this.#socket.send(batch);
     // A client's socket can't be paused, and this buffer uses the shared memory of the isolate.
-    if ((this.#socket.bufferedAmount ?? 0) > LIMITS.edgeReaderBytesMax) {
+    if ((this.#socket.bufferedAmount ?? 0) > READER_BYTES_MAX) {
       this.#listener.end(TRY_AGAIN_LATER, "sends faster than its member reads");
     }
   }

@@ -26,6 +26,12 @@ import { CLOSE_LEASE_LOST, pongText } from "../../../shared/wire/idle-lease.ts";
 import { UNNAMED_MILLISECONDS } from "../../cluster/idle-admission.ts";
 import { tagOf } from "../../auth/tenant.ts";
 
+/**
+ * Idle leases of one hub. After a deploy all come back within a ping's time, with two events each, and a Durable
+ * Object takes about 1000 a second.
+ */
+export const IDLE_LEASES_MAX = 20_000;
+
 /** An idle lease's client is considered gone after this long a silence: three missed pings. */
 const IDLE_SILENCE_MILLISECONDS = 160_000;
 /**
@@ -93,7 +99,7 @@ export class IdleLeases<Socket extends IdleSocket> {
   /** Registers a new socket. Returns false if the hub is full. */
   accept(socket: Socket): boolean {
     // The list of sockets already includes this one.
-    this.#room ??= LIMITS.idleLeasesMax + 1 - this.#surroundings.sockets().length;
+    this.#room ??= IDLE_LEASES_MAX + 1 - this.#surroundings.sockets().length;
     if (this.#room <= 0) return false;
     this.#room -= 1;
     socket.serializeAttachment({ since: this.#surroundings.now() } satisfies Attached);
@@ -105,7 +111,7 @@ export class IdleLeases<Socket extends IdleSocket> {
     this.#tenants ??= this.#countTenants();
     const tenants = this.#tenants;
     const tenant = tagOf(lease);
-    if (tenant !== undefined && !tenants.hasShare(tenant, LIMITS.idleLeasesMax)) {
+    if (tenant !== undefined && !tenants.hasShare(tenant, IDLE_LEASES_MAX)) {
       return socket.close(1013, "this tenant has its share of the hub's idle leases");
     }
     tenants.add(tenant, 1);

@@ -9,10 +9,12 @@
  * cluster.
  */
 import { assert } from "../../../shared/base/assert.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
 import { timer } from "../../../shared/sdk/client/platform.ts";
 import type { After } from "../../cluster/timers.ts";
+
+/** Consecutive hedges that a member may lose before other members are asked first. */
+export const HEDGE_LOSSES_MAX = 3;
 
 /** The delay before a hedge while there are too few samples. */
 export const HEDGE_UNKNOWN_MILLISECONDS = 500;
@@ -94,7 +96,7 @@ export class Hedges {
           : { response: await asked, by: "first" as const };
       this.#losses = by === "second" ? this.#losses + 1 : 0;
       const losses = this.#losses;
-      if (losses >= LIMITS.hedgeLossesMax) this.#losses = 0;
+      if (losses >= HEDGE_LOSSES_MAX) this.#losses = 0;
       return { response, by, losses };
     } finally {
       cancel();

@@ -5,7 +5,6 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { KeyRange } from "../../../shared/base/key-value.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { pointReadsOf } from "../../../shared/replica/point-reads.ts";
 import type {
   CallOptions,
@@ -26,6 +25,9 @@ import type { Served } from "../../http/served.ts";
 import type { FollowedRanges } from "./followed.ts";
 import type { MemberCaller } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
+
+/** How long the edge skips a replica that did not respond in time. */
+export const REPLICA_REST_MILLISECONDS = 1000;
 
 type Read = "range" | "txn";
 
@@ -161,7 +163,7 @@ export class ReplicaRouter {
       error.status === "deadlineExceeded";
     if (!isLate) return;
     const now = this.#client.options.platform.now();
-    this.#followed.rest(name, now + LIMITS.replicaRestMilliseconds);
+    this.#followed.rest(name, now + REPLICA_REST_MILLISECONDS);
   }
 }
 

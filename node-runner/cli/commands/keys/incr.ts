@@ -1,7 +1,6 @@
 /** `incr` adds to a number atomically, by compare-and-swap. */
 import { errorText } from "../../../../shared/api/errors.ts";
 import { textOf } from "../../../../shared/base/bytes.ts";
-import { stmAttemptsMax } from "../../../../shared/base/link-limits.ts";
 import { sumOf, wholeNumberOf } from "../../../../shared/base/sums.ts";
 import { withClient } from "../../target/target.ts";
 import { refuseCollectionKeys } from "./collection-guard.ts";
@@ -9,6 +8,7 @@ import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action } from "../../command.ts";
 import { bytesOfArgument } from "../../input/raw-text.ts";
 import { show } from "../../output/show.ts";
+import { STM_ATTEMPTS_MAX } from "../../../../shared/sdk/client/recipes/atomically/stm-retry.ts";
 
 export const incr: Action = async (parsed, output) => {
   const [name, by = "1", ...rest] = parsed.positionals;
@@ -23,7 +23,7 @@ export const incr: Action = async (parsed, output) => {
   const sum = await withClient(parsed, async (client) => {
     await refuseCollectionKeys(client, parsed, [{ key }]);
     let [entry] = (await client.call("range", { key })).kvs;
-    for (let run = 0; run < stmAttemptsMax; run += 1) {
+    for (let run = 0; run < STM_ATTEMPTS_MAX; run += 1) {
       const value = sumOf(entry?.value, added);
       if (typeof value === "string") {
         throw new CommandFailure(`${name}: ${errorText(value)}`, EXIT.failed);
@@ -37,7 +37,7 @@ export const incr: Action = async (parsed, output) => {
       entry = responses[0]?.response_range?.kvs[0];
     }
     throw new CommandFailure(
-      `concurrent writes conflicted ${stmAttemptsMax} times: nothing was added to ${name}, try again`,
+      `concurrent writes conflicted ${STM_ATTEMPTS_MAX} times: nothing was added to ${name}, try again`,
       EXIT.failed,
     );
   });

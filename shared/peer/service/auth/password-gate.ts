@@ -8,11 +8,16 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import { Tally } from "../../../base/fair-share.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import { pauseOn } from "../../host.ts";
 import type { Host } from "../../host.ts";
 
-/** Concurrent password checks for one user name. With `passwordRefusalMilliseconds`, this caps the guess rate. */
+/**
+ * The delay before a wrong password is refused: long for a guesser, short for somebody who
+ * mistyped.
+ */
+export const PASSWORD_REFUSAL_MILLISECONDS = 500;
+
+/** Concurrent password checks for one user name. With the delay of a refusal, this caps the guess rate. */
 const PASSWORD_TRIES_AT_ONCE = 4;
 /** Clients that are authenticating or waiting to. */
 const PASSWORD_TRIES_MAX = 1000;
@@ -66,7 +71,7 @@ export class PasswordGate {
     try {
       return await verify();
     } catch (error) {
-      const rest = startedAt + LIMITS.passwordRefusalMilliseconds - this.#host.now();
+      const rest = startedAt + PASSWORD_REFUSAL_MILLISECONDS - this.#host.now();
       await pauseOn(this.#host, Math.max(0, rest));
       throw error;
     }

@@ -10,12 +10,11 @@
 import { rpcError } from "../../../api/errors.ts";
 import { EMPTY, equalBytes, hexOf, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import { pauseOn } from "../../host.ts";
 import type { Host } from "../../host.ts";
 import type { CallContext, NameAndPassword } from "../../services.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
-import { PasswordGate } from "./password-gate.ts";
+import { PasswordGate, PASSWORD_REFUSAL_MILLISECONDS } from "./password-gate.ts";
 
 /** Verified passwords that a member caches, for callers that present one with every call. */
 const PASSWORDS_KNOWN_MAX = 10_000;
@@ -75,7 +74,7 @@ export class Passwords {
     const wrong = this.#wrong.get(this.#keyOf(presented));
     const now = users.user(presented.name)?.passwordHash ?? EMPTY;
     if (wrong !== undefined && equalBytes(wrong, now)) {
-      await pauseOn(this.#host, LIMITS.passwordRefusalMilliseconds);
+      await pauseOn(this.#host, PASSWORD_REFUSAL_MILLISECONDS);
       throw rpcError("authFailed");
     }
     // A comparison with an earlier password says nothing to a caller that has seen the change.

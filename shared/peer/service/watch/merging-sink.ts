@@ -25,7 +25,7 @@ const HOLD_MILLISECONDS_MAX = 40;
  */
 const HELD_BYTES_MAX = 256 * 1024;
 const RESPONSE_BYTES_MAX = 64 * 1024;
-/** Streams that hold events at once. Together they stay far below `http2ConnectionQueueBytesMax`. */
+/** Streams that hold events at once. Together they stay far below the limit of an HTTP/2 connection's queue. */
 const HOLDERS_MAX = 64;
 
 type Clock = Pick<Host, "now" | "schedule" | "defer">;

@@ -36,6 +36,11 @@ import { limit, runtimeTimer } from "../platform.ts";
 import type { Endpoint, Schedule, SocketLike } from "../platform.ts";
 import type { Greeting } from "./token.ts";
 
+/** The largest header of a batch of frames. */
+const BATCH_HEAD_BYTES_MAX = 9;
+/** How long the client waits for the response to a probe of a silent link: longer than a busy member's stalls. */
+export const SILENT_MILLISECONDS = 5000;
+
 interface ConnectionOptions {
   /** The endpoints that could take over from this one. */
   readonly ring?: Ring;
@@ -79,7 +84,7 @@ export class LinkConnection {
   /** Idle checks since the last message from the member. */
   #idleChecks = 0;
   /** How long a probe waits for its response. */
-  #probeMilliseconds: number = LIMITS.clientSilentMilliseconds;
+  #probeMilliseconds: number = SILENT_MILLISECONDS;
 
   constructor(
     endpoint: Endpoint,
@@ -139,7 +144,7 @@ export class LinkConnection {
       const id = this.#nextNumber++;
       const how = { ...options, timeoutMilliseconds: Math.ceil(timeoutMilliseconds) };
       const frame = encodeCallFrame({ ...how, kind: "call", id, request });
-      checkSize(frame.length + LIMITS.batchHeadBytesMax);
+      checkSize(frame.length + BATCH_HEAD_BYTES_MAX);
       const off = limit({ milliseconds: timeoutMilliseconds, signal }, (aborted) => {
         // Probe now, to tell a slow member from a dead one.
         if (!aborted && this.#idleChecks < PROBE_AT) {
@@ -346,7 +351,7 @@ export class LinkConnection {
   #queueBytes(frame: Bytes): void {
     if (this.#closed) return;
     // A batch has the same size limit as a frame.
-    if (this.#batchBytes + frame.length + LIMITS.batchHeadBytesMax > LIMITS.frameBytesMax)
+    if (this.#batchBytes + frame.length + BATCH_HEAD_BYTES_MAX > LIMITS.frameBytesMax)
       this.#flush();
     this.#batchBytes += frame.length;
     // All frames that are queued before the next microtask go out in one batch.

@@ -8,6 +8,9 @@ import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
 
+/** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
+const LANES_MAX = 1024;
+
 export type Lanes = Pick<WriteLanes, "heard" | "begin" | "end">;
 
 export class WriteLanes {
@@ -45,6 +48,6 @@ export class WriteLanes {
 
   /** Releases the lane. If its write is still in flight, the lane's next write supersedes it. */
   end(identity: WriteIdentity): void {
-    if (this.#free.length < LIMITS.clientLanesMax) this.#free.push(identity);
+    if (this.#free.length < LANES_MAX) this.#free.push(identity);
   }
 }

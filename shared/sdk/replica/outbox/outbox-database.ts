@@ -8,11 +8,11 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import type { OutboxChange, OutboxRows, OutboxStorage } from "./outbox-storage.ts";
 import { ended, hasIndexedDb, openPageDatabase } from "../page-database.ts";
 import type { PageDatabase, PageRows } from "../page-database.ts";
+import { TURN_MILLISECONDS } from "./outbox-limits.ts";
 
 /** The part of `BroadcastChannel` that is used here. */
 interface Channel {
@@ -124,7 +124,7 @@ class BrowserOutbox implements OutboxStorage {
     const locks = page.navigator?.locks;
     if (locks === undefined) return work();
     const waiting = new AbortController();
-    const timer = setTimeout(() => waiting.abort(), LIMITS.outboxTurnMilliseconds);
+    const timer = setTimeout(() => waiting.abort(), TURN_MILLISECONDS);
     let hasBegun = false;
     const begin = (): Promise<void> => {
       hasBegun = true;

@@ -17,12 +17,12 @@ import type { StatusName } from "../../../api/errors.ts";
 import { hexOf } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../base/key-value.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import { kindOf } from "../../client/arguments.ts";
 import type { Condition, PutOperation, RemoveOperation } from "../../client/operations.ts";
 import { defaultPlatform } from "../../client/platform.ts";
 import { decodeCbor, encodeCbor } from "../../../wire/cbor.ts";
 import type { OutboxChange, OutboxStorage } from "./outbox-storage.ts";
+import { EDITS_MAX } from "./outbox-limits.ts";
 
 /**
  * The state of a write in an outbox.
@@ -205,7 +205,7 @@ export class Ledger {
     whenFull: WhenFull = "fail",
   ): Promise<Result> {
     return this.#serialize(async () => {
-      for (let attempt = 1; attempt <= LIMITS.outboxEditsMax; attempt += 1) {
+      for (let attempt = 1; attempt <= EDITS_MAX; attempt += 1) {
         const draft = new LedgerDraft(this.#rows);
         const result = edit(draft);
         if (draft.changed.size === 0) return result;

@@ -10,13 +10,13 @@
 import type { StatusName } from "../../../api/errors.ts";
 import { textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import { get, key, nested, put } from "../../client/operations.ts";
 import type { GetResult, PutOperation } from "../../client/operations.ts";
 import { getMany } from "../../client/recipes/many-keys.ts";
 import type { Store } from "../../client/store.ts";
 import { isNamedBy, randomId } from "./outbox-ledger.ts";
 import type { KeptWrite, Position, Reason } from "./outbox-ledger.ts";
+import { MARKER_SECONDS, REASON_CHARACTERS_MAX } from "./outbox-limits.ts";
 
 /**
  * The result of sending a write. If no attempt has decided it, `found` is the marker's actual
@@ -123,7 +123,7 @@ export class Marker {
   }
 
   #put(place: Position, mark: string): PutOperation<Bytes> {
-    return put(this.#keyOf(place), utf8(mark), { ttl: LIMITS.outboxMarkerSeconds });
+    return put(this.#keyOf(place), utf8(mark), { ttl: MARKER_SECONDS });
   }
 }
 
@@ -143,7 +143,7 @@ const FAILED = "failed";
 
 /** Formats the marker entry of a write that the cluster rejects. */
 export function failedMark({ status, message }: Reason): string {
-  return `${FAILED} ${status} ${message.slice(0, LIMITS.outboxReasonCharactersMax)}`;
+  return `${FAILED} ${status} ${message.slice(0, REASON_CHARACTERS_MAX)}`;
 }
 
 /** Parses the outcome out of a marker value. */

@@ -7,13 +7,13 @@ import { RpcError } from "../../../api/errors.ts";
 import { rangesMeet } from "../../../auth/key-ranges.ts";
 import { EMPTY } from "../../../base/bytes.ts";
 import type { KeyRange, KeyValue } from "../../../base/key-value.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import { KeySpace } from "../../client/keys.ts";
 import type { Key, Selector } from "../../client/keys.ts";
 import { key as keyIs } from "../../client/operations.ts";
 import type { Condition } from "../../client/operations.ts";
 import { hasEnded, isNamedBy, newPosition, randomId } from "./outbox-ledger.ts";
 import type { LedgerDraft, KeptWrite, Position, Reason } from "./outbox-ledger.ts";
+import { WRITES_MAX, BYTES_MAX, TXN_OPS, ENDED_MAX, BATCH_BYTES } from "./outbox-limits.ts";
 
 /** A write as the app submits it. */
 export interface NewWrite extends Pick<KeptWrite, "id" | "if" | "do" | "bytes" | "traceparent"> {
@@ -86,9 +86,9 @@ function checkRoom(draft: LedgerDraft, bytes: number): void {
   const kept = draft.writes;
   const count = kept.filter((write) => !hasEnded(write)).length;
   const total = kept.reduce((sum, write) => sum + write.bytes, bytes);
-  if (count < LIMITS.outboxWritesMax && total <= LIMITS.outboxBytesMax) return;
+  if (count < WRITES_MAX && total <= BYTES_MAX) return;
   const refused = kept.filter(({ state }) => state === "refused" || state === "unknown").length;
-  const most = `${LIMITS.outboxWritesMax} writes and ${LIMITS.outboxBytesMax} bytes`;
+  const most = `${WRITES_MAX} writes and ${BYTES_MAX} bytes`;
   const text =
     `the outbox is full (${most}): ${count - refused} writes wait for the cluster, and ${refused} that ` +
     "were refused wait to be discarded";
@@ -162,8 +162,7 @@ export function prepare(draft: LedgerDraft, most: number): void {
     size.conditions += write.if.length;
     size.bytes += write.bytes;
     const isLarge =
-      Math.max(size.operations, size.conditions) > LIMITS.outboxTxnOps ||
-      size.bytes > LIMITS.outboxBatchBytes;
+      Math.max(size.operations, size.conditions) > TXN_OPS || size.bytes > BATCH_BYTES;
     const isApart = write.withdrawn || batch[0]?.withdrawn || write.after !== undefined;
     const named = [...rangesOf(write), ...write.if.map((condition) => rangeOf(condition.key))];
     const touches = named.some((range) => changed.some((each) => rangesMeet(each, range)));
@@ -210,7 +209,7 @@ function settle(draft: LedgerDraft, id: string, verdict: Verdict): void {
   if (end.state === "refused") {
     const size = end.current.reduce((sum, { value }) => sum + value.length, 0);
     const total = draft.writes.reduce((sum, { bytes }) => sum + bytes, size);
-    const fits = total <= LIMITS.outboxBytesMax;
+    const fits = total <= BYTES_MAX;
     const bytes = write.bytes + (fits ? size : 0);
     draft.set({ ...write, ...end, bytes, current: fits ? end.current : [] });
   } else {
@@ -253,7 +252,7 @@ function propagate(draft: LedgerDraft, id: string): void {
 
 function forgetOld(draft: LedgerDraft): void {
   const ended = draft.writes.filter(hasEnded);
-  for (const write of ended.slice(0, -LIMITS.outboxEndedMax)) draft.remove(write);
+  for (const write of ended.slice(0, -ENDED_MAX)) draft.remove(write);
 }
 
 /**

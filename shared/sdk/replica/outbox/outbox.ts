@@ -88,6 +88,7 @@ import {
 } from "./outbox-rules.ts";
 import type { NewWrite, Verdict } from "./outbox-rules.ts";
 import type { OutboxStorage } from "./outbox-storage.ts";
+import { TXN_OPS, BATCH_WRITES, RETRY_MILLISECONDS_MAX } from "./outbox-limits.ts";
 
 export { memoryOutbox } from "./outbox-storage.ts";
 export type { OutboxChange, OutboxRows, OutboxStorage } from "./outbox-storage.ts";
@@ -239,7 +240,7 @@ export class Outbox<Value> implements AsyncDisposable {
   /** Whether the cluster has responded since the last failure. */
   #reached = false;
   /** The current batch size. It drops after a failed batch and then grows again. */
-  #batchSize = LIMITS.outboxBatchWrites;
+  #batchSize = BATCH_WRITES;
   /** Wakes the send loop; undefined while that is running. */
   #wake: (() => void) | undefined;
   /** Whether a write was added while the send loop was running. */
@@ -443,8 +444,8 @@ export class Outbox<Value> implements AsyncDisposable {
     );
     // Run the store's validation before anything is stored.
     txnOp({ space: new KeySpace(), codec: bytes }, { if: conditions, do: encoded });
-    if (Math.max(conditions.length, encoded.length) > LIMITS.outboxTxnOps) {
-      throw invalid(`a write of an outbox has at most ${LIMITS.outboxTxnOps} operations`);
+    if (Math.max(conditions.length, encoded.length) > TXN_OPS) {
+      throw invalid(`a write of an outbox has at most ${TXN_OPS} operations`);
     }
     if (changes({ do: encoded }, { prefix: this.#markers })) {
       throw invalid(`keys that begin with ${this.#markers} belong to the outbox`);
@@ -534,7 +535,7 @@ export class Outbox<Value> implements AsyncDisposable {
   async #pause(failures: number): Promise<void> {
     // The store has already retried for some seconds before each failure.
     const share = backoff(failures, Math.random()) / LIMITS.clientBackoffMillisecondsMax;
-    const milliseconds = share * LIMITS.outboxRetryMillisecondsMax;
+    const milliseconds = share * RETRY_MILLISECONDS_MAX;
     this.#isIdle = failures === 0;
     await new Promise<void>((resolve) => {
       const timer = this.#isIdle ? undefined : setTimeout(() => this.#wake?.(), milliseconds);
@@ -598,7 +599,7 @@ export class Outbox<Value> implements AsyncDisposable {
       : await this.#decide(place, write);
     if (!decision.isDecided) return this.#lost(place, decision.found);
     const verdict = await this.#verdictOf(write, decision);
-    const more = Math.min(2 * this.#batchSize, LIMITS.outboxBatchWrites);
+    const more = Math.min(2 * this.#batchSize, BATCH_WRITES);
     this.#batchSize = verdict.state === "applied" ? more : 1;
     // Clear this first, so that a listener never sees a finished write next to an old error.
     this.#setTrouble(undefined);

@@ -3,7 +3,6 @@
  * back off at random between processes.
  */
 import { RpcError } from "../../../../api/errors.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { backoff } from "../../transport/attempts.ts";
 import type { BasicStore } from "../../basic-store.ts";
 import { isWorkerd, pause, within } from "../../platform.ts";
@@ -11,6 +10,14 @@ import { boundedWait, throwIfAborted } from "../signals.ts";
 import type { WaitOptions } from "../signals.ts";
 import type { Snapshot } from "./stm-snapshot.ts";
 import { RunState } from "./stm-state.ts";
+
+/** Attempts of one `atomically` that may conflict before it gives up. */
+export const STM_ATTEMPTS_MAX = 100;
+/**
+ * How long an `atomically` that had a conflict waits for those queued before it, which take a few
+ * calls each.
+ */
+const STM_TURN_MILLISECONDS = 30_000;
 
 /** The tail of the queue of conflicting runs, for each key. */
 export type RunQueues = Map<string, Promise<unknown>>;
@@ -50,7 +57,7 @@ async function retry<Result>(
   let leave: (() => void) | undefined;
   let snapshot: Snapshot | undefined;
   try {
-    for (let attempt = 0; attempt < LIMITS.stmAttemptsMax; attempt += 1) {
+    for (let attempt = 0; attempt < STM_ATTEMPTS_MAX; attempt += 1) {
       throwIfAborted(signal);
       const state: RunState = new RunState(store, { signal, traceparent }, snapshot);
       state.onAccess = onAccess;
@@ -78,7 +85,7 @@ async function retry<Result>(
   } finally {
     leave?.();
   }
-  const times = LIMITS.stmAttemptsMax;
+  const times = STM_ATTEMPTS_MAX;
   const text = `the transaction conflicted ${times} times: nothing was written, try again later`;
   throw new RpcError("aborted", text);
 }
@@ -103,7 +110,7 @@ async function joinQueues(
     for (const key of keys) if (lines.get(key) === place) lines.delete(key);
   });
   // An earlier run may never finish, so the wait is bounded.
-  const bounds = { milliseconds: LIMITS.stmTurnMilliseconds, signal };
+  const bounds = { milliseconds: STM_TURN_MILLISECONDS, signal };
   await within(Promise.all(before), bounds, () => new Error("over")).catch(() => undefined);
   return leave;
 }

@@ -8,7 +8,6 @@ import { RpcError } from "../../../../api/errors.ts";
 import { assert } from "../../../../base/assert.ts";
 import { prefixEnd, textOf, utf8 } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import type { CallOptions } from "../../transport/caller.ts";
 import { key, put, remove } from "../../operations.ts";
 import type { Store } from "../../store.ts";
@@ -23,6 +22,7 @@ import type { CatalogIndex } from "./layout.ts";
 import { Repair } from "./repair.ts";
 import type { Site } from "./repair.ts";
 import { CollectionWriter } from "./writer.ts";
+import { STM_ATTEMPTS_MAX } from "../atomically/stm-retry.ts";
 
 /** Options of `build`. */
 export interface BuildOptions extends ProgressOptions {
@@ -153,7 +153,7 @@ export async function dropIndex(
   call: CallOptions,
 ): Promise<boolean> {
   // `atomically` deletes no ranges.
-  for (let attempt = 0; attempt < LIMITS.stmAttemptsMax; attempt += 1) {
+  for (let attempt = 0; attempt < STM_ATTEMPTS_MAX; attempt += 1) {
     const catalog = await keys.get(CATALOG, call);
     const listed = decodeCatalog(catalog?.bytes);
     const known = listed.find((index) => index.name === name && isMaintained(index));

@@ -5,7 +5,6 @@
  * whose replies confirm that the cluster has renewed it (`wire/idle-lease.ts`). Without a hub, or
  * while it is unreachable, the client renews the lease itself.
  */
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { CLOSE_GIVEN_UP, PING, pongOf } from "../../../../wire/idle-lease.ts";
 import { encodeCallFrame, joinFrames } from "../../../../wire/link-codec.ts";
 import { LINK_VERSION } from "../../../../wire/link.ts";
@@ -21,6 +20,22 @@ import { onPage, revokeOnExit } from "./page-exit.ts";
 import type { AnyStore } from "./session.ts";
 
 /**
+ * The shortest TTL of an idle lease. Its hub renews it once a minute, possibly a minute late, and
+ * its owner learns of that by a ping. So the owner's knowledge may be 3 minutes old, and 4 at
+ * worst.
+ */
+const LEASE_SECONDS_MIN = 300;
+/** Its owner's ping interval: below the minute or two after which proxies close an idle socket. */
+const PING_MILLISECONDS = 50_000;
+/** How long it waits for the pong, which needs no running code at the other end. */
+const PONG_MILLISECONDS = 10_000;
+/**
+ * The owner renews the lease itself once only this share of its TTL is left. While a hub renews it,
+ * more is left.
+ */
+const OWN_SHARE = 1 / 3;
+
+/**
  * Grants a lease that an edge's lease hub keeps alive. If its holder crashes, it lasts up to 4
  * minutes longer than its TTL.
  *
@@ -33,8 +48,8 @@ import type { AnyStore } from "./session.ts";
  */
 export async function idleLease(anyStore: AnyStore, options: LeaseOptions): Promise<Lease> {
   const { ttl } = options;
-  if (!(ttl >= LIMITS.idleLeaseSecondsMin)) {
-    const least = `${LIMITS.idleLeaseSecondsMin} seconds or more, because hubs renew once a minute`;
+  if (!(ttl >= LEASE_SECONDS_MIN)) {
+    const least = `${LEASE_SECONDS_MIN} seconds or more, because hubs renew once a minute`;
     refuse("an idle lease's ttl", `${least} (store.lease takes shorter ones)`, ttl);
   }
   const store = anyStore.as(text);
@@ -98,7 +113,7 @@ class HubKeeper {
   async #dial(): Promise<void> {
     const { endpoints, platform, role, token } = this.#options;
     try {
-      const timeout = LIMITS.idlePongMilliseconds;
+      const timeout = PONG_MILLISECONDS;
       await withToken(token, timeout, async (presented) => {
         const url = `${socketUrl(endpoints.ring.current.name)}?idle=${this.#lease.id}`;
         const socket = await platform.openSocket(url);
@@ -125,7 +140,7 @@ class HubKeeper {
     const send = (message: Uint8Array | string): void => {
       sentAt = platform.now();
       (socket as { send(data: Uint8Array | string): void }).send(message);
-      this.#after(LIMITS.idlePongMilliseconds, broken);
+      this.#after(PONG_MILLISECONDS, broken);
     };
     const broken = (): void => {
       if (this.#socket !== socket) return;
@@ -147,9 +162,9 @@ class HubKeeper {
       const { ttlSeconds } = this.#lease;
       if (countedFrom !== undefined) this.#lease.renewed(countedFrom, ttlSeconds);
       // Leave renewals to the hub until little time is left.
-      const spare = this.#lease.remainingMilliseconds() - ttlSeconds * 1000 * LIMITS.idleOwnShare;
+      const spare = this.#lease.remainingMilliseconds() - ttlSeconds * 1000 * OWN_SHARE;
       this.#lease.renewAt = platform.now() + Math.max(0, spare);
-      this.#after(LIMITS.idlePingMilliseconds, () => send(PING));
+      this.#after(PING_MILLISECONDS, () => send(PING));
     });
   }
 
@@ -159,7 +174,7 @@ class HubKeeper {
    */
   #retry(): void {
     if (this.#lease.over !== undefined) return;
-    this.#after(this.#options.platform.random() * LIMITS.idlePingMilliseconds, () => {
+    this.#after(this.#options.platform.random() * PING_MILLISECONDS, () => {
       void this.#dial();
     });
   }

@@ -3,7 +3,6 @@
  * `naming/endpoints`, so gRPC resolvers in Go see the same addresses.
  */
 import { RpcError } from "../../../../api/errors.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { checkOptions, nameFrom, textFrom } from "../../arguments.ts";
 import { cancelable } from "../../cancelable-iterator.ts";
 import { defaultPlatform } from "../../platform.ts";
@@ -14,6 +13,9 @@ import { LiveRange } from "../live/live.ts";
 import { stayPresent } from "./session.ts";
 import type { AnyStore, Session, SessionOptions } from "./session.ts";
 import type { WaitOptions } from "../signals.ts";
+
+/** How long a failed endpoint of a service is skipped. */
+const REST_MILLISECONDS = 5000;
 
 /** One instance of a service. */
 export interface ServiceEndpoint {
@@ -110,7 +112,7 @@ export class Services implements AsyncIterable<readonly ServiceEndpoint[]> {
     const store: Store<StoredEndpoint> = anyStore.as(json<StoredEndpoint>());
     this.#live = new LiveRange(store, { prefix: `${textFrom(service, "a service")}/` }, wait);
     this.#balance = nameFrom(balance, ["roundRobin", "leastBusy"], "balance");
-    this.#restMilliseconds = restMilliseconds ?? LIMITS.serviceRestMilliseconds;
+    this.#restMilliseconds = restMilliseconds ?? REST_MILLISECONDS;
     this.ready = this.#live.ready;
   }
 

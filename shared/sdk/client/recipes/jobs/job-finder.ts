@@ -29,6 +29,18 @@ import { scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
 import { joinSignals } from "../signals.ts";
 
+/** Jobs that one call takes: each needs two operations of its transaction, and one more around them. */
+const JOBS_TAKEN_MAX = 40;
+/** The most competing workers that a worker accounts for when it backs off. */
+const JOB_RIVALS_MAX = 64;
+/** Its backoff per competing worker: about as long as taking a job needs. */
+const JOB_RIVAL_MILLISECONDS = 4;
+/**
+ * A busy worker rereads a queue from its beginning at most this often, because that costs more
+ * after many jobs.
+ */
+export const JOBS_LOOK_BACK_MILLISECONDS = 1000;
+
 export interface DueJobs {
   /** The jobs to take, in order. A job that must run alone is the only one. */
   readonly jobs: readonly StoredJob[];
@@ -64,8 +76,8 @@ export class JobFinder {
 
   /** Finds up to `free` jobs: the first ones, or some of the first if other workers compete. */
   async find(free: number, signal: AbortSignal): Promise<DueJobs> {
-    const wanted = Math.min(free, LIMITS.jobsTakenMax);
-    const most = Math.min(wanted * Math.ceil(this.#rivals), 2 * LIMITS.jobsTakenMax);
+    const wanted = Math.min(free, JOBS_TAKEN_MAX);
+    const most = Math.min(wanted * Math.ceil(this.#rivals), 2 * JOBS_TAKEN_MAX);
     for (;;) {
       const { ready, later, ...read } = await this.#read(most, signal);
       const ranked = later.filter(({ key }) => parseJobName(key).priority !== 0);
@@ -89,12 +101,12 @@ export class JobFinder {
 
   /** Records whether the worker got all the jobs that it tried to take. */
   raced(hasWon: boolean): void {
-    this.#rivals = Math.min(LIMITS.jobRivalsMax, Math.max(1, this.#rivals * (hasWon ? 0.9 : 2)));
+    this.#rivals = Math.min(JOB_RIVALS_MAX, Math.max(1, this.#rivals * (hasWon ? 0.9 : 2)));
   }
 
   /** Returns a random delay in milliseconds that lets competing workers go first. */
   jitter(): number {
-    return Math.random() * (this.#rivals - 1) * LIMITS.jobRivalMilliseconds;
+    return Math.random() * (this.#rivals - 1) * JOB_RIVAL_MILLISECONDS;
   }
 
   /**
@@ -168,7 +180,7 @@ export class JobFinder {
     const { results, revision } = await this.#readRanges(ranges, most, signal);
     if (isFullScan) {
       const took = performance.now() - began;
-      this.#fullScanAt = began + Math.max(LIMITS.jobsLookBackMilliseconds, 50 * took);
+      this.#fullScanAt = began + Math.max(JOBS_LOOK_BACK_MILLISECONDS, 50 * took);
     }
     const [later = [], ...ready] = results;
     // Backwards, so that the first job of each priority sets its front last.
@@ -212,7 +224,7 @@ export class JobFinder {
 
   /** Moves delayed jobs that are due to the ready ones, which are sorted by priority. */
   async #promote(jobs: readonly StoredJob[], signal: AbortSignal): Promise<void> {
-    const moves = fittingOneRequest(jobs.slice(0, LIMITS.jobsTakenMax)).map((job) =>
+    const moves = fittingOneRequest(jobs.slice(0, JOBS_TAKEN_MAX)).map((job) =>
       nested(moveJob(job, readyKey({ ...parseJobName(job.key), time: nextTime() }))),
     );
     await this.#keys.txn({ do: moves }, { signal });

@@ -23,7 +23,7 @@ import type { Codec } from "../../values.ts";
 import { CompactedError } from "../../watch.ts";
 import { DEFAULT_ATTEMPTS, JobError, defaultBackoff } from "./job.ts";
 import type { Job, JobHandler, WorkOptions } from "./job.ts";
-import { JobFinder } from "./job-finder.ts";
+import { JobFinder, JOBS_LOOK_BACK_MILLISECONDS } from "./job-finder.ts";
 import {
   formatJobName,
   isJobKey,
@@ -40,6 +40,11 @@ import { openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
 import { isFull, isOutage, joinSignals } from "../signals.ts";
 import { untilChanged } from "../coordination/wait-queue.ts";
+
+/** Jobs that one worker runs at once: each holds its value in memory. */
+const JOBS_RUNNING_MAX = 1000;
+/** How much of the error message a dead letter keeps. */
+const JOB_ERROR_CHARACTERS_MAX = 2000;
 
 /** The period in which a worker holds one lease. */
 interface Shift {
@@ -69,7 +74,7 @@ const PERMANENT = ["permissionDenied", "unauthenticated", "invalidArgument", "un
 /** Throws `invalidArgument` unless the options' values are valid. */
 export function checkWorkOptions(options: WorkOptions): void {
   const { concurrency = 1, attempts = 1, exclusive, ttl, timeoutMilliseconds } = options;
-  const most = LIMITS.jobsRunningMax;
+  const most = JOBS_RUNNING_MAX;
   if (!Number.isSafeInteger(concurrency) || concurrency < 1 || concurrency > most) {
     refuse("concurrency", `an integer from 1 to ${most}`, concurrency);
   }
@@ -276,7 +281,7 @@ export class JobWorker<Value> implements AsyncDisposable {
 
   /** Lets running jobs finish for one that must run alone. Another worker may take it meanwhile. */
   async #drain(shift: Shift): Promise<void> {
-    const cancel = limit({ milliseconds: LIMITS.jobsLookBackMilliseconds }, () => this.#wake());
+    const cancel = limit({ milliseconds: JOBS_LOOK_BACK_MILLISECONDS }, () => this.#wake());
     await this.#untilJobEnds(shift);
     cancel();
   }
@@ -433,7 +438,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     why: { readonly text: string; readonly cause: unknown },
   ): Promise<void> {
     const key = `dead/${formatJobName({ ...parseJobName(held.key), time: nextTime() })}`;
-    const value = utf8(why.text.slice(0, LIMITS.jobErrorCharactersMax));
+    const value = utf8(why.text.slice(0, JOB_ERROR_CHARACTERS_MAX));
     const error = { key: `${key}/error`, value };
     const { succeeded } = await this.#keys
       .txn(moveJob(held, key, [error]))

@@ -4,7 +4,6 @@
  */
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import {
   RESETS_BURST,
   RESETS_PER_SECOND,
@@ -28,6 +27,11 @@ import {
   settings,
   uint32,
 } from "./raw-client.ts";
+import {
+  CONTINUATIONS_MAX,
+  CONNECTION_QUEUE_BYTES_MAX,
+  CONNECTION_HELD_BYTES_MAX,
+} from "../../../../../node-runner/network/http2/limits.ts";
 
 let server: EchoServer;
 /** Served before, during and after each attack. */
@@ -163,7 +167,7 @@ describe("headers", () => {
     client.send(frame(FRAME.headers, FLAG.endStream, 1, block(GET)));
     const rounds = await flood(client, () => frame(FRAME.continuation, 0, 1, Buffer.alloc(10_000)));
     expect(await client.goaway()).toBe(ERROR.enhanceYourCalm);
-    expect(rounds).toBeLessThan(2 * LIMITS.http2ContinuationsMax);
+    expect(rounds).toBeLessThan(2 * CONTINUATIONS_MAX);
   });
 
   test("CONTINUATION flood of empty fragments (CVE-2019-9518)", async () => {
@@ -171,7 +175,7 @@ describe("headers", () => {
     client.send(frame(FRAME.headers, FLAG.endStream, 1, block(GET)));
     const rounds = await flood(client, () => frame(FRAME.continuation, 0, 1));
     expect(await client.goaway()).toBe(ERROR.enhanceYourCalm);
-    expect(rounds).toBeLessThan(2 * LIMITS.http2ContinuationsMax);
+    expect(rounds).toBeLessThan(2 * CONTINUATIONS_MAX);
   });
 
   test("HPACK bomb (CVE-2016-6581): a list that unfolds is refused, and costs no memory", async () => {
@@ -279,7 +283,7 @@ describe("slow clients", () => {
     const refused = client.of(FRAME.rstStream).length;
     expect(refused).toBeGreaterThan(100);
     const queued = server.events.flowed * 64 * 1024;
-    expect(queued).toBeLessThan(LIMITS.http2ConnectionQueueBytesMax + 200 * 64 * 1024);
+    expect(queued).toBeLessThan(CONNECTION_QUEUE_BYTES_MAX + 200 * 64 * 1024);
     client.close();
   });
 
@@ -327,7 +331,7 @@ describe("slow clients", () => {
     await client.settled("begun");
     expect(client.of(FRAME.rstStream)).toHaveLength(0);
     const held = process.memoryUsage().arrayBuffers - before;
-    expect(held).toBeLessThan(LIMITS.http2ConnectionHeldBytesMax);
+    expect(held).toBeLessThan(CONNECTION_HELD_BYTES_MAX);
     client.close();
   });
 
@@ -335,7 +339,7 @@ describe("slow clients", () => {
     const client = await RawClient.open(server.port);
     const part = Buffer.alloc(16_000);
     const begin = Buffer.concat([Buffer.from([0, 0, 0x1f, 0xff, 0xff]), part]);
-    const share = LIMITS.http2ConnectionHeldBytesMax / (64 * 1024);
+    const share = CONNECTION_HELD_BYTES_MAX / (64 * 1024);
     let id = 1;
     for (let number = 0; number < share + 20; number += 1, id += 2) {
       client.send(headers(id, CALL), data(id, begin));

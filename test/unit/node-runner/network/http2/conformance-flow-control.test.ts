@@ -1,7 +1,6 @@
 /** RFC 9113 section 6.9: windows in both directions, and what happens when they are shut. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ERROR, FLAG, FRAME } from "../../../../../node-runner/network/http2/protocol.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import {
   CALL,
@@ -16,6 +15,10 @@ import {
   settings,
   uint32,
 } from "./raw-client.ts";
+import {
+  STREAM_WINDOW_BYTES,
+  CONNECTION_WINDOW_BYTES,
+} from "../../../../../node-runner/network/http2/limits.ts";
 
 let server: EchoServer;
 beforeAll(async () => {
@@ -189,7 +192,7 @@ describe("the server's windows", () => {
     const fields = replaced(POST, ":path", "/abort");
     client.send(headers(1, fields));
     const chunk = Buffer.alloc(16_384);
-    for (let sent = 0; sent <= LIMITS.http2StreamWindowBytes; sent += chunk.length) {
+    for (let sent = 0; sent <= STREAM_WINDOW_BYTES; sent += chunk.length) {
       client.send(data(1, chunk));
     }
     expect(await client.outcome(1)).toEqual({ kind: "reset", code: ERROR.flowControl });
@@ -201,9 +204,9 @@ describe("the server's windows", () => {
   test("6.9.1 octets above the connection's window are a connection error, padding counted", async () => {
     const client = await RawClient.open(server.port);
     const fields = replaced(POST, ":path", "/abort");
-    const perStream = LIMITS.http2StreamWindowBytes;
+    const perStream = STREAM_WINDOW_BYTES;
     let id = 1;
-    for (let sent = 0; sent <= LIMITS.http2ConnectionWindowBytes; sent += perStream, id += 2) {
+    for (let sent = 0; sent <= CONNECTION_WINDOW_BYTES; sent += perStream, id += 2) {
       client.send(headers(id, fields));
       for (let at = 0; at < perStream; at += 16_384) client.send(data(id, Buffer.alloc(16_384)));
     }
@@ -222,15 +225,15 @@ describe("the server's windows", () => {
     const returned = client
       .of(FRAME.windowUpdate, 0)
       .reduce((sum, { payload }) => sum + payload.readUInt32BE(), 0);
-    const initial = LIMITS.http2ConnectionWindowBytes - 65_535;
-    expect(returned - initial).toBeGreaterThanOrEqual(LIMITS.http2ConnectionWindowBytes);
+    const initial = CONNECTION_WINDOW_BYTES - 65_535;
+    expect(returned - initial).toBeGreaterThanOrEqual(CONNECTION_WINDOW_BYTES);
     client.close();
   });
 
   test("6.9 what waited on a stream gives its window back when the stream is reset", async () => {
     const client = await RawClient.open(server.port);
     const fields = replaced(POST, ":path", "/abort");
-    const rounds = (3 * LIMITS.http2ConnectionWindowBytes) / 100_000;
+    const rounds = (3 * CONNECTION_WINDOW_BYTES) / 100_000;
     for (let id = 1; id < 2 * rounds; id += 2) {
       client.send(headers(id, fields));
       for (let sent = 0; sent < 100_000; sent += 10_000)
@@ -247,7 +250,7 @@ describe("the server's windows", () => {
     const client = await RawClient.open(server.port);
     client.send(headers(1, [...CALL, ["connection", "close"]]));
     await client.outcome(1);
-    for (let sent = 0; sent < 3 * LIMITS.http2ConnectionWindowBytes; sent += 16_384) {
+    for (let sent = 0; sent < 3 * CONNECTION_WINDOW_BYTES; sent += 16_384) {
       client.send(data(1, Buffer.alloc(16_384)));
       if (sent % (16_384 * 16) === 0) await client.settled(`${sent}`);
     }

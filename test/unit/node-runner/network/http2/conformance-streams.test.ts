@@ -1,7 +1,6 @@
 /** RFC 9113 at streams: states (section 5), and well-formed requests (section 8). */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ERROR, FLAG, FRAME } from "../../../../../node-runner/network/http2/protocol.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import {
   CALL,
@@ -18,6 +17,10 @@ import {
   uint32,
   type Fields,
 } from "./raw-client.ts";
+import {
+  FRAME_BYTES_MAX,
+  HEADER_LIST_BYTES_MAX,
+} from "../../../../../node-runner/network/http2/limits.ts";
 
 let server: EchoServer;
 beforeAll(async () => {
@@ -319,12 +322,12 @@ describe("stream states (5.1)", () => {
       [["x-note", " a\t"]],
       [["host", "other"]],
       [["grpc-encoding", ""]],
-      [["x-large", "y".repeat(LIMITS.http2HeaderListBytesMax - 1000)]],
+      [["x-large", "y".repeat(HEADER_LIST_BYTES_MAX - 1000)]],
     ];
     for (const [place, fields] of odd.entries()) {
       const id = 1 + 2 * place;
       const whole = block([...CALL, ...fields]);
-      const size = LIMITS.http2FrameBytesMax;
+      const size = FRAME_BYTES_MAX;
       for (let at = 0; at < whole.length; at += size) {
         const flags = at + size < whole.length ? 0 : FLAG.endHeaders;
         const type = at === 0 ? FRAME.headers : FRAME.continuation;
@@ -348,7 +351,7 @@ describe("stream states (5.1)", () => {
     const bomb = Buffer.concat([
       Buffer.of(0x82, 0x86, 0x84),
       field,
-      Buffer.alloc(LIMITS.http2HeaderListBytesMax / 4000, 0xbe),
+      Buffer.alloc(HEADER_LIST_BYTES_MAX / 4000, 0xbe),
     ]);
     client.send(frame(FRAME.headers, FLAG.endHeaders | END, 3, bomb));
     const reply = await client.next(({ type, id }) => type === FRAME.headers && id === 3);

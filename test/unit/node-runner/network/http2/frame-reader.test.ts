@@ -4,8 +4,8 @@ import { describe, expect, test } from "vitest";
 import { MessageReader } from "../../../../../node-runner/network/grpc/message-reader.ts";
 import { FrameReader } from "../../../../../node-runner/network/http2/frame-reader.ts";
 import { PREFACE } from "../../../../../node-runner/network/http2/protocol.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { frame, grpcMessage } from "./raw-client.ts";
+import { FRAME_BYTES_MAX } from "../../../../../node-runner/network/http2/limits.ts";
 
 /** `whole` in pieces of the given sizes, the rest as one. */
 function pieces(whole: Buffer, sizes: readonly number[]): Buffer[] {
@@ -51,8 +51,8 @@ describe("frames", () => {
   });
 
   test("the largest is read, a larger one ends the reading, in one piece or in many", () => {
-    const largest = frame(0, 0, 1, Buffer.alloc(LIMITS.http2FrameBytesMax));
-    const larger = frame(0, 0, 1, Buffer.alloc(LIMITS.http2FrameBytesMax + 1));
+    const largest = frame(0, 0, 1, Buffer.alloc(FRAME_BYTES_MAX));
+    const larger = frame(0, 0, 1, Buffer.alloc(FRAME_BYTES_MAX + 1));
     for (const cut of [[], [26], [24, 3], [24, 9], [24, 12]]) {
       expect(readFrames(pieces(Buffer.concat([PREFACE, largest]), cut)).frames).toHaveLength(1);
       const refused = readFrames(pieces(Buffer.concat([PREFACE, larger, largest]), cut));

@@ -17,11 +17,11 @@ import type {
 } from "../../../../../node-runner/network/http2/http-handler.ts";
 import { ERROR, FLAG, FRAME, PREFACE } from "../../../../../node-runner/network/http2/protocol.ts";
 import { readUint32 } from "../../../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import { CERTIFICATE, KEY } from "./certificate.ts";
 import { GET, POST, RawClient, call, data, frame, headers, replaced } from "./raw-client.ts";
 import { settings, uint32 } from "./raw-client.ts";
+import { STOP_LINGER_MILLISECONDS } from "../../../../../node-runner/network/drain.ts";
 
 let server: EchoServer;
 beforeAll(async () => {
@@ -379,7 +379,7 @@ describe("graceful end (6.8)", () => {
     await expect.poll(() => begun.length).toBe(1);
     const closed = own.server.close(60_000);
     // This is longer than the grace period of connections that have their responses.
-    await new Promise((resolve) => setTimeout(resolve, 2 * LIMITS.stopLingerMilliseconds));
+    await new Promise((resolve) => setTimeout(resolve, 2 * STOP_LINGER_MILLISECONDS));
     begun[0]?.end("the answer");
     const [response] = (await once(asked, "response")) as [IncomingMessage];
     expect(response.headers.connection).toBe("close");
@@ -407,12 +407,7 @@ describe("graceful end (6.8)", () => {
     const closed = own.server.close(60_000);
     // The client sends this before it has read the GOAWAY, and the server's timers run first.
     client.send(headers(1, GET, FLAG.endStream));
-    Atomics.wait(
-      new Int32Array(new SharedArrayBuffer(4)),
-      0,
-      0,
-      LIMITS.stopLingerMilliseconds + 50,
-    );
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, STOP_LINGER_MILLISECONDS + 50);
     await client.ended();
     await closed;
     const lastServed = readUint32(client.of(FRAME.goaway)[1]?.payload ?? Buffer.alloc(4, 0xff), 0);
@@ -452,7 +447,7 @@ describe("graceful end (6.8)", () => {
     }
     const closed = own.server.close(60_000);
     // This is longer than the grace period of connections that have their responses.
-    await new Promise((resolve) => setTimeout(resolve, 2 * LIMITS.stopLingerMilliseconds));
+    await new Promise((resolve) => setTimeout(resolve, 2 * STOP_LINGER_MILLISECONDS));
     client.socket.resume();
     await client.ended();
     await closed;

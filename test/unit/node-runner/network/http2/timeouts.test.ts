@@ -8,7 +8,6 @@ import {
   SERVER_HELD_BYTES_MAX,
 } from "../../../../../node-runner/network/http2/connection.ts";
 import { ERROR, FLAG, FRAME, PREFACE } from "../../../../../node-runner/network/http2/protocol.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import {
   PINGS_BURST,
   PINGS_PER_SECOND,
@@ -16,6 +15,10 @@ import {
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import { CALL, GET, RawClient, block, call, data, frame } from "./raw-client.ts";
 import { grpcMessage, headers } from "./raw-client.ts";
+import {
+  CONNECTION_HELD_BYTES_MAX,
+  HANDSHAKE_SECONDS,
+} from "../../../../../node-runner/network/http2/limits.ts";
 
 let server: EchoServer;
 
@@ -28,7 +31,7 @@ afterEach(async () => {
   vi.useRealTimers();
 });
 
-const HANDSHAKE = LIMITS.http2HandshakeSeconds;
+const HANDSHAKE = HANDSHAKE_SECONDS;
 
 /** Lets the sweep see `seconds` pass. */
 function pass(seconds: number): void {
@@ -143,7 +146,7 @@ test("unfinished messages are bounded for all connections together", () => {
       keepaliveTimeoutSeconds: 1,
     });
   });
-  const share = LIMITS.http2ConnectionHeldBytesMax - 1;
+  const share = CONNECTION_HELD_BYTES_MAX - 1;
   const fitting = Math.floor(SERVER_HELD_BYTES_MAX / share);
   const answers = connections.map((connection) => connection.hold(share));
   expect(answers).toEqual(connections.map((_, place) => place < fitting));

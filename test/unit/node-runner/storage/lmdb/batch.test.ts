@@ -18,8 +18,9 @@ import { DELETED, Overlay } from "../../../../../shared/backend/overlay.ts";
 import { EMPTY, utf8 } from "../../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+import { UNCUT_ROWS_MAX } from "../../../../../node-runner/storage/lmdb/limits.ts";
 
-const ROWS = LIMITS.backendUncutRowsMax;
+const ROWS = UNCUT_ROWS_MAX;
 /** Every fortieth is longer than LMDB's own. */
 const keyOf = (row: number) => utf8(`${row % 40 === 0 ? "4".repeat(CHUNK_BYTES) : ""}${row}`);
 

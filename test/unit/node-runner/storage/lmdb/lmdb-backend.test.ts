@@ -13,9 +13,9 @@ import { CHUNK_BYTES } from "../../../../../node-runner/storage/lmdb/long-keys.t
 import type { ScanOptions } from "../../../../../shared/backend/backend.ts";
 import { EMPTY, compareBytes, hexOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { Prng } from "../../../../../shared/base/prng.ts";
 import { backendConformance } from "../../../backend/conformance/conformance.ts";
+import { PENDING_ROWS_MAX } from "../../../../../node-runner/storage/lmdb/limits.ts";
 
 const files = new NodeFiles();
 
@@ -182,10 +182,10 @@ describe("LMDB backend's own", () => {
       store.apply(index, (writer) => {
         for (let row = 0; row < rows; row += 1) writer.put("key", utf8(`${index}/${row}`), EMPTY);
       });
-    put(1, 2 * LIMITS.backendPendingRowsMax);
+    put(1, 2 * PENDING_ROWS_MAX);
     // One huge command is no reason to hold up those behind it.
     expect(store.congested).toBe(false);
-    put(2, LIMITS.backendPendingRowsMax / 2 + 1);
+    put(2, PENDING_ROWS_MAX / 2 + 1);
     expect(store.congested).toBe(true);
     limit = 2;
     await flushed(store);

@@ -5,6 +5,10 @@ import type { Environment } from "../../../../../node-runner/storage/lmdb/enviro
 import { LmdbShadow } from "../../../../../node-runner/storage/lmdb/shadow.ts";
 import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { utf8 } from "../../../../../shared/base/bytes.ts";
+import {
+  PENDING_ROWS_MAX,
+  PENDING_BYTES_MAX,
+} from "../../../../../node-runner/storage/lmdb/limits.ts";
 
 test("writes after one that the disk has refused fail at once", async () => {
   const full = {
@@ -21,7 +25,7 @@ test("writes after one that the disk has refused fail at once", async () => {
   const shadow = new LmdbShadow(full, owner);
   const value = new Uint8Array(LIMITS.stepBytesMax);
   const fill = async (): Promise<void> => {
-    for (let bytes = 0; bytes <= 2 * LIMITS.backendPendingBytesMax; bytes += value.length) {
+    for (let bytes = 0; bytes <= 2 * PENDING_BYTES_MAX; bytes += value.length) {
       shadow.apply((writer) => writer.put("key", utf8(`k${bytes}`), value));
       await nextTurn();
     }
@@ -42,7 +46,7 @@ test("rows that wait for the disk make it congested, however small they are", as
   const owner = { install: () => undefined, discard: () => Promise.resolve() };
   const shadow = new LmdbShadow(slow, owner);
   let rows = 0;
-  while (!shadow.congested && rows <= LIMITS.backendPendingRowsMax) {
+  while (!shadow.congested && rows <= PENDING_ROWS_MAX) {
     shadow.apply((writer) => {
       for (let at = 0; at < 1000; at += 1) writer.put("key", utf8(`k${rows + at}`), utf8("v"));
     });

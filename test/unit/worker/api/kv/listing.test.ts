@@ -2,11 +2,10 @@
 import { expect, test } from "vitest";
 import { rpcError } from "../../../../../shared/api/errors.ts";
 import { utf8 } from "../../../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import { EVERYTHING } from "../../../../../worker/auth/grant.ts";
 import { Params } from "../../../../../worker/http/params.ts";
 import { readLevelOf } from "../../../../../worker/http/read-level.ts";
-import { listKeys, streamKeys } from "../../../../../worker/api/kv/listing.ts";
+import { listKeys, streamKeys, PAGE_KEYS } from "../../../../../worker/api/kv/listing.ts";
 import { Upstream, storeOver } from "../../../../../worker/upstream/upstream.ts";
 import { Endpoint, memoryPlatform } from "../../../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../../../support/peers/memory-services.ts";
@@ -19,7 +18,7 @@ test("without a leader a serializable listing is complete, as a stream and by cu
     memoryPlatform({ "http://peer": new Endpoint(services) }),
   );
   const store = storeOver(new Upstream(config, EVERYTHING));
-  const count = LIMITS.edgePageKeys + 1;
+  const count = PAGE_KEYS + 1;
   const keys = Array.from({ length: count }, (_, n) => utf8(`many/${n}`));
   await Promise.all(keys.map((key) => store.put(key, key)));
   services.fault = {

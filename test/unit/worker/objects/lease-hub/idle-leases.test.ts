@@ -1,7 +1,9 @@
 /** The limit on idle leases per hub. */
 import { expect, test } from "vitest";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
-import { IdleLeases } from "../../../../../worker/objects/lease-hub/idle-leases.ts";
+import {
+  IdleLeases,
+  IDLE_LEASES_MAX,
+} from "../../../../../worker/objects/lease-hub/idle-leases.ts";
 import type { IdleSocket } from "../../../../../worker/objects/lease-hub/idle-leases.ts";
 
 test("a hub limits its sockets, and counts them once per round", async () => {
@@ -11,7 +13,7 @@ test("a hub limits its sockets, and counts them once per round", async () => {
     serializeAttachment: () => undefined,
     deserializeAttachment: () => null,
   };
-  const sockets = Array.from({ length: LIMITS.idleLeasesMax - 3 }, () => socket);
+  const sockets = Array.from({ length: IDLE_LEASES_MAX - 3 }, () => socket);
   let counts = 0;
   const leases = new IdleLeases({
     sockets: () => {
@@ -58,7 +60,7 @@ test("one tenant's idle leases leave room for another's", () => {
     leases.attach(socket, (tag << 32n) | 1n, Infinity);
     return !isClosed;
   };
-  const greedy = Array.from({ length: LIMITS.idleLeasesMax }, () => isAttached(7n));
-  expect(greedy.filter(Boolean)).toHaveLength(0.8 * LIMITS.idleLeasesMax);
+  const greedy = Array.from({ length: IDLE_LEASES_MAX }, () => isAttached(7n));
+  expect(greedy.filter(Boolean)).toHaveLength(0.8 * IDLE_LEASES_MAX);
   expect(isAttached(8n)).toBe(true);
 });
