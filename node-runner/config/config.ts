@@ -3,7 +3,7 @@
  * problem is a `ConfigError` whose message names the flag and the expected value.
  */
 import { ConfigError, Values } from "./values.ts";
-import { FIXED_SETTINGS } from "./flags.ts";
+import { FIXED_SETTINGS } from "./ignored-flags.ts";
 import { givenTexts } from "./given-texts.ts";
 import { holdsMember } from "../storage/data-dir/identity.ts";
 import type { StopTimes } from "../network/drain.ts";

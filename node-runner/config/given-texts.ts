@@ -8,19 +8,12 @@ import type * as Yaml from "yaml";
 import { didYouMean } from "../system/did-you-mean.ts";
 import { decodeSavedText } from "../system/files/saved-text.ts";
 import { DISCOVERY_SECTION, discoverySettings } from "./discovery-config.ts";
-import {
-  DEPRECATIONS,
-  EFFECTLESS_FLAGS,
-  environmentName,
-  FLAGS_BY_NAME,
-  flagName,
-  IGNORED_FLAGS,
-  LEFTOVER_NAMES,
-} from "./flags.ts";
+import { environmentName, FLAGS_BY_NAME, flagName } from "./flags.ts";
 import { addText, presentFlag, REMOVED_FLAGS } from "./former-flags.ts";
 import { isMap } from "./is-map.ts";
 import { sectionFlag, TLS_SECTIONS } from "./tls-flags.ts";
 import { ConfigError } from "./values.ts";
+import { DEPRECATIONS, EFFECTLESS_FLAGS, IGNORED_FLAGS, LEFTOVER_NAMES } from "./ignored-flags.ts";
 
 /** Returns the values by the flags' current names. Throws `ConfigError`. */
 export function givenTexts(
