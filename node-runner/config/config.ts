@@ -1,10 +1,10 @@
 /**
- * Parses and validates a member's configuration, from the raw strings of `given-texts.ts`. Every
+ * Parses and validates a member's configuration, from the raw strings of `flag-sources.ts`. Every
  * problem is a `ConfigError` whose message names the flag and the expected value.
  */
 import { ConfigError, Values } from "./values.ts";
 import { FIXED_SETTINGS } from "./ignored-flags.ts";
-import { givenTexts } from "./given-texts.ts";
+import { givenTexts } from "./flag-sources.ts";
 import { holdsMember } from "../storage/data-dir/identity.ts";
 import type { StopTimes } from "../network/drain.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
@@ -25,12 +25,12 @@ import type { BackupSettings } from "../../shared/peer/backup/settings.ts";
 import { readBackupSettings } from "./backup-config.ts";
 import { tracingOf } from "./tracing-config.ts";
 import type { TracingConfig } from "./tracing-config.ts";
-import { upkeepOf } from "./upkeep-config.ts";
-import type { UpkeepSettings } from "./upkeep-config.ts";
+import { maintenanceOf } from "./maintenance-config.ts";
+import type { MaintenanceSettings } from "./maintenance-config.ts";
 import { parseClusterMap, peerUrl } from "../network/url.ts";
 import type { ListenAddress } from "../network/url.ts";
 
-export interface Config extends TlsConfig, UpkeepSettings, LogSettings, StopTimes {
+export interface Config extends TlsConfig, MaintenanceSettings, LogSettings, StopTimes {
   readonly name: string;
   readonly dataDir: string;
   readonly walDir: string | undefined;
@@ -210,7 +210,7 @@ function check(
   return {
     name,
     ...tlsOf(values, listening, ownWarnings),
-    ...upkeepOf(values, ownWarnings),
+    ...maintenanceOf(values, ownWarnings),
     dataDir,
     walDir: values.text("wal-dir") || undefined,
     ...listening,

@@ -10,7 +10,7 @@ import { MEMBER_SET_FLAGS } from "./member-set-flags.ts";
 import { TLS_FLAGS } from "./tls-flags.ts";
 import { BACKUP_FLAGS } from "./backup-flags.ts";
 import { TRACING_FLAGS } from "./tracing-flags.ts";
-import { UPKEEP_FLAGS } from "./upkeep-flags.ts";
+import { MAINTENANCE_FLAGS } from "./maintenance-flags.ts";
 import { LISTENER_FLAGS } from "./listener-flags.ts";
 import { CLUSTER_FLAGS } from "./cluster-flags.ts";
 import { RAFT_FLAGS } from "./raft-flags.ts";
@@ -33,7 +33,7 @@ export const FLAGS: readonly Flag[] = [
   ...MEMBER_SET_FLAGS,
   ...RAFT_FLAGS,
   ...LIMIT_FLAGS,
-  ...UPKEEP_FLAGS,
+  ...MAINTENANCE_FLAGS,
   ...AUTH_FLAGS,
   ...HTTP_FLAGS,
   flag(

@@ -13,7 +13,7 @@ import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import type { FunctionService } from "../peer/services.ts";
 import { pause, runtimeTimer } from "../sdk/client/platform.ts";
-import { backoff } from "../sdk/client/transport/attempts.ts";
+import { backoff } from "../sdk/client/transport/retry-loop.ts";
 import type { Caller, WatchHandle, WatchListener } from "../sdk/client/transport/caller.ts";
 import type { LinkRequestOf, LinkResponse, LinkResponseOf } from "../wire/link.ts";
 import { Subscription } from "./subscription.ts";

@@ -7,7 +7,7 @@ import type { Host } from "./host.ts";
 export interface SleepPolicy {
   /**
    * Raft ticks only while it has work, and the first request elects a leader
-   * (`consensus/on-demand.ts`). That request waits, so no step before it may wait for a tick. Such an
+   * (`consensus/on-demand-ticks.ts`). That request waits, so no step before it may wait for a tick. Such an
    * election is no outage: it fails no read, and extends no lease.
    */
   readonly electsOnDemand: boolean;

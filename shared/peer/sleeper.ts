@@ -12,7 +12,7 @@
  *
  * While the member is awake, the alarm only guards those duties against a crash.
  *
- * Eviction is an ordinary restart, after which a member doesn't lead. `consensus/on-demand.ts` says how
+ * Eviction is an ordinary restart, after which a member doesn't lead. `consensus/on-demand-ticks.ts` says how
  * a leader is found without a timeout. `npm run sim -- --sleep 1` simulates all this.
  */
 import type { Duty } from "./duty.ts";

@@ -15,7 +15,7 @@ import { Consensus } from "./consensus/consensus.ts";
 import { openMembership, openRaft } from "./consensus/open-raft.ts";
 import { IncomingSnapshots } from "./consensus/incoming-snapshots.ts";
 import { OutgoingSnapshots } from "./consensus/outgoing-snapshots.ts";
-import { handOver } from "./consensus/hand-over.ts";
+import { handOver } from "./consensus/shutdown-transfer.ts";
 import type { Duty } from "./duty.ts";
 import type { Host, PeerInbox } from "./host.ts";
 import { MemberPublisher } from "./service/cluster/member-publisher.ts";

@@ -9,7 +9,7 @@
  * step's operand, and a sum wraps around at 2^64.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { sumOf } from "../base/sums.ts";
+import { sumOf } from "../base/counters.ts";
 import type { PutOp } from "./command.ts";
 
 const OPERATORS = ["sum", "min", "max"] as const;

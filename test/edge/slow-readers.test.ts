@@ -23,7 +23,7 @@ import type { Edge } from "./edge.ts";
 import { EventSourceReader } from "./event-source.ts";
 import type { SentEvent } from "./event-source.ts";
 import type { SlowReadersReport, SlowReadersTask } from "./slow-readers-child.ts";
-import { READERS_BYTES_MAX, READER_BYTES_MAX } from "../../worker/http/readers.ts";
+import { READERS_BYTES_MAX, READER_BYTES_MAX } from "../../worker/http/slow-readers.ts";
 
 const MIB = 1024 * 1024;
 const server = createServer();

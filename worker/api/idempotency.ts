@@ -17,7 +17,7 @@ import { assert } from "../../shared/base/assert.ts";
 import { EMPTY, concatBytes, equalBytes, hexOf, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { clientIdBytes } from "../../shared/base/link-limits.ts";
-import type { SendOptions } from "../../shared/sdk/client/transport/attempts.ts";
+import type { SendOptions } from "../../shared/sdk/client/transport/retry-loop.ts";
 import type { CallOptions, Caller } from "../../shared/sdk/client/transport/caller.ts";
 import type { ClientPlatform } from "../../shared/sdk/client/platform.ts";
 import type { TxnOp, WriteIdentity } from "../../shared/wire/command.ts";

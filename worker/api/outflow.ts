@@ -1,11 +1,11 @@
 /**
  * The outflow of a long-lived response to a reader that may be slow, in every protocol. It owns the
- * reader's share of the memory budget (`http/readers.ts`), the check for a stall, the keepalive's timer,
+ * reader's share of the memory budget (`http/slow-readers.ts`), the check for a stall, the keepalive's timer,
  * the token's expiry, and the release of all that. A `Carrier` only frames and sends bytes.
  */
 import { whenExpired, type Grant } from "../auth/grant.ts";
 import type { HttpError } from "../http/problem.ts";
-import type { Reader, Readers } from "../http/readers.ts";
+import type { Reader, Readers } from "../http/slow-readers.ts";
 
 /** Silence on a watch after which the edge sends a comment, so that proxies keep the stream open. */
 const EDGE_KEEPALIVE_MILLISECONDS = 15_000;

@@ -4,7 +4,7 @@
  */
 import { IDEMPOTENCY_KEY } from "./idempotency-key.ts";
 import { SESSION_HEADER } from "./read-level.ts";
-import { SERVED_HEADERS } from "./served.ts";
+import { SERVED_HEADERS } from "./response-headers.ts";
 
 const EXPOSED = [
   "allow, etag, location, retry-after, www-authenticate",

@@ -12,8 +12,8 @@ import type { Consistency } from "../../shared/sdk/client/consistency.ts";
 import type { LinkRequestOf } from "../../shared/wire/link.ts";
 import type { Params } from "./params.ts";
 import { HttpError } from "./problem.ts";
-import { sessionOf } from "./served.ts";
-import type { SessionToken } from "./served.ts";
+import { sessionOf } from "./response-headers.ts";
+import type { SessionToken } from "./response-headers.ts";
 
 export const LEVELS = ["linearizable", "session", "bounded", "serializable"] as const;
 export const SESSION_HEADER = "x-quorate-session";

@@ -24,7 +24,7 @@ import { passedName } from "../cluster/stubs.ts";
 import type { ControlCall, LinkResult } from "../cluster/voter-control.ts";
 import { HibernatingLinks } from "../host/link/hibernating-links.ts";
 import { LinkRoom } from "../host/link/link-room.ts";
-import { ObjectSleep } from "../host/object-sleep.ts";
+import { ObjectAlarm } from "../host/object-alarm.ts";
 import { ObjectTimers } from "../host/object-timers.ts";
 import type { Delivery, PeerStub } from "../host/peer-transport/stub-transport.ts";
 import { problemResponse } from "../http/problem.ts";
@@ -56,7 +56,7 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
   readonly #timers = new ObjectTimers(this.ctx.storage);
   readonly #room = new LinkRoom(this.#timers);
   readonly #links = new HibernatingLinks(this.ctx, this.#room);
-  readonly #sleep = new ObjectSleep(this.ctx.storage, () => this.#links.saveAll());
+  readonly #sleep = new ObjectAlarm(this.ctx.storage, () => this.#links.saveAll());
   #role = this.#start();
 
   /** See `ControlStub.link`. */
@@ -216,9 +216,9 @@ class BeaconRole extends Role {
 /** The role of an object that could not start. It refuses every call, and keeps its alarm. */
 class FailedRole extends Role {
   protected readonly refusal: string;
-  readonly #sleep: ObjectSleep;
+  readonly #sleep: ObjectAlarm;
 
-  constructor(reason: string, sleep: ObjectSleep) {
+  constructor(reason: string, sleep: ObjectAlarm) {
     super();
     this.refusal = reason;
     this.#sleep = sleep;

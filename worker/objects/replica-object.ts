@@ -28,7 +28,7 @@ import { SqlBackend } from "../sql/sql-backend.ts";
 import { StoreObjects } from "../upstream/voters/store-objects.ts";
 import { HttpError, problemResponse } from "../http/problem.ts";
 import { followerConfig } from "../upstream/named-stores/store-config.ts";
-import { partsOfName, rangeOf, replicaCluster } from "../upstream/replicas/followed.ts";
+import { partsOfName, rangeOf, replicaCluster } from "../upstream/replicas/followed-ranges.ts";
 import { isBeacon } from "../upstream/voters/own-region.ts";
 import { passedName } from "../cluster/stubs.ts";
 import { FollowerUpstream } from "./follower-upstream.ts";

@@ -11,7 +11,7 @@ import type { ControllerCall, ControllerReply } from "../cluster/store-entry.ts"
 import type { ControlCall, LinkResult } from "../cluster/voter-control.ts";
 import type { HibernatingLinks } from "../host/link/hibernating-links.ts";
 import type { LinkRoom } from "../host/link/link-room.ts";
-import type { ObjectSleep } from "../host/object-sleep.ts";
+import type { ObjectAlarm } from "../host/object-alarm.ts";
 import type { ServedPeer } from "../host/peer-node.ts";
 import type { PeerStub } from "../host/peer-transport/stub-transport.ts";
 import { HttpError } from "../http/problem.ts";
@@ -29,7 +29,7 @@ export interface RoleParts {
   readonly settings: Settings;
   readonly room: LinkRoom;
   readonly links: HibernatingLinks;
-  readonly sleep: ObjectSleep;
+  readonly sleep: ObjectAlarm;
   readonly report: Host["report"];
   /** Restarts the object. */
   readonly onFatal: Host["fatal"];

@@ -1,6 +1,6 @@
 /** The part of `DurableObjectState` that a voter and its restore use. */
 import type { Sql } from "../sql/sql.ts";
-import type { LinkSocket } from "../upstream/named-stores/refusal.ts";
+import type { LinkSocket } from "../upstream/named-stores/not-ready.ts";
 
 export interface VoterContext {
   readonly id: { readonly name?: string | undefined };

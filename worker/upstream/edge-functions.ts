@@ -6,8 +6,8 @@
 import { linkFailure } from "../../shared/peer/link/link-calls.ts";
 import type { FunctionService } from "../../shared/peer/services.ts";
 import { refuse } from "../../shared/sdk/client/arguments.ts";
-import { callWithRetries } from "../../shared/sdk/client/transport/attempts.ts";
-import type { Attempt } from "../../shared/sdk/client/transport/attempts.ts";
+import { callWithRetries } from "../../shared/sdk/client/transport/retry-loop.ts";
+import type { Attempt } from "../../shared/sdk/client/transport/retry-loop.ts";
 import type { CallOptions } from "../../shared/sdk/client/transport/caller.ts";
 import { ErrorLog } from "../../shared/sdk/client/functions/error-log.ts";
 import type { Functions } from "../../shared/sdk/client/functions/functions.ts";

@@ -16,7 +16,7 @@ import type {
   WatchHandle,
   WatchListener,
 } from "../../shared/sdk/client/transport/caller.ts";
-import { backoff } from "../../shared/sdk/client/transport/attempts.ts";
+import { backoff } from "../../shared/sdk/client/transport/retry-loop.ts";
 import { heard, type LinkCaller } from "../../shared/sdk/client/transport/link-caller.ts";
 import { isEndpointFailure, mayRepeat } from "../../shared/sdk/client/transport/caller.ts";
 import { Connection } from "../../shared/sdk/client/connection.ts";
@@ -45,8 +45,8 @@ import type { Arrival } from "../auth/caller-limits.ts";
 import { lanesFor, relayTenant } from "../auth/scoped-identity.ts";
 import { MemberCaller } from "./members/member-caller.ts";
 import { ReplicaRouter } from "./replicas/replica-router.ts";
-import { servedBy } from "../http/served.ts";
-import type { Served } from "../http/served.ts";
+import { servedBy } from "../http/response-headers.ts";
+import type { Served } from "../http/response-headers.ts";
 import { membersAs, type Members } from "./members/members.ts";
 import { HEDGE_LOSSES_MAX } from "./members/hedge.ts";
 

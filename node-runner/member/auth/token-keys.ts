@@ -2,7 +2,7 @@
 import { createPrivateKey, createPublicKey, createSecretKey } from "node:crypto";
 import type { KeyObject } from "node:crypto";
 import { ConfigError } from "../../config/values.ts";
-import { decodeSavedText } from "../../system/files/saved-text.ts";
+import { decodeSavedText } from "../../system/files/text-encoding.ts";
 import { readGiven } from "../../network/tls/pem-file.ts";
 
 export const FLAG = "--auth-token";

@@ -14,7 +14,7 @@ import {
   bootstrapIdentity,
   type ClusterIdentity,
 } from "../../storage/data-dir/cluster-identity.ts";
-import { placeProblem } from "./places.ts";
+import { placeProblem } from "./same-host.ts";
 
 /** Maps member names to peer URLs. */
 type InitialMembers = Config["initialCluster"];
@@ -77,10 +77,10 @@ export class Origin {
     const { discovery, initialCluster } = this.#config;
     if (discovery === undefined) return initialCluster;
     if ("token" in discovery) {
-      const { registeredCluster } = await import("./registered-cluster.ts");
+      const { registeredCluster } = await import("./discovery-service.ts");
       return registeredCluster(this.#config, discovery, this.#logger);
     }
-    const { clusterFromDns } = await import("./found-cluster.ts");
+    const { clusterFromDns } = await import("./dns-discovery.ts");
     return clusterFromDns(this.#config, discovery, this.#logger);
   }
 

@@ -5,7 +5,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { decodeSavedText } from "../../system/files/saved-text.ts";
+import { decodeSavedText } from "../../system/files/text-encoding.ts";
 
 /** A file that a flag names is unusable. The message says which, and why. */
 export class GivenFileError extends Error {

@@ -5,7 +5,7 @@
 // The X.509 library needs this polyfill to be loaded first.
 import "reflect-metadata";
 import { X509Crl } from "@peculiar/x509";
-import { decodeSavedText } from "../../system/files/saved-text.ts";
+import { decodeSavedText } from "../../system/files/text-encoding.ts";
 import { GivenFileError, readGiven } from "./pem-file.ts";
 
 /** Returns the revoked serial numbers in lower-case hexadecimal. Throws `GivenFileError`. */

@@ -12,7 +12,7 @@ import type { ConfChange, Entry, RaftNode } from "../../raft/types.ts";
 import { CommandError, assertSpoken, commandOf } from "../../wire/command-codec.ts";
 import type { Command, MemberCommand } from "../../wire/command.ts";
 import type { Outcome, StateMachine } from "../state/state-machine.ts";
-import { LeasesAhead } from "./leases-ahead.ts";
+import { LeasesAhead } from "./unapplied-leases.ts";
 import type { ReadIndexRounds } from "./read-index.ts";
 import { raftChangeOf, type MemberChanges } from "./member-changes.ts";
 import type { Proposals } from "./proposals.ts";

@@ -28,8 +28,8 @@ import { LeaderView } from "./leader-view.ts";
 import type { Leadership } from "./leader-view.ts";
 import { LogKeeper } from "./log-keeper.ts";
 import { MemberChanges } from "./member-changes.ts";
-import { OnDemand } from "./on-demand.ts";
-import type { Activity } from "./on-demand.ts";
+import { OnDemandTicks } from "./on-demand-ticks.ts";
+import type { Activity } from "./on-demand-ticks.ts";
 import { PostponedReads } from "./postponed-reads.ts";
 import { Proposals } from "./proposals.ts";
 import type { ProposalOwner } from "./proposals.ts";
@@ -138,7 +138,7 @@ export class Consensus {
     return this.#holds() ? "noLeader" : this.#afterLateExpiries(ask);
   };
   /** Undefined unless the host lets the member sleep. */
-  readonly #onDemand: OnDemand | undefined;
+  readonly #onDemand: OnDemandTicks | undefined;
   /** Forwarded requests that wait; undefined if the leader has held nothing back. */
   #held: Message[] | undefined;
   #isSuspended = false;
@@ -178,7 +178,7 @@ export class Consensus {
     this.#view = new LeaderView(options.term, options.host.now());
     this.#onDemand =
       options.host.sleep &&
-      new OnDemand({
+      new OnDemandTicks({
         ...options,
         hasRequests: () => this.#hasRequests,
         confirm: (owner, milliseconds) =>

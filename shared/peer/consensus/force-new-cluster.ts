@@ -16,7 +16,7 @@ import type { Entry, HardState } from "../../raft/types.ts";
 import { commandOf, encodeCommand } from "../../wire/command-codec.ts";
 import type { MemberCommand } from "../../wire/command.ts";
 import type { PeerConfig } from "../peer.ts";
-import { stepsOf } from "../state/member-steps.ts";
+import { stepsOf } from "../state/membership-steps.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 
 export interface ForcedLog {

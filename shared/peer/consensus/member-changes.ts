@@ -14,7 +14,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { ConfChange, Entry } from "../../raft/types.ts";
 import { encodeCommand, ownSequence, proposerBytes } from "../../wire/command-codec.ts";
 import type { MemberCommand } from "../../wire/command.ts";
-import { confChangeOf, stepsOf } from "../state/member-steps.ts";
+import { confChangeOf, stepsOf } from "../state/membership-steps.ts";
 import type { Outcome } from "../state/state-machine.ts";
 import type { ProposalOptions, ProposalOwner, ProposalTaker } from "./proposals.ts";
 

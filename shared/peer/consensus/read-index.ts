@@ -8,7 +8,7 @@ import { rpcError } from "../../api/errors.ts";
 import type { ErrorCode, RpcError } from "../../api/errors.ts";
 import { RisingMap } from "../../base/rising-map.ts";
 import type { ReadState, Refusal } from "../../raft/types.ts";
-import type { LeasesAhead, UnappliedLeases } from "./leases-ahead.ts";
+import type { LeasesAhead, UnappliedLeases } from "./unapplied-leases.ts";
 
 export interface ConfirmationOwner {
   confirmed(): void;

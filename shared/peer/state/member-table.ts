@@ -29,7 +29,7 @@ import type { Feature } from "../../wire/versions.ts";
 import type { Member } from "../services.ts";
 import type { Refused } from "./apply-operations.ts";
 import { refused } from "./apply-operations.ts";
-import { planSteps, stepsOf, urlsTaken } from "./member-steps.ts";
+import { planSteps, stepsOf, urlsTaken } from "./membership-steps.ts";
 
 const LAYOUT_VERSION = 1;
 const CLUSTER_KEY = utf8("peer.cluster");

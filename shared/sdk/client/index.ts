@@ -75,8 +75,8 @@ export type { Codec, EntryJson, SchemaIssue, StandardSchema } from "./values.ts"
 export type { ViewOperations } from "./view-operations.ts";
 export { CompactedError, Watch } from "./watch.ts";
 export type { WatchEvent, WatchOptions } from "./watch.ts";
-export { watched } from "./watched.ts";
-export type { BoundWatch } from "./watched.ts";
+export { watched } from "./binding-watch.ts";
+export type { BoundWatch } from "./binding-watch.ts";
 export * from "./recipes/index.ts";
 
 // These are internal. TypeScript must be able to name them when a library exports a store's `scope`.

@@ -11,7 +11,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { WatchedEvent, LinkWatchResponse } from "../../wire/link.ts";
 import { checkOptions, nameFrom, refuse } from "./arguments.ts";
-import { CONNECT_TIMEOUT } from "./transport/attempts.ts";
+import { CONNECT_TIMEOUT } from "./transport/retry-loop.ts";
 import { isClosed, mayRepeat } from "./transport/caller.ts";
 import type { Caller, WatchHandle } from "./transport/caller.ts";
 import type { Connection } from "./connection.ts";

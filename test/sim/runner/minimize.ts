@@ -3,7 +3,7 @@
  * ones), fewer clients. Any failure counts, whatever its message, because a smaller run draws
  * different random numbers.
  */
-import { fewest } from "../../../shared/sdk/testing/simulation/fewest.ts";
+import { fewest } from "../../../shared/sdk/testing/simulation/delta-debugging.ts";
 import type { SimulationOptions, SimulationResult } from "../simulation.ts";
 
 export interface Minimized {

@@ -7,7 +7,7 @@ const CLOCK = "shared/peer/service/lease/lease-clock.ts";
 const CHECKPOINTER = "shared/peer/service/lease/checkpointer.ts";
 const LESSOR = "shared/lease/lessor.ts";
 const SLEEPER = "shared/peer/sleeper.ts";
-const ON_DEMAND = "shared/peer/consensus/on-demand.ts";
+const ON_DEMAND = "shared/peer/consensus/on-demand-ticks.ts";
 
 /** `seedsFrom` of the mutants that the first seed doesn't catch. */
 const SEEDS_FROM: Readonly<Record<string, number>> = {

@@ -17,7 +17,7 @@ import { startInProcessCluster } from "../../support/peers/in-process-cluster.ts
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { deleteOp, putOp } from "../peer/driven-cluster.ts";
 import { configOver } from "../../support/peers/edge-config.ts";
-import { READERS_BYTES_MAX } from "../../../worker/http/readers.ts";
+import { READERS_BYTES_MAX } from "../../../worker/http/slow-readers.ts";
 
 /** With their previous values, their deletions exceed a link's response and the edge's budget. */
 const KEYS = Array.from({ length: 26 }, (_, at) => `k${10 + at}`);

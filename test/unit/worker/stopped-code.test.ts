@@ -11,7 +11,7 @@ import { encodeOutcome } from "../../../shared/peer/state/outcome-codec.ts";
 import { encodeCbor } from "../../../shared/wire/cbor.ts";
 import { encodeCommand } from "../../../shared/wire/command-codec.ts";
 import { packEntries } from "../../../shared/wire/raft-codec.ts";
-import { Readers } from "../../../worker/http/readers.ts";
+import { Readers } from "../../../worker/http/slow-readers.ts";
 import { SqlBackend } from "../../../worker/sql/sql-backend.ts";
 import { NodeSql } from "../../support/disks/node-sql.ts";
 import { SMALL_PAGES, allRows } from "./sql/support.ts";

@@ -8,7 +8,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { checkOptions } from "../../../shared/sdk/client/arguments.ts";
 import { rootStore } from "../../../shared/sdk/client/connect.ts";
 import type { ConnectOptions } from "../../../shared/sdk/client/connect.ts";
-import type { Attempt } from "../../../shared/sdk/client/transport/attempts.ts";
+import type { Attempt } from "../../../shared/sdk/client/transport/retry-loop.ts";
 import type { Store } from "../../../shared/sdk/client/store.ts";
 import type { CallOptions } from "../../../shared/sdk/client/transport/caller.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";

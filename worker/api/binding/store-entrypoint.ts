@@ -33,8 +33,8 @@ import { checkStoreName, storeConfig } from "../../upstream/named-stores/store-c
 import { bindingUpstream } from "./binding-upstream.ts";
 import type { StoreProps } from "./props.ts";
 import { StoreWatch } from "./store-watch.ts";
-import { storedEntry } from "./stored.ts";
-import type { StoredEntry } from "./stored.ts";
+import { storedEntry } from "./plain-data.ts";
+import type { StoredEntry } from "./plain-data.ts";
 import { type Upstream, storeOver } from "../../upstream/upstream.ts";
 import { carry } from "../watch/watch-carrier.ts";
 import type { AskedWatch } from "../watch/watch-carrier.ts";

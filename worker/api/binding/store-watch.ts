@@ -5,9 +5,9 @@
  */
 import { RpcTarget } from "cloudflare:workers";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { tooSlow } from "../../http/readers.ts";
-import { storedEvent } from "./stored.ts";
-import type { StoredEvent } from "./stored.ts";
+import { tooSlow } from "../../http/slow-readers.ts";
+import { storedEvent } from "./plain-data.ts";
+import type { StoredEvent } from "./plain-data.ts";
 import type { CarrierParts } from "../watch/watch-carrier.ts";
 import type { Message } from "../watch/watch-feed.ts";
 

@@ -9,7 +9,7 @@ import type { KeyValue } from "../../../shared/base/key-value.ts";
 import { KeySpace } from "../../../shared/sdk/client/keys.ts";
 import { put, remove } from "../../../shared/sdk/client/operations.ts";
 import { Entry, bytes, text } from "../../../shared/sdk/client/values.ts";
-import { wholeNumberOf } from "../../../shared/base/sums.ts";
+import { wholeNumberOf } from "../../../shared/base/counters.ts";
 import {
   changeConditionsOf,
   changeIf,
@@ -29,7 +29,7 @@ import { LIMIT_ADVICE, readBody } from "../../http/body.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
 import { HttpError, problemResponse } from "../../http/problem.ts";
 import { freshnessOf, readLevelOf } from "../../http/read-level.ts";
-import { servedHeaders } from "../../http/served.ts";
+import { servedHeaders } from "../../http/response-headers.ts";
 import { storeOver } from "../../upstream/upstream.ts";
 
 const NO_STORE = { "cache-control": "no-store" };

@@ -4,7 +4,7 @@
  * renewals into one message, and reads try a replica first (`link-reads.ts`). A serverless
  * store's voter gets its reads as calls (`voter-reads.ts`). Client frames are
  * decoded here first, so malformed frames or a wrong secret close the link without reaching a member.
- * A client that reads too slowly (`http/readers.ts`) is closed with 1013, and its watches resume on
+ * A client that reads too slowly (`http/slow-readers.ts`) is closed with 1013, and its watches resume on
  * the next link.
  *
  * Workers can't send WebSocket pings, and proxies in front of them, Cloudflare's included, close a
@@ -44,7 +44,7 @@ import { leaveIfUnavailable } from "./member-failure.ts";
 import { UpstreamSocket } from "./upstream-socket.ts";
 import { acceptIdle, respondToKeepAlive } from "../leases/hub-renewals.ts";
 import { HttpError } from "../../http/problem.ts";
-import { paceRefusal } from "../../http/refusals.ts";
+import { paceRefusal } from "../../http/refusal-backpressure.ts";
 import {
   demandSockets,
   openSocket,

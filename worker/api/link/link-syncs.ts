@@ -1,12 +1,12 @@
 /**
- * Measures how far a link's client has read (`http/unread.ts`). The client is sent the failure of a call
+ * Measures how far a link's client has read (`http/unread-bytes.ts`). The client is sent the failure of a call
  * that it never made, and acknowledges by cancelling that call.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkCallFrame } from "../../../shared/wire/link.ts";
-import type { Reader } from "../../http/readers.ts";
-import { Unread } from "../../http/unread.ts";
+import type { Reader } from "../../http/slow-readers.ts";
+import { Unread } from "../../http/unread-bytes.ts";
 
 /** A client numbers its calls from 1, and never gets this far. */
 const FIRST_SYNC = 2 ** 52;

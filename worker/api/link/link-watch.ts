@@ -20,7 +20,7 @@ import { LiveSocket, hostBehind } from "../../upstream/live-functions.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
-import { tooSlow } from "../../http/readers.ts";
+import { tooSlow } from "../../http/slow-readers.ts";
 import { Outflow } from "../outflow.ts";
 import { eventsResponse } from "../watch/watch-events.ts";
 
@@ -74,7 +74,7 @@ function parseCreate(body: Bytes): WatchCreate {
   throw new HttpError(400, "the body must be a batch with one watchCreate frame");
 }
 
-/** Buffers frames for a reader, within its budget (`http/readers.ts`). */
+/** Buffers frames for a reader, within its budget (`http/slow-readers.ts`). */
 class FrameStream {
   readonly body: ReadableStream<Uint8Array>;
   readonly #outflow: Outflow;

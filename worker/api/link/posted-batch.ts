@@ -12,7 +12,7 @@ import { isRunFrame, type RunFrame } from "../../upstream/edge-functions.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBodyAfter } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
-import { paceRefusal } from "../../http/refusals.ts";
+import { paceRefusal } from "../../http/refusal-backpressure.ts";
 import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
 import { LinkGuard } from "../../auth/link-guard.ts";
 

@@ -18,7 +18,7 @@ import { withDeadline } from "../../cluster/timers.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
-import { READER_BYTES_MAX } from "../../http/readers.ts";
+import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
 const SERVICE_RESTART = 1012;

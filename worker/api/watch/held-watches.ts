@@ -18,7 +18,7 @@ import type {
   LinkRequestOf,
   WatchCreate,
 } from "../../../shared/wire/link.ts";
-import type { Reader } from "../../http/readers.ts";
+import type { Reader } from "../../http/slow-readers.ts";
 
 /** An event's overhead in objects. */
 const EVENT_BYTES = 256;

@@ -8,7 +8,7 @@ import type { Selector } from "../../../shared/sdk/client/keys.ts";
 import type { Watch, WatchEvent, WatchOptions } from "../../../shared/sdk/client/watch.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { HeldWatches, takenBytes } from "./held-watches.ts";
-import { tooSlow } from "../../http/readers.ts";
+import { tooSlow } from "../../http/slow-readers.ts";
 import { Outflow } from "../outflow.ts";
 import { storeOver } from "../../upstream/upstream.ts";
 import type { Upstream } from "../../upstream/upstream.ts";

@@ -7,7 +7,7 @@
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { problemOf } from "../../http/problem.ts";
-import { tooSlow } from "../../http/readers.ts";
+import { tooSlow } from "../../http/slow-readers.ts";
 import type { CarrierParts } from "./watch-carrier.ts";
 import { errorMessage, type Message } from "./watch-feed.ts";
 

@@ -3,7 +3,7 @@
  * JSON over a WebSocket. Both resume from the last event's id (`Last-Event-ID`, `lastEventId=`).
  *
  * A slow reader gets backpressure: its watch pauses at the member. One that reads nothing for a
- * minute, or that exceeds the isolate's budget (`http/readers.ts`), gets a final `error` event, and
+ * minute, or that exceeds the isolate's budget (`http/slow-readers.ts`), gets a final `error` event, and
  * resumes as after any disconnect.
  *
  * Server-sent events: comments keep an idle stream open. A browser's EventSource reconnects after

@@ -4,8 +4,8 @@
  */
 import { problemOf } from "../../http/problem.ts";
 import { refusedBySocket } from "../../http/upgrade.ts";
-import { tooSlow } from "../../http/readers.ts";
-import { Unread } from "../../http/unread.ts";
+import { tooSlow } from "../../http/slow-readers.ts";
+import { Unread } from "../../http/unread-bytes.ts";
 import type { CarrierParts } from "./watch-carrier.ts";
 import { errorMessage, type Message } from "./watch-feed.ts";
 import type { ServerSocket } from "../../http/workerd.ts";

@@ -10,7 +10,7 @@ import { wantsSocket } from "../../http/upgrade.ts";
 import { StoreController } from "./controller.ts";
 import { hasCreatingFrame } from "../../upstream/named-stores/creating-writes.ts";
 import { startEmptyStore } from "./empty-store.ts";
-import { refusalResponse, refuseSocket } from "../../upstream/named-stores/refusal.ts";
+import { refusalResponse, refuseSocket } from "../../upstream/named-stores/not-ready.ts";
 import { GONE, notReadyError } from "../../cluster/store-entry.ts";
 import type { ControllerCall, ControllerReply } from "../../cluster/store-entry.ts";
 import { Role, type RoleParts } from "../role.ts";

@@ -4,7 +4,7 @@ import type { StoreInfo } from "../../../shared/api/stores.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { voterLabel, type Roster } from "../../cluster/roster.ts";
 import { failuresOf, StoreObjects } from "../../upstream/voters/store-objects.ts";
-import { replicaStub } from "../../upstream/replicas/followed.ts";
+import { replicaStub } from "../../upstream/replicas/followed-ranges.ts";
 import { withDeadline } from "../../cluster/timers.ts";
 import type { StoreEntry } from "../../cluster/store-entry.ts";
 

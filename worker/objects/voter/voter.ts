@@ -14,7 +14,7 @@ import { DataLostError } from "../../../shared/peer/admission/admission.ts";
 import { MemberRemovedError } from "../../../shared/peer/consensus/membership-keeper.ts";
 import type { Host } from "../../../shared/peer/host.ts";
 import { HttpError } from "../../http/problem.ts";
-import { refuseSocket } from "../../upstream/named-stores/refusal.ts";
+import { refuseSocket } from "../../upstream/named-stores/not-ready.ts";
 import { GONE, notReadyError } from "../../cluster/store-entry.ts";
 import type { PeerNode, PeerNodeOptions } from "../../host/peer-node.ts";
 import {

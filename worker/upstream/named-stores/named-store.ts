@@ -6,12 +6,12 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { storeCluster } from "../../../shared/api/stores.ts";
 import { CONTROL_MILLISECONDS, StoreObjects } from "../voters/store-objects.ts";
-import { followedRanges, type FollowedRanges } from "../replicas/followed.ts";
+import { followedRanges, type FollowedRanges } from "../replicas/followed-ranges.ts";
 import { ServerlessLanes } from "../voters/serverless-lanes.ts";
 import { VoterRing } from "../voters/voter-ring.ts";
 import { isCreatingRequest } from "./creating-writes.ts";
 import { Directory } from "./directory.ts";
-import { refusalResponse } from "./refusal.ts";
+import { refusalResponse } from "./not-ready.ts";
 import { callController, controllerStub, GONE, notReadyError } from "../../cluster/store-entry.ts";
 import type { StoreEntry } from "../../cluster/store-entry.ts";
 import { storeSpec } from "./store-options.ts";

@@ -9,7 +9,7 @@
 import type { CallOptions } from "../../../shared/sdk/client/transport/caller.ts";
 import type { LinkRequest, LinkRequestOf } from "../../../shared/wire/link.ts";
 import type { EdgeConfig } from "../edge-config.ts";
-import { partsOfName } from "./followed.ts";
+import { partsOfName } from "./followed-ranges.ts";
 import { MemberCaller } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
 import { type ReplicaResult, ReplicaRouter } from "./replica-router.ts";

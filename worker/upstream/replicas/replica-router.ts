@@ -21,8 +21,8 @@ import type {
   WatchCreate,
   LinkWelcome,
 } from "../../../shared/wire/link.ts";
-import type { Served } from "../../http/served.ts";
-import type { FollowedRanges } from "./followed.ts";
+import type { Served } from "../../http/response-headers.ts";
+import type { FollowedRanges } from "./followed-ranges.ts";
 import type { MemberCaller } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
 

@@ -20,8 +20,8 @@ import { cipherFrom, openBucket, parseLocation } from "../../../storage/backup/l
 import { etcdFile, replayedSource } from "../../../storage/backup/replayed-state.ts";
 import { withScratch } from "../../../storage/backup/scratch.ts";
 import { save } from "../../../storage/snapshot/save.ts";
-import { readMoment, recoverBeside } from "./backup-moment.ts";
-import type { LiveStore } from "./backup-moment.ts";
+import { readMoment, recoverBeside } from "./point-in-time.ts";
+import type { LiveStore } from "./point-in-time.ts";
 import { putBackPrefix } from "./backup-put-back.ts";
 import { backupsBelow, restoreAllStores } from "./backup-stores.ts";
 import type { Source } from "./backup-stores.ts";

@@ -7,7 +7,7 @@ import { basename } from "node:path";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { bootstrapIdentity } from "../../../storage/data-dir/cluster-identity.ts";
 import { parseClusterMap, peerUrl } from "../../../network/url.ts";
-import { placeProblem } from "../../../member/discovery/places.ts";
+import { placeProblem } from "../../../member/discovery/same-host.ts";
 import { openSnapshot } from "../../../storage/snapshot/open-snapshot.ts";
 import type { HashCheck } from "../../../storage/snapshot/open-snapshot.ts";
 import { openReadable, SnapshotFileError } from "../../../storage/snapshot/readable-file.ts";

@@ -5,7 +5,7 @@
 import { createReadStream } from "node:fs";
 import { errorText, RpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { savedPieces } from "../../../system/files/saved-text.ts";
+import { savedPieces } from "../../../system/files/text-encoding.ts";
 import type { ClusterClient, Link, LinkPut } from "../../../network/client/cluster-client.ts";
 import type { KeyValue } from "../../../network/client/messages.ts";
 import { TtlWrites } from "../../../network/client/ttl-writes.ts";

@@ -10,7 +10,7 @@ import { parseExactJson } from "../../../../shared/base/exact-json.ts";
 import { messageOf } from "../../../../shared/base/message-of.ts";
 import { kindOf } from "../../../../shared/sdk/client/arguments.ts";
 import type { Edit } from "../../../../shared/sdk/client/recipes/collection/edits.ts";
-import { decodeSavedText } from "../../../system/files/saved-text.ts";
+import { decodeSavedText } from "../../../system/files/text-encoding.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { ParsedArgs } from "../../command.ts";
 import { CELL_TYPES, typedRows } from "./csv-cells.ts";

@@ -1,7 +1,7 @@
 /** `incr` adds to a number atomically, by compare-and-swap. */
 import { errorText } from "../../../../shared/api/errors.ts";
 import { textOf } from "../../../../shared/base/bytes.ts";
-import { sumOf, wholeNumberOf } from "../../../../shared/base/sums.ts";
+import { sumOf, wholeNumberOf } from "../../../../shared/base/counters.ts";
 import { withClient } from "../../target/target.ts";
 import { refuseCollectionKeys } from "./collection-guard.ts";
 import { CommandFailure, EXIT } from "../../command.ts";

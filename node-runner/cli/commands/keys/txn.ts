@@ -21,7 +21,7 @@ import {
   rangeRequest,
   rangeViews,
 } from "./keys.ts";
-import { savedPieces } from "../../../system/files/saved-text.ts";
+import { savedPieces } from "../../../system/files/text-encoding.ts";
 import { argumentOfBytes } from "../../input/raw-text.ts";
 import { fieldLines, headerFields, joined, jsonOf, messageViews, show } from "../../output/show.ts";
 import type { Views } from "../../output/show.ts";

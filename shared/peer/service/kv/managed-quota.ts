@@ -6,7 +6,7 @@
  * fit. If that takes too long, as it may while other writes keep adding history, it fails with "too
  * many requests" and can be retried.
  *
- * A write that may use the reserve (`reserve.ts`) doesn't wait while that has room. One that doesn't
+ * A write that may use the reserve (`quota-reserve.ts`) doesn't wait while that has room. One that doesn't
  * grow the live data is never refused: if need be it runs alone, once all history is gone.
  *
  * A refusal raises the NOSPACE alarm, which is how health checks and operators see it. The alarm is
@@ -24,7 +24,7 @@ import type { SpaceGauge } from "../maintenance/space-gauge.ts";
 import { dedupTrim } from "./dedup-trim.ts";
 import type { Quota } from "./quota.ts";
 import { PUT_OVERHEAD_BYTES } from "./request-size.ts";
-import { reserveBytes, reserveClaim } from "./reserve.ts";
+import { reserveBytes, reserveClaim } from "./quota-reserve.ts";
 
 /** A b-tree page may be only a third full, so rows can take this many times their size. */
 const PAGE_SLACK = 3;

@@ -4,7 +4,7 @@
  * A member raises the replicated NOSPACE alarm when a write that it receives would exceed its quota,
  * or when writes through other members have filled its store. An operator clears the alarm. Only
  * the alarm blocks writes in apply, because apply must not depend on one member's size or settings.
- * Quorate's own clients can still use the reserve (`reserve.ts`). Nothing compacts for them here, so
+ * Quorate's own clients can still use the reserve (`quota-reserve.ts`). Nothing compacts for them here, so
  * it lasts only as long as the history of their writes fits.
  */
 import { LimitError } from "../../../api/limit-error.ts";
@@ -15,7 +15,7 @@ import { type PeerConfig, settingNamesOf } from "../../peer.ts";
 import type { CallContext } from "../../services.ts";
 import type { ServiceContext } from "../context.ts";
 import { dedupTrim } from "./dedup-trim.ts";
-import { reserveBytes, reserveClaim } from "./reserve.ts";
+import { reserveBytes, reserveClaim } from "./quota-reserve.ts";
 
 /** The part of the reserve that the unflushed puts of a nearly full store may reach. */
 const UNFLUSHED_SHARE = 1 / 4;

@@ -20,7 +20,7 @@ import type { Compare, DeleteRangeOp, Op, PutOp, TxnOp } from "../../../wire/com
 import { decodeMerge } from "../../../wire/merge.ts";
 import { RECEIPT_BYTES_MAX } from "../../../wire/receipt.ts";
 import { checkQuotaPut } from "../quota/quota-requests.ts";
-import { wholeNumberOf } from "../../../base/sums.ts";
+import { wholeNumberOf } from "../../../base/counters.ts";
 
 /** Up to this many keys, comparing all pairs is cheaper than a set of strings. */
 const FEW_KEYS = 16;

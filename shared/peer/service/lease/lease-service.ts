@@ -12,7 +12,7 @@ import { LIMITS } from "../../../base/limits.ts";
 import { LeaseGroups, separated } from "../../../lease/lease-groups.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
 import type { LeaseCall, PeerReply } from "../../../wire/peer-call.ts";
-import type { UnappliedLeases } from "../../consensus/leases-ahead.ts";
+import type { UnappliedLeases } from "../../consensus/unapplied-leases.ts";
 import type { Duty } from "../../duty.ts";
 import { leaseSecondsMinOf } from "../../peer.ts";
 import type { Need } from "../auth/access.ts";

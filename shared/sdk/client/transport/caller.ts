@@ -1,7 +1,7 @@
 /**
  * The client's transport interface, and the errors that transports share. `LinkCaller` (WebSocket)
  * and `UnaryCaller` (one POST per call) implement it. Both fail over between endpoints, and retry a
- * write that may have been applied only with its idempotency key (`attempts.ts`).
+ * write that may have been applied only with its idempotency key (`retry-loop.ts`).
  */
 import { isOverloaded } from "../../../base/cloudflare-errors.ts";
 import { RpcError } from "../../../api/errors.ts";

@@ -17,8 +17,8 @@ import type {
   LinkWelcome,
   PresentedToken,
 } from "../../../wire/link.ts";
-import { CONNECT_TIMEOUT, backoff, callWithRetries, isBackpressure } from "./attempts.ts";
-import type { Attempt, Attempts, Bounds } from "./attempts.ts";
+import { CONNECT_TIMEOUT, backoff, callWithRetries, isBackpressure } from "./retry-loop.ts";
+import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
 import { closedError, isEndpointFailure } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";

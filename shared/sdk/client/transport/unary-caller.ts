@@ -15,8 +15,8 @@ import type {
   LinkWelcome,
   WatchCreate,
 } from "../../../wire/link.ts";
-import { callWithRetries } from "./attempts.ts";
-import type { Attempt, Attempts, Bounds } from "./attempts.ts";
+import { callWithRetries } from "./retry-loop.ts";
+import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
 import { closedError, isEndpointFailure } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { LinkCaller, heard } from "./link-caller.ts";

@@ -46,7 +46,7 @@ import type { KeyValue } from "../../../base/key-value.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { bytesFrom, checkOptions, invalid, refuse } from "../../client/arguments.ts";
-import { backoff } from "../../client/transport/attempts.ts";
+import { backoff } from "../../client/transport/retry-loop.ts";
 import {
   cancelledError,
   closedError,

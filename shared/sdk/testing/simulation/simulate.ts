@@ -4,7 +4,7 @@
  * replayed.
  */
 import type { Fault } from "./app-faults.ts";
-import { fewest } from "./fewest.ts";
+import { fewest } from "./delta-debugging.ts";
 import { runScenario } from "./run-scenario.ts";
 import type { Run, Scenario, SimulateOptions } from "./run-scenario.ts";
 import { virtualGlobals } from "./virtual-globals.ts";

@@ -1,7 +1,7 @@
 /** The floor of a client's idempotency keys. One that is too high could let a retried write apply twice. */
 import { expect, test } from "vitest";
 import { rpcError } from "../../../../shared/api/errors.ts";
-import { Attempts } from "../../../../shared/sdk/client/transport/attempts.ts";
+import { Attempts } from "../../../../shared/sdk/client/transport/retry-loop.ts";
 import { withOutcome } from "../../../../shared/sdk/client/transport/caller.ts";
 import { WriteLanes } from "../../../../shared/sdk/client/transport/write-lanes.ts";
 

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
 import type { ErrorCode } from "../../../../shared/api/errors.ts";
 import { MemberTable } from "../../../../shared/peer/state/member-table.ts";
-import { confChangeOf, stepsOf } from "../../../../shared/peer/state/member-steps.ts";
+import { confChangeOf, stepsOf } from "../../../../shared/peer/state/membership-steps.ts";
 import { changeMembership, isJoint, simpleMembership } from "../../../../shared/raft/membership.ts";
 import type { Membership } from "../../../../shared/raft/types.ts";
 import type { MemberCommand, MemberStep } from "../../../../shared/wire/command.ts";

@@ -1,7 +1,7 @@
 /** worker/api/outflow: what ends a long-lived response, and what it leaves behind. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Outflow } from "../../../../worker/api/outflow.ts";
-import { Readers } from "../../../../worker/http/readers.ts";
+import { Readers } from "../../../../worker/http/slow-readers.ts";
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

@@ -3,7 +3,7 @@
  * back off at random between processes.
  */
 import { RpcError } from "../../../../api/errors.ts";
-import { backoff } from "../../transport/attempts.ts";
+import { backoff } from "../../transport/retry-loop.ts";
 import type { BasicStore } from "../../basic-store.ts";
 import { isWorkerd, pause, within } from "../../platform.ts";
 import { boundedWait, throwIfAborted } from "../signals.ts";

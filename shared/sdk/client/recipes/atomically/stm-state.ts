@@ -7,7 +7,7 @@ import { RpcError, sumError } from "../../../../api/errors.ts";
 import { fromBinaryString, toBinaryString } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
 import type { KeyValue } from "../../../../base/key-value.ts";
-import { sumOf } from "../../../../base/sums.ts";
+import { sumOf } from "../../../../base/counters.ts";
 import { checkOptions } from "../../arguments.ts";
 import type { BasicStore } from "../../basic-store.ts";
 import type { CallOptions } from "../../transport/caller.ts";

@@ -1,7 +1,7 @@
 /** Tests the backup's URL, flags and moments. No endpoint is called. */
 import { describe, expect, test } from "vitest";
 import { parseLocation } from "../../../../../node-runner/storage/backup/location.ts";
-import { parseTime } from "../../../../../node-runner/cli/commands/backup/backup-moment.ts";
+import { parseTime } from "../../../../../node-runner/cli/commands/backup/point-in-time.ts";
 import { chooseTimeline } from "../../../../../shared/peer/backup/catalog.ts";
 import { configOf } from "../../../../support/config-of.ts";
 

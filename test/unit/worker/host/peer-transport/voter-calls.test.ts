@@ -1,7 +1,7 @@
 /** When a voter's calls leave: by their depth, and beside calls that hang. */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { CallDepth } from "../../../../../worker/host/peer-transport/call-depth.ts";
-import { ObjectSleep } from "../../../../../worker/host/object-sleep.ts";
+import { ObjectAlarm } from "../../../../../worker/host/object-alarm.ts";
 import {
   type CallKind,
   VoterCalls,
@@ -98,7 +98,7 @@ describe("a voter at the limit of depth", () => {
       setAlarm: async (time: number) => void (stored = time),
       deleteAlarm: async () => void (stored = null),
     };
-    const sleep = new ObjectSleep(storage as never, () => undefined);
+    const sleep = new ObjectAlarm(storage as never, () => undefined);
     const wanted = Date.now() + 5000;
     sleep.interrupt();
     sleep.setAlarm(wanted);

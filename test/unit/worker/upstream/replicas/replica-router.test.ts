@@ -2,7 +2,10 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { defaultPlatform } from "../../../../../shared/sdk/client/platform.ts";
 import { watchRequest } from "../../../../support/clients/watch-request.ts";
-import { FollowedRanges, rangeOf } from "../../../../../worker/upstream/replicas/followed.ts";
+import {
+  FollowedRanges,
+  rangeOf,
+} from "../../../../../worker/upstream/replicas/followed-ranges.ts";
 import { ReplicaRouter } from "../../../../../worker/upstream/replicas/replica-router.ts";
 import { configOf } from "../../../../../worker/upstream/edge-config.ts";
 import { MemberCaller } from "../../../../../worker/upstream/members/member-caller.ts";

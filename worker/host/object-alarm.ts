@@ -16,7 +16,7 @@ interface AlarmStorage {
   readonly kv: { get(key: string): unknown; put(key: string, value: number): void };
 }
 
-export class ObjectSleep implements SleepHost {
+export class ObjectAlarm implements SleepHost {
   readonly #onAsleep: () => void;
   readonly #storage: AlarmStorage;
   #failures: number | undefined;

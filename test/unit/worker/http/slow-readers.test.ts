@@ -2,8 +2,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { array, assert, constantFrom, nat, property, record } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { Readers } from "../../../../worker/http/readers.ts";
-import type { Reader, ReaderLimits } from "../../../../worker/http/readers.ts";
+import { Readers } from "../../../../worker/http/slow-readers.ts";
+import type { Reader, ReaderLimits } from "../../../../worker/http/slow-readers.ts";
 
 const LIMITS = { bytesMax: 1000, readerBytesMax: 400, stallMilliseconds: 50 };
 

@@ -37,7 +37,7 @@ const FOLLOWER_PATIENCE = 5;
  */
 const VOTE_TICKS = 5;
 
-export class OnDemand {
+export class OnDemandTicks {
   readonly #parts: OnDemandParts;
   readonly #electionMilliseconds: number;
   #progressAt: number;

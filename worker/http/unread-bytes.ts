@@ -4,7 +4,7 @@
  * before an unacknowledged sync count against the reader's budget.
  */
 import { LIMITS } from "../../shared/base/limits.ts";
-import type { Reader } from "./readers.ts";
+import type { Reader } from "./slow-readers.ts";
 
 export class Unread<Id> {
   readonly #reader: Reader;

@@ -1,6 +1,6 @@
 /** A member's URLs by its host's name and by its address. */
 import { expect, test } from "vitest";
-import { placeProblem } from "../../../../../node-runner/member/discovery/places.ts";
+import { placeProblem } from "../../../../../node-runner/member/discovery/same-host.ts";
 
 const problem = (own: readonly string[], advertised: readonly string[]) =>
   placeProblem("a", { own, advertised });

@@ -10,7 +10,7 @@ import {
   decodeMessage,
   encodeMessage,
 } from "../../../../../node-runner/network/client/protobuf.ts";
-import { registeredCluster } from "../../../../../node-runner/member/discovery/registered-cluster.ts";
+import { registeredCluster } from "../../../../../node-runner/member/discovery/discovery-service.ts";
 import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { answer, refuse, ScriptedMember } from "../../../../support/peers/scripted-member.ts";
 

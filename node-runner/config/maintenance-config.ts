@@ -8,7 +8,7 @@ import { ConfigError } from "./values.ts";
 import type { Values } from "./values.ts";
 import { parseDuration } from "../../shared/base/duration.ts";
 
-export interface UpkeepSettings {
+export interface MaintenanceSettings {
   readonly upkeep: UpkeepConfig;
   /** The state of etcd's feature gates. */
   readonly featureGates: ReadonlyMap<string, boolean>;
@@ -38,7 +38,7 @@ const MIB = 1024 * 1024;
 const COUNT_MAX = Number.MAX_SAFE_INTEGER;
 
 /** Throws `ConfigError`. Adds warnings for gates that have no effect here. */
-export function upkeepOf(values: Values, warnings: string[]): UpkeepSettings {
+export function maintenanceOf(values: Values, warnings: string[]): MaintenanceSettings {
   const gates = gatesOf(values.text("feature-gates"), warnings);
   const rows = values.integer("compaction-batch-limit", { min: 1, max: COUNT_MAX });
   const megabytes = values.integer("bootstrap-defrag-threshold-megabytes", {

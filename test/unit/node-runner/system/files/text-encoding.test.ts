@@ -1,6 +1,6 @@
 /** Text as editors and shells save it, that comes in pieces. */
 import { expect, test } from "vitest";
-import { savedPieces } from "../../../../../node-runner/system/files/saved-text.ts";
+import { savedPieces } from "../../../../../node-runner/system/files/text-encoding.ts";
 
 const TEXT = '{"key":"ü"}\n{"key":"😀"}\n';
 

@@ -1,7 +1,7 @@
-/** The maintenance flags, which `upkeep-config.ts` validates. */
+/** The maintenance flags, which `maintenance-config.ts` validates. */
 import { flag, type Flag } from "./flag.ts";
 
-export const UPKEEP_FLAGS: readonly Flag[] = [
+export const MAINTENANCE_FLAGS: readonly Flag[] = [
   flag("auto-compaction-mode", "choice", "periodic", "Unit of the retention: time or revisions.", [
     "periodic",
     "revision",

@@ -5,7 +5,7 @@
  */
 import type { Config } from "../../config/config.ts";
 import type { Logger } from "../../system/logging/logger.ts";
-import { resolvedUrls } from "./places.ts";
+import { resolvedUrls } from "./same-host.ts";
 import { findPlaces, type SrvDiscovery } from "../../network/srv-records.ts";
 
 /** Returns peer URLs by member name. Throws an error that says what is missing in DNS. */

@@ -1,6 +1,6 @@
 /** The commands that `npm start` suggests. */
 import { expect, test } from "vitest";
-import { introduction } from "../../../../../node-runner/cli/dev/introduction.ts";
+import { introduction } from "../../../../../node-runner/cli/dev/startup-hints.ts";
 import { parseStartOptions } from "../../../../../node-runner/cli/dev/options.ts";
 
 test("with a secret in .dev.vars they say how to show it", () => {

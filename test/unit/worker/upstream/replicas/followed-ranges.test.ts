@@ -11,7 +11,7 @@ import {
   FollowedRanges,
   partsOfName,
   rangeOf,
-} from "../../../../../worker/upstream/replicas/followed.ts";
+} from "../../../../../worker/upstream/replicas/followed-ranges.ts";
 
 const HOW = {
   cluster: "c",
