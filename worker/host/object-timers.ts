@@ -19,7 +19,7 @@ import { timerDelay } from "../../shared/base/timer-delay.ts";
 import { isWorkerd } from "../../shared/sdk/client/platform.ts";
 import { realTimer, unfaked, withFakeAdvances } from "../../shared/sdk/client/real-time.ts";
 
-/** Each input sets the runtime's timer anew. If that has put it off for this long, an input runs its work. */
+/** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
 const POSTPONED_MILLISECONDS_MAX = 50;
 /** How many finished callbacks are trimmed at a time. */
 const RUN_KEPT_MAX = 1000;

@@ -21,7 +21,7 @@ import { LINGER_MILLISECONDS } from "./shared-range.ts";
 export interface StoreProviderProps extends Omit<ConnectOptions, "signal"> {
   /**
    * Who is logged in; null or undefined if nobody is. For another user the children are mounted
-   * anew, with a new client.
+   * again, with a new client.
    */
   readonly userId: string | number | null | undefined;
   /** What is rendered while nobody is logged in. */

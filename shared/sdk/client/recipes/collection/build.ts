@@ -85,7 +85,7 @@ export async function* buildSteps<Value>(
   return repaired === 0 ? { indexes, records } : { indexes, records, repaired };
 }
 
-/** Makes the catalog follow the declaration, and returns it. A damaged one is begun anew. */
+/** Makes the catalog follow the declaration, and returns it. A damaged one is rebuilt. */
 async function register<Value>(
   declared: Declaration<Value>,
   run: StmRun<Bytes>,
