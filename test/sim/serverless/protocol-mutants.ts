@@ -252,8 +252,8 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: PARTICIPANT,
-        find: "if (await this.#isCommitted(session)) clearRestore(sql);",
-        replace: "if ((await this.#isCommitted(session)) || true) clearRestore(sql);",
+        find: "if (await this.#isCommitted(session, backend)) {",
+        replace: "if ((await this.#isCommitted(session, backend)) || true) {",
       },
     ],
   }),

@@ -11,6 +11,10 @@
  * 3. Commit. The coordinator does the same, and its transaction is the decision. A coordinator that has no
  *    record of a session, and isn't committing it, never will: the others then switch back.
  *
+ * If the coordinator has lost its storage, a prepared voter asks all others. It switches back only if none
+ * of them has learnt of a commit. Otherwise a majority could switch back and take writes, which the one
+ * restored voter would overwrite with its higher term.
+ *
  * No acknowledged write is lost: the voter that acknowledged it has applied it, and so refuses.
  */
 import type { BackendReader } from "../../../shared/backend/backend.ts";
@@ -20,14 +24,11 @@ import { PieceWriter, RESTORE_FORMAT } from "../../../shared/peer/backup/restore
 import type { Restored } from "../../../shared/peer/backup/restore-protocol.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { MemberTable, TERM_KEY } from "../../../shared/peer/state/member-table.ts";
-import { MISDIRECTED } from "../../cluster/voter-control.ts";
-import { seatAt } from "../../cluster/voter-ids.ts";
 import { HttpError } from "../../http/problem.ts";
 import { COMPLETING, Participant } from "./participant.ts";
 import type { RestoreHost } from "./participant.ts";
 import { newSession } from "./restore-calls.ts";
-import type { RestoreCall, RestorePoint } from "./restore-calls.ts";
-import { readRestore } from "./restore-record.ts";
+import type { RestoreCall, RestoreOutcome, RestorePoint } from "./restore-calls.ts";
 
 /** The other voters' logs and terms may be ahead of the coordinator's, and grow until they stop. */
 const INDEX_MARGIN = 10_000;
@@ -71,10 +72,10 @@ export class Coordinator {
   }
 
   /** Serves a call from a voter, which may be this one. */
-  async handle(call: RestoreCall, body: Bytes): Promise<boolean> {
+  async handle(call: RestoreCall, body: Bytes): Promise<RestoreOutcome> {
     const { participant } = this;
     const { session } = call;
-    if (call.kind === "outcome") return this.#isCommitted(session);
+    if (call.kind === "outcome") return this.#outcomeOf(session);
     if (call.kind === "open") await participant.open(session);
     else if (call.kind === "rows") await participant.stage(session, call.piece, body);
     else if (call.kind === "prepare") await participant.install(session, call.point, body);
@@ -103,28 +104,19 @@ export class Coordinator {
 
   /** Returns undefined while the voters are restarting. */
   async #commitOnce(session: string, query: URLSearchParams): Promise<Restored | undefined> {
-    if (await this.#isCommitted(session)) {
+    const outcome = await this.#outcomeOf(session);
+    if (outcome === "unknown") throw new HttpError(409, COORDINATOR_GONE);
+    if (outcome) {
       if (this.participant.isStopped) return undefined;
       const { peer } = await this.participant.running();
       const { header, isEnabled } = await peer.services.auth.status(OWN_CALL);
       return { revision: header.revision, isAuthEnabled: isEnabled };
     }
-    if (!this.participant.isUploading) await this.#checkIsVoter();
     if (this.#commit !== undefined) throw new HttpError(503, COMPLETING);
     const done = this.#runCommit(session, query).finally(() => (this.#commit = undefined));
     this.#commit = { session, done };
     await done;
     return undefined;
-  }
-
-  /** A voter that was removed has erased its record, so the lack of one doesn't mean that a restore failed. */
-  async #checkIsVoter(): Promise<void> {
-    try {
-      await this.participant.running();
-    } catch (error) {
-      const isFormerVoter = error instanceof HttpError && error.status === MISDIRECTED;
-      throw isFormerVoter ? new HttpError(409, COORDINATOR_GONE) : error;
-    }
   }
 
   async #runCommit(session: string, query: URLSearchParams): Promise<void> {
@@ -156,10 +148,9 @@ export class Coordinator {
     }
   }
 
-  async #isCommitted(session: string): Promise<boolean> {
+  async #outcomeOf(session: string): Promise<RestoreOutcome> {
     if (this.#commit?.session === session) await this.#commit.done.catch(() => undefined);
-    const record = readRestore(this.#host.sql);
-    return record?.session === session && record.state === "committed";
+    return this.participant.outcomeOf(session);
   }
 
   async #atAll(call: RestoreCall, body: Bytes = new Uint8Array()): Promise<void> {
@@ -169,9 +160,7 @@ export class Coordinator {
   /** Throws unless the session is being uploaded here. */
   async #atOthers(call: RestoreCall, body?: Bytes): Promise<void> {
     const { backend } = this.participant.uploadOf(call.session).node;
-    const others = new MemberTable(backend).members
-      .map(({ peerUrls }) => seatAt(peerUrls[0] ?? "").number)
-      .filter((number) => number !== this.#host.number);
+    const others = this.participant.otherVoters(backend);
     await allSettled(others.map((number) => this.#host.call(number, call, body)));
   }
 }

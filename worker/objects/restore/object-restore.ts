@@ -15,7 +15,7 @@ import type { RestoreCall } from "./restore-calls.ts";
 /** Pending responses leave within this time. Their callers retry if they don't. */
 const RESTART_MILLISECONDS = 100;
 
-export interface ObjectRestoreOptions extends Pick<RestoreHost, "serving" | "report"> {
+export interface ObjectRestoreOptions extends Pick<RestoreHost, "serving" | "isVoter" | "report"> {
   readonly context: VoterContext;
   readonly env: EdgeEnv;
 }
@@ -23,13 +23,14 @@ export interface ObjectRestoreOptions extends Pick<RestoreHost, "serving" | "rep
 export class ObjectRestore {
   readonly #coordinator: Coordinator;
 
-  constructor({ context, env, serving, report }: ObjectRestoreOptions) {
+  constructor({ context, env, serving, isVoter, report }: ObjectRestoreOptions) {
     const address = addressOf(context.id.name ?? "");
     const abort = (): void => context.abort("the voter restarts after a restore");
     this.#coordinator = new Coordinator({
       sql: context.storage.sql,
       number: address?.number ?? -1,
       serving,
+      isVoter,
       report,
       call: (...call) => callerOf(new StoreObjects(env, address?.cluster))(...call),
       after: timer,

@@ -19,9 +19,10 @@ import type { Sql } from "../../sql/sql.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { After } from "../../cluster/timers.ts";
 import { coordinatorOf } from "./restore-calls.ts";
-import type { CallVoter, RestorePoint } from "./restore-calls.ts";
+import type { CallVoter, RestoreOutcome, RestorePoint } from "./restore-calls.ts";
 import { clearRestore, readRestore, readUndo, writeRestore } from "./restore-record.ts";
 import type { RestoreRecord } from "./restore-record.ts";
+import { seatAt } from "../../cluster/voter-ids.ts";
 
 export interface RunningVoter {
   readonly peer: Peer;
@@ -35,6 +36,8 @@ export interface RestoreHost {
   readonly number: number;
   /** Returns the running voter. Throws `HttpError` if there is none. */
   readonly serving: () => Promise<RunningVoter>;
+  /** Whether the object's storage is a voter's. It isn't once it was lost, or erased after a removal. */
+  readonly isVoter: () => boolean;
   readonly call: CallVoter;
   readonly after: After;
   /** Restarts the object, once its writes are durable and pending responses have left. */
@@ -67,6 +70,8 @@ export class Participant {
   readonly #host: RestoreHost;
   #upload: Upload | undefined;
   #isStopped = false;
+  /** The coordinator of the prepared session has lost its record, so it will never report a commit. */
+  #isCoordinatorLost = false;
 
   constructor(host: RestoreHost) {
     this.#host = host;
@@ -185,12 +190,29 @@ export class Participant {
     else restart();
   }
 
-  /** Asks the coordinator for the outcome, keeps or undoes the switch, and restarts the object. */
+  /** Returns what this voter knows of a session. Throws 503 while the coordinator may still report a commit. */
+  outcomeOf(session: string): RestoreOutcome {
+    const record = readRestore(this.#host.sql);
+    if (record?.session !== session) return this.#host.isVoter() ? false : "unknown";
+    if (record.state === "committed") return true;
+    if (!this.#isCoordinatorLost) throw new HttpError(503, COMPLETING);
+    return false;
+  }
+
+  /** Returns the numbers of the store's other voters. */
+  otherVoters(backend: Backend): number[] {
+    return new MemberTable(backend).members
+      .map(({ peerUrls }) => seatAt(peerUrls[0] ?? "").number)
+      .filter((number) => number !== this.#host.number);
+  }
+
+  /** Asks for the outcome, keeps or undoes the switch, and restarts the object. */
   async #settle({ session, formerIndex }: RestoreRecord, backend: Backend): Promise<void> {
     const { sql, report, restart } = this.#host;
     try {
-      if (await this.#isCommitted(session)) clearRestore(sql);
-      else {
+      if (await this.#isCommitted(session, backend)) {
+        writeRestore(sql, { session, state: "committed", formerIndex }, []);
+      } else {
         const shadow = backend.shadow();
         for (const piece of readUndo(sql)) putRows(shadow, decodePiece(piece));
         await shadow.install(formerIndex, () => clearRestore(sql));
@@ -202,11 +224,21 @@ export class Participant {
     restart();
   }
 
-  async #isCommitted(session: string): Promise<boolean> {
+  async #isCommitted(session: string, backend: Backend): Promise<boolean> {
+    const outcome = await this.#askOutcome(coordinatorOf(session), session);
+    if (outcome !== "unknown") return outcome;
+    this.#isCoordinatorLost = true;
+    for (const number of this.otherVoters(backend)) {
+      if ((await this.#askOutcome(number, session)) === true) return true;
+    }
+    return false;
+  }
+
+  async #askOutcome(number: number, session: string): Promise<RestoreOutcome> {
     const { call, after } = this.#host;
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return (await call(coordinatorOf(session), { kind: "outcome", session })) === true;
+        return (await call(number, { kind: "outcome", session })) as RestoreOutcome;
       } catch (error) {
         if (attempt === OUTCOME_ATTEMPTS) throw error;
         await new Promise<void>((resolve) => void after(OUTCOME_RETRY_MILLISECONDS, resolve));

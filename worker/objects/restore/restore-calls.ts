@@ -32,6 +32,12 @@ export type RestoreCall = { readonly session: string } & (
   | { readonly kind: "prepare"; readonly point: RestorePoint }
 );
 
+/**
+ * The response to `outcome`: whether the voter knows the session as committed. It is "unknown" if the
+ * object has lost or erased its storage. Voters up to 0.2.0 take that for false.
+ */
+export type RestoreOutcome = boolean | "unknown";
+
 /** Makes a call at the voter with this number. Throws `HttpError` with the voter's name. */
 export type CallVoter = (number: number, call: RestoreCall, body?: Bytes) => Promise<unknown>;
 

@@ -2,7 +2,7 @@
  * What a voter stores durably about a restore. The tables exist only after one.
  *
  *   restore        one row: the session, and whether it is "prepared" (a participant that waits for the
- *                  outcome) or "committed" (the coordinator); the applied index before the restore
+ *                  outcome) or "committed"; the applied index before the restore
  *   restore_undo   the empty store's rows as pieces, while the session is prepared
  */
 import { bufferOf, type Bytes } from "../../../shared/base/bytes.ts";

@@ -80,7 +80,14 @@ export class VoterRole extends Role {
       if (this.#app === undefined) forgetJobs(parts.context.storage.kv);
       return startPeerNode({ ...options, ...seat, app: this.#app });
     };
-    this.#restore = new ObjectRestore({ context, env, report, serving: () => this.serving() });
+    this.#restore = new ObjectRestore({
+      context,
+      env,
+      report,
+      serving: () => this.serving(),
+      // Only a voter can start with a restore in doubt.
+      isVoter: () => this.#voter?.hasData ?? true,
+    });
     const isInDoubt = this.#restore.resume();
     this.#voter = isInDoubt ? undefined : new Voter({ context, env, report, onFatal, start });
   }

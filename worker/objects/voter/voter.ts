@@ -121,6 +121,13 @@ export class Voter {
     return "node" in this.#state ? this.#state.node : undefined;
   }
 
+  /** Whether the storage holds a member's data. A member that has stopped for good may be erasing them. */
+  get hasData(): boolean {
+    const role = this.#record?.role;
+    const { kind } = this.#state;
+    return (role === "voter" || role === "upgraded") && kind !== "lost" && kind !== "stopped";
+  }
+
   /** The member that serves a client's request; the first request creates the store. Throws `HttpError`. */
   async serving(): Promise<PeerNode> {
     const running = this.servingNode;
