@@ -95,7 +95,7 @@ function typedRow({ line, cells }: Row, columns: readonly Column[], readers: Rea
       throw new RecordError(hints.get(name) ?? fault, { line });
     }
     value.set(name, first);
-    if (others.length > 0) alternatives.set(name, others);
+    if (!isFinal) alternatives.set(name, others);
   }
   return {
     line,

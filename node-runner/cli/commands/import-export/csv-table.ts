@@ -69,14 +69,22 @@ function layoutOf(
   const isWidestSoFar = (names: readonly string[], row: number): boolean =>
     filled.slice(0, row).every((above) => above.length < Math.max(2, names.length));
   const withId = filled.findIndex((names, row) => hasId(names) && isWidestSoFar(names, row));
-  // A title fills one cell. Any longer row may be data, which must not be skipped on a guess.
-  const firstWide = filled.findIndex((names) => names.length > 1);
-  const titleRows = withId >= 0 ? withId : Math.max(firstWide, 0);
+  const titleRows = withId >= 0 ? withId : titleRowsOf(top);
   const header = top[titleRows]?.cells ?? [];
   const isPadded = header.length > 1 && header.slice(1).every((cell) => cell.startsWith(" "));
   const alike = header.length > 1 ? top.filter(({ cells }) => cells.length === header.length) : [];
   const score = alike.length + (withId >= 0 ? TOP_ROWS : 0);
   return { delimiter, titleRows, isPadded, score };
+}
+
+/** A title fills one cell. Any longer row may be data, which must not be skipped on a guess. */
+function titleRowsOf(top: readonly Row[]): number {
+  const firstWide = top.findIndex(({ cells }) => cells.filter(bareName).length > 1);
+  if (firstWide < 0) return 0;
+  // In a table of one column, a few cells may contain the delimiter as text.
+  const below = top.slice(firstWide + 1);
+  const delimited = below.filter(({ cells }) => cells.length > 1);
+  return delimited.length > below.length / 2 ? firstWide : 0;
 }
 
 /** A quoted name keeps its quotes if a space precedes it. */

@@ -83,6 +83,10 @@ async function destinationOf(client: ClusterClient, parsed: ParsedArgs): Promise
     return { hasSchema: info.hasSchema, apply: (edits) => admin["quorate.edit"](place, edits) };
   }
   const { collection, namespace } = await exportedCollection(parsed.text("module"), wanted);
+  if (/\*|[\p{L}\p{N}]$/u.test(namespace)) {
+    const fault = `${wanted} would be ${collection.prefix} in the namespace ${JSON.stringify(namespace)}`;
+    throw new CommandFailure(`${fault}: name one namespace, which ends with a separator such as /`);
+  }
   const declared = declarationOf(collection);
   const store = await linkStoreOf(client);
   const keys = store.namespace(namespace + declared.prefix);

@@ -39,6 +39,8 @@ interface Parsed extends Partial<TypedRow> {
   readonly value: Fields;
   /** The ID as the file spells it, if that is not the value of its field. */
   readonly id?: string | undefined;
+  /** A row's cells by column. Unlike its value, they depend neither on other rows nor on flags. */
+  readonly cells?: Fields;
 }
 
 /** Its records take about ten times as much memory. */
@@ -99,7 +101,9 @@ export async function readRecords(input: Bytes, options: RecordOptions): Promise
   return parsed.map((record) => {
     const { line, value, alternatives, hints } = record;
     const idField = idFieldAmong(Object.keys(value), options);
-    const id = options.generatesIds ? generateId(value) : idOf(record, idField, options);
+    const id = options.generatesIds
+      ? generateId(record.cells ?? value)
+      : idOf(record, idField, options);
     if (lines.has(id)) {
       const other = lines.get(id) === undefined ? "another record" : `line ${lines.get(id)}`;
       throw new RecordError(`${other} has the same ID, ${JSON.stringify(id)}`, { line });
@@ -135,8 +139,9 @@ function readCsv(text: string, options: RecordOptions): Parsed[] {
     options.note(`The header is in line ${table.headerLine}; the lines above it are skipped.`);
   const idColumn = table.names.indexOf(idFieldAmong(table.names, options) ?? "");
   return typedRows(table, options).map((row, position) => {
-    const id = table.rows[position]?.cells[idColumn]?.trim();
-    return { ...row, id };
+    const cells = table.rows[position]?.cells ?? [];
+    const named = table.names.map((name, column) => [name, cells[column]] as const);
+    return { ...row, id: cells[idColumn]?.trim(), cells: Object.fromEntries(named) };
   });
 }
 

@@ -88,19 +88,28 @@ export function withSchemaNames(codec: Codec<unknown>, edit: Edit): Edit {
     alternatives: withCamelCase(alternatives),
     idField: idField && camelCase(idField),
   };
-  return misfitOf(codec, renamed) < misfitOf(codec, edit) ? renamed : edit;
+  const after = fitOf(codec, renamed);
+  // The schema knows this new name. Under the old one, it would drop the cell that it rejects.
+  if (after.rejected !== undefined && !columns.includes(after.rejected)) return renamed;
+  return after.misfit < fitOf(codec, edit).misfit ? renamed : edit;
 }
 
-/** Counts the fields that the schema drops. Any rejection is worse, and most of all a missing field. */
-function misfitOf(codec: Codec<unknown>, edit: Edit): number {
+interface Fit {
+  /** The number of fields that the schema drops. Any rejection is worse, and most of all a missing field. */
+  readonly misfit: number;
+  /** The column whose cell the schema rejects. */
+  readonly rejected?: string;
+}
+
+function fitOf(codec: Codec<unknown>, edit: Edit): Fit {
   try {
     const record = codec.decode(encodeEdit(codec, edit));
-    return droppedFields(edit, record).length;
+    return { misfit: droppedFields(edit, record).length };
   } catch (error) {
     const [issue] = (Object(error) as Partial<ValueError>).issues ?? [];
     const columns = { ...(edit.value as object), ...edit.alternatives };
-    const hasColumn = issue !== undefined && Object.hasOwn(columns, fieldOf(issue));
-    return hasColumn ? Number.MAX_VALUE : Infinity;
+    if (issue === undefined || !Object.hasOwn(columns, fieldOf(issue))) return { misfit: Infinity };
+    return { misfit: Number.MAX_VALUE, rejected: fieldOf(issue) };
   }
 }
 
@@ -116,10 +125,8 @@ function camelCase(column: string): string {
   return joined.charAt(0).toLowerCase() + joined.slice(1);
 }
 
-export function encodeEdit(
-  codec: Codec<unknown>,
-  { value, alternatives = {}, idField }: Edit,
-): Bytes {
+export function encodeEdit(codec: Codec<unknown>, edit: Edit): Bytes {
+  const { value, alternatives = {}, idField } = edit;
   const untried = new Map(Object.entries(alternatives));
   /** The first issue of each field, which is about the reading that its user expects. */
   const firstIssues = new Map<string, SchemaIssue>();
@@ -128,9 +135,7 @@ export function encodeEdit(
   for (;;) {
     try {
       const encoded = encodeValue(codec, record);
-      for (const [field, issue] of firstIssues) {
-        if (!Object.hasOwn(value as object, field)) refuseCoerced(codec.decode(encoded), issue);
-      }
+      if (untried.size > 0) refuseCoerced(edit, record, codec.decode(encoded));
       return encoded;
     } catch (error) {
       const [issue] = (Object(error) as Partial<ValueError>).issues ?? [];
@@ -154,12 +159,34 @@ export function encodeEdit(
   }
 }
 
-/** A schema that coerces makes 0 or the year 1970 of an empty cell. Then the issue of its missing field stands. */
-function refuseCoerced(record: unknown, issue: SchemaIssue): void {
-  const made: unknown = Reflect.get(Object(record) as object, fieldOf(issue));
-  if (made instanceof Date || typeof made === "number") {
-    throw new ValueError(issueText(issue), { issues: [issue] });
+/**
+ * A schema that coerces accepts wrong readings: it makes 0 of null, 2.4 of a German "2.400", and a day in
+ * 1970 of 20260403. `given` is the record that the schema got, and `made` its result.
+ */
+function refuseCoerced({ value, alternatives = {} }: Edit, given: unknown, made: unknown): void {
+  for (const [field, others] of Object.entries(alternatives)) {
+    const result = fieldIn(made, field);
+    if (typeof result !== "number" && !(result instanceof Date)) continue;
+    const coerced = Number(fieldIn(given, field));
+    if (result instanceof Date && !Number.isNaN(coerced)) {
+      throw rejection(
+        field,
+        "expected a date such as 2026-04-03; for milliseconds since 1970, state the column's type",
+      );
+    }
+    const readings = [fieldIn(value, field), ...others];
+    if (result === coerced && !readings.includes(result))
+      throw rejection(field, "expected a number");
   }
+}
+
+function fieldIn(record: unknown, field: string): unknown {
+  return Reflect.get(Object(record) as object, field);
+}
+
+function rejection(field: string, message: string): ValueError {
+  const issue = { message, path: [field] };
+  return new ValueError(issueText(issue), { issues: [issue] });
 }
 
 /** Returns the top-level field that an issue is about; empty for the whole record. */

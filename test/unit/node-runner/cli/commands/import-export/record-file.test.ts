@@ -122,3 +122,45 @@ test('a row of data with a cell "ID" is no header', async () => {
   const input = "country,code\nIndia,IN\nIndonesia,ID\nItaly,IT";
   await expect(stored(input, { hasSchema: false })).rejects.toThrow("--id-field");
 });
+
+test("a corrected cell changes no other row's generated ID", async () => {
+  const options = { generatesIds: true };
+  const [before] = Object.keys(await stored("item,kg\nrice,5\nsalt,?", options, z.any()));
+  expect(Object.keys(await stored("item,kg\nrice,5\nsalt,1", options, z.any()))).toContain(before);
+});
+
+test("a bad cell of an optional field is refused under a header with capitals", async () => {
+  const shape = z.object({ unitPrice: z.number().optional() });
+  await expect(stored("ID,Unit Price\na,4O", {}, shape)).rejects.toThrow("unitPrice");
+});
+
+test.for<[string, z.ZodType]>([
+  ["NULL", z.coerce.date()],
+  ["NULL", z.coerce.number()],
+  ["20251224", z.coerce.date()],
+  ["46015", z.coerce.date()],
+  ["7.250", z.coerce.number()],
+  ["no", z.coerce.number()],
+])("a schema doesn't coerce %s to a wrong value (%#)", async ([cell, field]) => {
+  await expect(stored(`id;field\na;${cell}`, {}, z.object({ field }))).rejects.toThrow("field:");
+});
+
+test("a schema that coerces gets dates, stated timestamps, and numbers by --decimal", async () => {
+  const shape = z.object({ on: z.coerce.date(), at: z.coerce.date(), n: z.coerce.number() });
+  const input = "id;on;at;n\na;2025-12-24;5000;+7.250";
+  const types = new Map([["at", "number" as const]]);
+  expect(await stored(input, { types, decimal: "comma" }, shape)).toEqual({
+    a: { on: new Date("2025-12-24"), at: new Date(5000), n: 7250 },
+  });
+});
+
+test.for([
+  ["sweep", "wash; dry", "iron"],
+  ["sweep", "tea | coffee"],
+])("a single column keeps a cell with another delimiter (%#)", async (chores) => {
+  const records = await stored(`chore\n${chores.join("\n")}`, {
+    hasSchema: false,
+    generatesIds: true,
+  });
+  expect(Object.values(records)).toEqual(chores.map((chore) => ({ chore })));
+});
