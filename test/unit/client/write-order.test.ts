@@ -117,6 +117,19 @@ describe("an ordered client", () => {
       expect([await valueOf(store, "a"), await valueOf(store, "b")]).toEqual(["last", undefined]);
     }));
 
+  test("lets a transaction wait for its turn for its own timeout", () =>
+    inVirtualTime(async (cluster) => {
+      const network = new PageNetwork(cluster);
+      const store = network.connect({ ordered: true, timeoutMilliseconds: 1000 });
+      const patient = { timeoutMilliseconds: 30_000 };
+      network.fail(3000);
+      await Promise.all([store.put("a", "1", patient), store.update("a", () => "2", patient)]);
+      const slow = store.update("a", () => pause(500).then(() => "3"));
+      const hasty = store.putMany([["b", ""]], { timeoutMilliseconds: 200 });
+      expect(await failureOf(hasty)).toMatchObject({ status: "deadlineExceeded", outcome: "none" });
+      await slow;
+    }));
+
   test("doesn't deadlock if a transaction awaits a call of the same client", () =>
     inVirtualTime(async (cluster) => {
       const store = cluster.connect({ ordered: true });

@@ -76,7 +76,7 @@ export async function putMany<Value>(
   const encoded = encodeEntries(store, entries);
   const { inTurn } = store.scope.client;
   if (!inTurn) return putPages(store, encoded, options);
-  return inTurn(options.signal, (signal) => putPages(store, encoded, { ...options, signal }));
+  return inTurn(options, (signal) => putPages(store, encoded, { ...options, signal }));
 }
 
 async function putPages<Value>(

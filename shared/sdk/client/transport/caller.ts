@@ -59,7 +59,7 @@ export interface WatchHandle {
 
 /** Runs a write that takes several requests, each of which must carry the signal that `work` gets. */
 export type InTurn = <Result extends { readonly revision: number }>(
-  signal: AbortSignal | undefined,
+  bounds: Pick<CallOptions, "signal" | "timeoutMilliseconds">,
   work: (signal: AbortSignal | undefined) => Promise<Result>,
 ) => Promise<Result>;
 

@@ -85,9 +85,9 @@ export class OrderedCaller implements Caller {
     return response;
   }
 
-  readonly inTurn: InTurn = async (given, work) => {
-    const { end } = await this.#takeTurn({ signal: given });
-    const { signal, off } = joinSignals(given);
+  readonly inTurn: InTurn = async (bounds, work) => {
+    const { end } = await this.#takeTurn(bounds);
+    const { signal, off } = joinSignals(bounds.signal);
     const endTurn = (): void => {
       transaction.cancelIdleTimer();
       if (this.#transaction === transaction) this.#transaction = undefined;

@@ -45,7 +45,7 @@ export function runUntilCommitted<Result>(
   const { inTurn } = store.scope.client;
   const run = (signal: AbortSignal | undefined) =>
     retry(store, body, { ...options, ...host, signal });
-  return boundedWait(options, inTurn ? (signal) => inTurn(signal, run) : run);
+  return boundedWait(options, inTurn ? (signal) => inTurn({ ...options, signal }, run) : run);
 }
 
 async function retry<Result>(
