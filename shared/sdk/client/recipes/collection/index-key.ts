@@ -18,7 +18,7 @@
  * so a tuple sorts before those that extend it.
  */
 import { assert } from "../../../../base/assert.ts";
-import { hexOf } from "../../../../base/bytes.ts";
+import { hexOf, compareBytes, utf8 } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
 import { invalid, kindOf, refuse } from "../../arguments.ts";
 import type { RangeSelector } from "../../cursor.ts";
@@ -174,7 +174,10 @@ export function boundsOf(prefix: string, range: IndexRange): Selection {
   if (gt !== undefined) from = after(gt, "gt");
   if (lte !== undefined) to = after(lte, "lte");
   if (lt !== undefined) to = before(lt, "lt");
-  return withinType(base, { from, to });
+  const selection = withinType(base, { from, to });
+  if (compareBytes(utf8(selection.range.from), utf8(selection.range.to)) < 0) return selection;
+  // A member refuses to watch an empty range, so a live query gets one that can hold no entry.
+  return { range: { from: `${base}~`, to: `${base}~~` } };
 }
 
 function checkAtMostOne(bounds: Readonly<Record<string, unknown>>): void {
@@ -183,7 +186,7 @@ function checkAtMostOne(bounds: Readonly<Record<string, unknown>>): void {
 }
 
 /** Narrows a span to the type of its bounds. Bounds of two types select nothing. */
-function withinType(base: string, { from, to }: Span): Selection {
+function withinType(base: string, { from, to }: Span): { range: Span; gap?: Span } {
   assert(from.startsWith(base) && to.startsWith(base), "both bounds extend the fixed parts");
   const lower = typeSpanOf(base, from);
   const upper = typeSpanOf(base, to);

@@ -137,3 +137,14 @@ test("the compiler accepts bounds of the index's types, and untyped options", ()
   // @ts-expect-error the index holds strings
   records.query("byTag", { equals: 5 });
 });
+
+test.for([
+  { gte: 3, lt: 3 },
+  { gt: "z", lt: "a" },
+  { gt: 0, lt: "a" },
+])("the empty range %j can be watched, as a live query does", async (bounds) => {
+  const query = mixed.in(cases.connect()).query("byPart", { ...bounds, equals: "all" });
+  const watch = query.store.watch(query.watched);
+  expect(await watch.ready).toBeGreaterThan(0);
+  watch.close();
+});
