@@ -127,6 +127,8 @@ export class LiveSession {
       await advanceTogether(members);
       const hasRun = members.some((each) => each.hasRun);
       for (const each of members) each.publish();
+      // A run may have read a key whose later change has arrived already, and so wakes nobody.
+      if (members.some((each) => each.needed > each.revision)) this.#isRoundDue = true;
       const failures = Math.max(0, ...members.map((each) => each.failures));
       if (failures > 0) await pause(backoff(failures, Math.random()));
       else if (hasRun) await pause(REST_MILLISECONDS);

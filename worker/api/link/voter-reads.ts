@@ -161,5 +161,7 @@ export class VoterReads {
 
 function isRead(frame: LinkCallFrame): frame is CallFrame {
   if (frame.kind !== "call") return false;
+  // A call responds once all its reads have ended, and a live function's first run may hang.
+  if (frame.request.method === "run" && frame.request.liveAt === 0) return false;
   return READ_METHODS.has(frame.request.method) && !isLinkWrite(frame.request);
 }

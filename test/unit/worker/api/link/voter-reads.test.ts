@@ -149,3 +149,15 @@ test("calls don't hide a socket that has stopped responding", () => {
   reads.send([READ]);
   expect(log).toEqual(["ping", "call", "socket: call", "call"]);
 });
+
+test("a live function's first run holds up neither another nor a progress request", () => {
+  const { reads, log } = start();
+  const runAt = (liveAt: number): LinkCallFrame => ({
+    ...CALL,
+    request: { method: "run", name: "board", args: new Uint8Array(), liveAt },
+  });
+  reads.send([runAt(0), runAt(0)]);
+  reads.send([{ kind: "watchProgress", stream: 1 }]);
+  reads.send([runAt(7)]);
+  expect(log).toEqual(["socket: call,call", "socket: watchProgress", "call"]);
+});
