@@ -68,7 +68,11 @@ export class CallRelay {
     this.#load.width = Math.max(this.#load.width, group.width);
     for (const [position, call] of calls.entries()) {
       const request = { ...call, key: mergeKeyOf(call), bytes: call.batch.length };
-      const settle = (outcome: Outcome): void => this.#settle(response, position, outcome);
+      const settle = (outcome: Outcome): void => {
+        // A gateway's write has no idempotency key, so its caller can't ask for the result again.
+        if (call.http === "write") response.settle(position, outcome);
+        else this.#settle(response, position, outcome);
+      };
       if (!this.#core.add(request, settle)) settle(BUSY);
     }
     this.#core.flush();

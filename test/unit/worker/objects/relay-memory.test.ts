@@ -108,6 +108,16 @@ test("a call relay copies a merged result for a few callers in each turn", async
   expect(served).toBe(20);
 });
 
+test("a call relay that has no room for results still passes on that of a gateway's write", async () => {
+  vi.spyOn(ResultPacer.prototype, "awaitTurn").mockRejectedValue(new Error("no room"));
+  const part = { outcomes: packOutcomes([[0, new Uint8Array(50_000)]]) };
+  const stubAt = () => ({ linkGroup: async () => part });
+  const relay = new CallRelay(undefined, { ...turns(), stubAt });
+  const calls = packCalls([{ batch: Uint8Array.of(1), tenant: 0, http: "write" }]);
+  const { outcomes } = await relay.serve({ calls, origins: 1, width: 1 });
+  expect(outcomes.length).toBeGreaterThan(50_000);
+});
+
 test("a regional relay holds back large results, but no small ones, from a socket that doesn't read", async () => {
   await using cluster = await startTestCluster();
   const relay = await putRelayBefore(cluster.member(0));
