@@ -144,18 +144,25 @@ interface RequestFields extends Pick<LinkRequest, "method"> {
   readonly caller?: FunctionCaller | undefined;
 }
 
+/**
+ * A live run's name is sent with this prefix. Release 0.2.0 takes such a run for an ordinary call, and
+ * would commit a function that writes at every retry. With the prefix, it finds no function.
+ */
+const LIVE_PREFIX = "\0";
+
 function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
   const { requireLeader, identity, traceparent } = frame;
   const request: RequestFields = frame.request;
   const { op, fresh } = request;
   const flag = request.serializable || request.linearizable || request.physical || request.keys;
+  const isLive = request.liveAt !== undefined;
   const items = [
     op && encodeOp(op),
     request.revision,
     request.id,
     request.ids,
     request.ttlSeconds,
-    request.name,
+    isLive ? LIVE_PREFIX + request.name : request.name,
     request.args,
     request.args && callerItems(request.caller),
     request.liveAt,
@@ -164,7 +171,7 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
     identity && identityItems(identity),
   ];
   return [
-    bitsOf(requireLeader, flag || request.liveAt !== undefined, identity, fresh, traceparent),
+    bitsOf(requireLeader, flag || isLive, identity, fresh, traceparent),
     LINK_METHODS.indexOf(request.method),
     ...items.filter((item) => item !== undefined),
   ];
@@ -326,7 +333,13 @@ function requestOf(fields: Fields): LinkRequest {
       const name = textOfField(item, "function");
       const args = bytesOf(fields[6], "arguments");
       const call = { method, name, args, caller: optional(callerOf)(fields[7]) };
-      return flag ? { ...call, liveAt: countOf(fields[8], "revision") } : call;
+      if (!flag) return call;
+      if (!name.startsWith(LIVE_PREFIX)) throw new WireError("a live run's name lacks its prefix");
+      return {
+        ...call,
+        name: name.slice(LIVE_PREFIX.length),
+        liveAt: countOf(fields[8], "revision"),
+      };
     }
   }
 }

@@ -327,3 +327,16 @@ describe("the subset of CBOR", () => {
     }
   });
 });
+
+test("a live run names no function that release 0.2.0 would call", () => {
+  const request = { method: "run", name: "vote", args: utf8("[]"), liveAt: 0 } as const;
+  const frame = encodeCallFrame({
+    kind: "call",
+    id: 1,
+    timeoutMilliseconds: 0,
+    requireLeader: true,
+    request,
+  });
+  expect(decodeCbor(frame)).not.toContain("vote");
+  expect(decodeCallBatch(joinFrames([frame]))).toMatchObject([{ request: { name: "vote" } }]);
+});
