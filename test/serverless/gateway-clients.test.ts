@@ -21,6 +21,7 @@ beforeAll(async () => {
     QUORATE_VOTERS: "1",
     QUORATE_SECRET: SECRET,
     QUORATE_JWT_KEYS: JSON.stringify(jwtKey.jwk),
+    QUORATE_MAX_WRITE_BYTES_PER_CALLER: "10000",
     QUORATE_USER: "root",
     QUORATE_PASSWORD: "root's",
   });
@@ -128,7 +129,7 @@ test("each HTTP chunk of a busy watch is one message, as etcd3gw expects", async
   expect(chunks.filter((chunk) => !/^( |\{.*\}\n)$/.test(chunk))).toEqual([]);
 });
 
-test("a user has its own roles, however it authenticates, and nothing once users are off", async () => {
+test("a user has its own roles and limits, however it authenticates, and nothing once users are off", async () => {
   const changes = [
     ["user/add", { name: "root", password: "root's" }],
     ["user/grant", { user: "root", role: "root" }],
@@ -151,6 +152,11 @@ test("a user has its own roles, however it authenticates, and nothing once users
     await expectError(post("/v3/kv/put", OTHER_KEY, authorization, headers), "permissionDenied");
   }
   await expectError(post("/v3/maintenance/status", {}, basic("ada", "wrong")), "authFailed");
+  const large = { ...KEY, value: btoa("x".repeat(15_000)) };
+  const flood = Array.from({ length: 10 }, async () =>
+    (await post("/v3/kv/put", large, token)).text(),
+  );
+  expect((await Promise.all(flood)).join()).toContain("QUORATE_MAX_WRITE_BYTES_PER_CALLER");
   await jsonOf(await post("/v3/auth/disable", {}, SECRET));
   await expectError(post("/v3/kv/put", OTHER_KEY, token), "invalidAuthToken");
   await expectError(post("/v3/kv/put", OTHER_KEY, basic("ada", "ada's")), "authFailed");

@@ -45,5 +45,7 @@ export const NO_TENANT = 0;
 
 /** Returns the tag of the caller's share at a voter's relays. */
 export function relayTenant(grant: Grant | undefined): number {
+  // A store's user has an administrator's grant only because the voters restrict it.
+  if (grant?.signIn?.kind === "user") return shareTag(grant);
   return grant === undefined || grant.admin ? NO_TENANT : shareTag(grant);
 }

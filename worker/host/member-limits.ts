@@ -18,7 +18,6 @@ export function memberLimits(settings: Settings): MemberLimits {
       scannedRows: settings.writeScannedRowsMax,
     },
     watchLimits: { total, totalSetting: "QUORATE_MAX_WATCHES", perConnection: Infinity },
-    // The edge counts the watches and writes of its callers itself.
-    callerLimits: { leases: settings.callerLimits.leases },
+    callerLimits: settings.callerLimits,
   };
 }

@@ -165,6 +165,7 @@ function completed(
       liveFunctions: limit("liveFunctionsPerCaller"),
       leases: limit("leasesPerCaller"),
       writeBytesPerSecond: limit("writeBytesPerCaller"),
+      edgeUser: user,
     },
   });
 }

@@ -197,6 +197,17 @@ describe("limits per caller", () => {
     await settled(kv.put(putOp("a/k", large), ann));
   });
 
+  test("the written bytes of an edge's user are left to that edge", async () => {
+    const callerLimits = { writeBytesPerSecond: limit(10_000), edgeUser: "ann" };
+    const { settled, services } = await start({ callerLimits });
+    const write = (key: string, call: CallContext) =>
+      settled(services().kv.put(putOp(key, "x".repeat(15_000)), call));
+    await write("a/k", ann);
+    await write("a/k", ann);
+    await write("b/k", bob);
+    await expect(write("b/k", bob)).rejects.toThrow("--the-setting");
+  });
+
   const mebibyte = new Uint8Array(1024 * 1024);
   const largePut = txnOp([], [putOp("a/k", "", { value: mebibyte })]);
   const largeCompare = txnOp(

@@ -18,6 +18,7 @@ import type { StateMachine } from "../../state/state-machine.ts";
 import { PUT_OVERHEAD_BYTES, requestBytes } from "../kv/request-size.ts";
 import { tooManyLeases, tooManyWatches, writesTooFast, writtenBytes } from "./named-limits.ts";
 import type { CallerLimitsConfig, NamedLimit } from "./named-limits.ts";
+import { callerTag } from "../../../wire/caller-tag.ts";
 
 /** So few bytes in flight burden nobody. A larger transaction may be refused even if it only deletes. */
 const MODEST_BYTES = 64 * 1024;
@@ -26,6 +27,7 @@ export class CallerLimits {
   readonly #host: Pick<Host, "now">;
   readonly #state: StateMachine;
   readonly #config: CallerLimitsConfig;
+  readonly #edgeTag: number | undefined;
   readonly #writeRates: TokenBuckets | undefined;
   readonly #bytesInFlight = new Tally<number>();
   readonly #bytesInFlightMax: number;
@@ -42,6 +44,7 @@ export class CallerLimits {
     this.#host = host;
     this.#state = state;
     this.#config = config;
+    this.#edgeTag = config.edgeUser === undefined ? undefined : callerTag("user", config.edgeUser);
     const rate = config.writeBytesPerSecond;
     this.#writeRates = rate && new TokenBuckets(rate.max);
   }
@@ -59,7 +62,8 @@ export class CallerLimits {
       const text = "this caller has its share of the writes in flight: wait for their responses";
       throw new RpcError("resourceExhausted", text, { code: "requestTooManyRequests" });
     }
-    const rates = isUser && written > 0 ? this.#writeRates : undefined;
+    const hasRate = isUser && caller !== this.#edgeTag;
+    const rates = hasRate && written > 0 ? this.#writeRates : undefined;
     if (rates?.take(String(caller), this.#host.now(), written) === false) {
       throw writesTooFast(this.#config.writeBytesPerSecond as NamedLimit);
     }
@@ -104,7 +108,7 @@ export class CallerLimits {
   /** Returns why the user can't have another watch, or undefined if it can. */
   watchRefusal(user: string | undefined, memberMax: number): string | undefined {
     if (user === undefined || !this.#isLimited(user)) return undefined;
-    const limit = this.#config.watches;
+    const limit = user === this.#config.edgeUser ? undefined : this.#config.watches;
     if (limit !== undefined && this.#watches.of(user) >= limit.max) {
       return tooManyWatches(limit).message;
     }

@@ -16,6 +16,8 @@ export interface CallerLimitsConfig {
   readonly watches?: NamedLimit | undefined;
   /** Only an edge has this limit. */
   readonly liveFunctions?: NamedLimit | undefined;
+  /** The user of an edge that counts its callers' watches and writes itself. A member doesn't count them again. */
+  readonly edgeUser?: string | undefined;
 }
 
 /**
