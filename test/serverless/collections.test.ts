@@ -133,6 +133,21 @@ test("--raw writes anyway, and `collection repair --module` mends it", async () 
   ]);
 });
 
+test.for(["subtasks/", "teams/*/tasks/"])(
+  "`import --module` refuses the prefix %s",
+  async (prefix) => {
+    const result = await quorate(
+      "import",
+      fileWith("id,title", "1,Tea"),
+      "--collection",
+      prefix,
+      MODULE,
+    );
+    expect(result).toEqual([expect.any(Number), expect.stringContaining("name one namespace")]);
+    expect(await store.count({ prefix })).toBe(0);
+  },
+);
+
 test("an export imports whole, and over newer records it asks for a repair", async () => {
   const [, text] = await quorate("export", "teams/a/", "--prefix");
   const file = fileWith(...text.split("\n").filter((line) => line.startsWith("{")));
