@@ -122,14 +122,6 @@ export const LIMITS = {
   dedupBytesMax: 32 * MIB,
   dedupOutcomeBytesMax: 4 * KIB,
 
-  /** Lease bounds (etcd: lease.MaxLeaseTTL; minLeaseTTL follows the election timeout). */
-  leaseTtlSecondsMax: 9_000_000_000,
-  /**
-   * Keys per shared lease, which expire at one revision. One transaction's keys share a lease even
-   * if they are more.
-   */
-  sharedLeaseKeysMax: 100,
-
   /** Watches of one connection (--max-watches-per-connection). Kubernetes has a few hundred. */
   watchesPerConnectionMax: 100_000,
   /** The watches of a member that can't tell its memory. They take under half of a Durable Object's. */

@@ -30,9 +30,6 @@ export const clientHandshakeMilliseconds = 60_000;
  * minute.
  */
 export const clientSilenceMilliseconds = 20_000;
-/** The client's first and longest backoff before it retries a call. */
-export const clientBackoffMilliseconds = 25;
-export const clientBackoffMillisecondsMax = 2000;
 /** A call's default deadline. It is above etcd's own 7 s, so that the member's response comes first. */
 export const clientTimeoutMilliseconds = 10_000;
 /** The longest client id in an idempotency key. */

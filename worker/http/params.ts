@@ -11,6 +11,7 @@ import type { Encoding } from "./encoding.ts";
 import { HttpError } from "./problem.ts";
 import { selectorOf } from "./selector.ts";
 import type { SelectorUse } from "./selector.ts";
+import { LEASE_TTL_SECONDS_MAX } from "../../shared/lease/limits.ts";
 
 export interface Parameter {
   readonly description: string;
@@ -30,7 +31,7 @@ const LEASE_ID = /^-?[0-9]{1,19}$/;
 
 export const KEY_SCHEMA = { ...text, minLength: 1 };
 export const LEASE_ID_SCHEMA = { ...text, pattern: LEASE_ID.source };
-export const TTL_SCHEMA = integerFrom(1, LIMITS.leaseTtlSecondsMax);
+export const TTL_SCHEMA = integerFrom(1, LEASE_TTL_SECONDS_MAX);
 
 /** Every route accepts these two. */
 export const COMMON_PARAMETERS = {
@@ -185,7 +186,7 @@ export class Params {
 
   /** The key's TTL in seconds, if one is given. */
   get ttl(): number | undefined {
-    const ttl = this.count("ttl", LIMITS.leaseTtlSecondsMax);
+    const ttl = this.count("ttl", LEASE_TTL_SECONDS_MAX);
     if (ttl === 0) throw new HttpError(400, "ttl must be a whole number of seconds, at least 1");
     return ttl;
   }

@@ -11,7 +11,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { WatchedEvent, LinkWatchResponse } from "../../wire/link.ts";
 import { checkOptions, nameFrom, refuse } from "./arguments.ts";
-import { CONNECT_TIMEOUT } from "./transport/retry-loop.ts";
+import { CONNECT_TIMEOUT, BACKOFF_MILLISECONDS_MAX } from "./transport/retry-loop.ts";
 import { isClosed, mayRepeat } from "./transport/caller.ts";
 import type { Caller, WatchHandle } from "./transport/caller.ts";
 import type { Connection } from "./connection.ts";
@@ -395,7 +395,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
         this.#end(new RpcError("dataLoss", `${text}: read the keys again, and start a new watch`));
       } catch (error) {
         if (isClosed(error)) break;
-        await pause(LIMITS.clientBackoffMillisecondsMax, this.#options.signal);
+        await pause(BACKOFF_MILLISECONDS_MAX, this.#options.signal);
       }
     }
     this.#isCheckingRevision = false;

@@ -4,12 +4,12 @@
  * rejoin.
  */
 import type { RpcError } from "../../api/errors.ts";
-import * as LIMITS from "../../base/link-limits.ts";
 import { pause } from "../client/platform.ts";
 import { stayPresent } from "../client/recipes/coordination/session.ts";
 import type { Session, SessionOptions } from "../client/recipes/coordination/session.ts";
 import { isOutage, isTransient } from "../client/recipes/signals.ts";
 import type { Store } from "../client/store.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../client/transport/retry-loop.ts";
 
 /**
  * A closed page revokes its lease, so the TTL only bounds how long a crashed or offline page stays
@@ -95,7 +95,7 @@ export class PresenceKey<Value> {
         this.#onError(error as RpcError);
         // Each step is safe to repeat, also after an outage has left its outcome unknown.
         if (!isTransient(error) && !isOutage(error)) return undefined;
-        await pause(LIMITS.clientBackoffMillisecondsMax, signal);
+        await pause(BACKOFF_MILLISECONDS_MAX, signal);
       }
     }
     return undefined;

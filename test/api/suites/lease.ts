@@ -1,7 +1,7 @@
 /** API tests of leases as in etcd 3.7: grant, renewal, expiry, revocation and listing. */
 import { expect } from "vitest";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { expectRefused, headerOf, revisionOf, type ApiSuite, type Case } from "../api-suite.ts";
+import { LEASE_TTL_SECONDS_MAX } from "../../../shared/lease/limits.ts";
 
 const ABSENT = 0x6fff_0000_1111n;
 
@@ -35,7 +35,7 @@ export const lease: ApiSuite = (test, options) => {
   });
 
   test("lease: a TTL above the maximum is refused, and the maximum is accepted", async (c) => {
-    const most = BigInt(LIMITS.leaseTtlSecondsMax);
+    const most = BigInt(LEASE_TTL_SECONDS_MAX);
     await expectRefused(c.client.leaseGrant({ TTL: most + 1n }), "leaseTtlTooLarge");
     const granted = await c.client.leaseGrant({ TTL: most });
     expect(granted.TTL).toBe(most);

@@ -8,6 +8,7 @@ import { Prng } from "../../../shared/base/prng.ts";
 import { Lessor } from "../../../shared/lease/lessor.ts";
 import { CountedBackend } from "../mvcc/support.ts";
 import { attachedKeys } from "../../support/peers/attached-keys.ts";
+import { LEASE_TTL_SECONDS_MAX } from "../../../shared/lease/limits.ts";
 
 class Fixture {
   readonly backend: MemoryBackend;
@@ -216,7 +217,7 @@ describe("leases on every member", () => {
 
   test("leases and attachments outlive a restart, ttl of 9 000 000 000 included", () => {
     const leases = new Fixture();
-    leases.grant(1n, LIMITS.leaseTtlSecondsMax);
+    leases.grant(1n, LEASE_TTL_SECONDS_MAX);
     leases.grant(2n, 2);
     leases.attach("k", 0n, 2n);
     const again = new Fixture(leases.backend);

@@ -21,6 +21,7 @@ import { decodeMerge } from "../../../wire/merge.ts";
 import { RECEIPT_BYTES_MAX } from "../../../wire/receipt.ts";
 import { checkQuotaPut } from "../quota/quota-requests.ts";
 import { wholeNumberOf } from "../../../base/counters.ts";
+import { LEASE_TTL_SECONDS_MAX } from "../../../lease/limits.ts";
 
 /** Up to this many keys, comparing all pairs is cheaper than a set of strings. */
 const FEW_KEYS = 16;
@@ -58,8 +59,8 @@ function checkMerge({ key, value, adds }: PutOp): void {
 function checkTtl(op: PutOp, ttlSeconds: number): void {
   demand(op.lease === 0n && !op.ignoreLease, "leaseProvided");
   demand(Number.isSafeInteger(ttlSeconds) && ttlSeconds > 0, "ttlInvalid");
-  if (ttlSeconds > LIMITS.leaseTtlSecondsMax) {
-    throw new LimitError("leaseTtlTooLarge", `at most ${LIMITS.leaseTtlSecondsMax} seconds`);
+  if (ttlSeconds > LEASE_TTL_SECONDS_MAX) {
+    throw new LimitError("leaseTtlTooLarge", `at most ${LEASE_TTL_SECONDS_MAX} seconds`);
   }
 }
 

@@ -7,11 +7,11 @@ import { CLUSTER } from "../../../auth/auth-table.ts";
 import { keyAlone } from "../../../auth/key-ranges.ts";
 import { EMPTY } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import type { Command, Compare, Op } from "../../../wire/command.ts";
 import type { Expiry, ReadLeaseHold } from "../../state/read-leases.ts";
 import { encodeReadLease } from "../../../wire/read-lease.ts";
 import type { ServiceContext } from "../context.ts";
+import { SHARED_LEASE_KEYS_MAX } from "../../../lease/limits.ts";
 
 /** A proposal that fails is made again when the lease clock retries the expiry. */
 const UNAWAITED = { applied: (): void => undefined, failed: (): void => undefined };
@@ -72,7 +72,7 @@ export class HeldExpiries {
     // A shared lease may hold several tenants' keys. Only those of one transaction belong together.
     const { revision } = expiry;
     if (revision === undefined) return;
-    const budget = { rows: LIMITS.sharedLeaseKeysMax, bytes: Infinity };
+    const budget = { rows: SHARED_LEASE_KEYS_MAX, bytes: Infinity };
     const { attachments, hasMore } = lessor.attachments(id, EMPTY, budget);
     // A larger lease holds the keys of a single transaction.
     if (hasMore) return;

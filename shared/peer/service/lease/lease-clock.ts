@@ -27,6 +27,7 @@ import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
 import { PacedExpiry } from "./paced-expiry.ts";
+import { SHARED_LEASE_KEYS_MAX } from "../../../lease/limits.ts";
 
 /** Full shared leases that expire per tick. Their 1000 keys take about 10 ms. */
 const SHARED_LEASES_PER_TICK_MAX = 10;
@@ -282,7 +283,7 @@ export class LeaseClock implements Duty {
     const { state } = this.#context;
     const ids = state.lessor.expiredShared({
       now,
-      ...quantityOf(share, SHARED_LEASES_PER_TICK_MAX * LIMITS.sharedLeaseKeysMax),
+      ...quantityOf(share, SHARED_LEASES_PER_TICK_MAX * SHARED_LEASE_KEYS_MAX),
       retryMilliseconds: SHARED_RETRY_MILLISECONDS,
     });
     return this.#proposeExpiry({ ids, revision: state.store.revision });

@@ -8,7 +8,6 @@ import { rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import { leaseRefusal } from "../../../auth/command-rules.ts";
 import { hexOf, utf8 } from "../../../base/bytes.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import { LeaseGroups, separated } from "../../../lease/lease-groups.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
 import type { LeaseCall, PeerReply } from "../../../wire/peer-call.ts";
@@ -28,6 +27,7 @@ import { ReadBounds } from "../kv/read-bounds.ts";
 import { LEASE_COST_BYTES } from "../kv/request-size.ts";
 import type { CallContext, Header, LeaseService } from "../../services.ts";
 import { whenWhole } from "../../whole-state.ts";
+import { LEASE_TTL_SECONDS_MAX } from "../../../lease/limits.ts";
 
 /** How many leases are authorized per step when listing them. */
 const AUTHORIZED_PER_STEP = 500;
@@ -59,9 +59,9 @@ export class ReplicatedLeases implements LeaseService, Duty {
     options: { id: bigint; ttlSeconds: bigint },
     call: CallContext,
   ): Promise<{ header: Header; id: bigint; ttlSeconds: number }> {
-    if (options.ttlSeconds > BigInt(LIMITS.leaseTtlSecondsMax)) {
+    if (options.ttlSeconds > BigInt(LEASE_TTL_SECONDS_MAX)) {
       await this.#context.admit(call, "user");
-      throw new LimitError("leaseTtlTooLarge", `at most ${LIMITS.leaseTtlSecondsMax} seconds`);
+      throw new LimitError("leaseTtlTooLarge", `at most ${LEASE_TTL_SECONDS_MAX} seconds`);
     }
     const least = leaseSecondsMinOf(this.#context.config);
     const ttlSeconds = options.ttlSeconds < BigInt(least) ? least : Number(options.ttlSeconds);

@@ -8,11 +8,11 @@
  * gets leases and a group to itself, so that nobody else's keys wait in its backlog.
  */
 import type { RangeQuery, RangeResult } from "../../../base/key-value.ts";
-import { LIMITS } from "../../../base/limits.ts";
 import { TokenBuckets } from "../../../base/token-buckets.ts";
 import { SHARED_RANDOM_BITS } from "../../../lease/expiry-queue.ts";
 import type { Lessor } from "../../../lease/lessor.ts";
 import type { Op, PutOp, TxnOp } from "../../../wire/command.ts";
+import { SHARED_LEASE_KEYS_MAX } from "../../../lease/limits.ts";
 
 /**
  * From a TTL of 12 hours on a lease accepts keys for longer, so that a constant stream of writes with
@@ -90,7 +90,7 @@ export class SharedLeases {
     const name = isCommon ? ttlSeconds : `${ttlSeconds} ${caller} ${named}`;
     const open = this.#open.get(name);
     const hasRoom =
-      open !== undefined && now < open.until && open.keys + keys <= LIMITS.sharedLeaseKeysMax;
+      open !== undefined && now < open.until && open.keys + keys <= SHARED_LEASE_KEYS_MAX;
     if (hasRoom && !this.#parts.isGranted(open.id)) {
       open.keys += keys;
       return open;

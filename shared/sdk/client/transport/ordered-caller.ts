@@ -8,7 +8,6 @@
  */
 import { hexOf } from "../../../base/bytes.ts";
 import { deferred } from "../../../base/deferred.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import { isKeyWrite } from "../../../wire/link.ts";
 import type { LinkMethod, LinkRequest, LinkRequestOf, LinkResponseOf } from "../../../wire/link.ts";
 import { runtimeTimer, within } from "../platform.ts";
@@ -16,12 +15,13 @@ import { isOutage, joinSignals } from "../recipes/signals.ts";
 import { cancelledError, closedError, deadlineError } from "./caller.ts";
 import type { CallOptions, Caller, InTurn } from "./caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "./retry-loop.ts";
 
 /**
  * A transaction that makes no request for this long loses its turn, because its body may be waiting
  * for a call that is queued behind it. No backoff after a conflict is longer.
  */
-const IDLE_MILLISECONDS = LIMITS.clientBackoffMillisecondsMax;
+const IDLE_MILLISECONDS = BACKOFF_MILLISECONDS_MAX;
 /** The writes that may share one turn. */
 const SHARING_WRITES_MAX = 256;
 

@@ -6,7 +6,6 @@
 import { isOverloaded } from "../../../base/cloudflare-errors.ts";
 import { RpcError } from "../../../api/errors.ts";
 import type { ErrorCode } from "../../../api/errors.ts";
-import * as LIMITS from "../../../base/link-limits.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
 import { isLinkWrite } from "../../../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../../../wire/link.ts";
@@ -15,6 +14,10 @@ import type { CallOptions } from "./caller.ts";
 import { pause } from "../platform.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Lanes } from "./write-lanes.ts";
+
+/** The client's first and longest backoff before it retries a call. */
+const BACKOFF_MILLISECONDS = 25;
+export const BACKOFF_MILLISECONDS_MAX = 2000;
 
 /** The options of a call that a proxy makes for its own caller. */
 export interface SendOptions extends CallOptions {
@@ -109,8 +112,8 @@ export async function callWithRetries(
  * limit. `random` is in [0, 1).
  */
 export function backoff(attempt: number, random: number): number {
-  const doubled = LIMITS.clientBackoffMilliseconds * 2 ** (attempt - 1);
-  const full = Math.min(LIMITS.clientBackoffMillisecondsMax, doubled);
+  const doubled = BACKOFF_MILLISECONDS * 2 ** (attempt - 1);
+  const full = Math.min(BACKOFF_MILLISECONDS_MAX, doubled);
   return full * (0.5 + random / 2);
 }
 

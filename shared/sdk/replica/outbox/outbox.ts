@@ -46,7 +46,7 @@ import type { KeyValue } from "../../../base/key-value.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { bytesFrom, checkOptions, invalid, refuse } from "../../client/arguments.ts";
-import { backoff } from "../../client/transport/retry-loop.ts";
+import { backoff, BACKOFF_MILLISECONDS_MAX } from "../../client/transport/retry-loop.ts";
 import {
   cancelledError,
   closedError,
@@ -534,7 +534,7 @@ export class Outbox<Value> implements AsyncDisposable {
   /** Backs off after a failure; otherwise sleeps until the next write. */
   async #pause(failures: number): Promise<void> {
     // The store has already retried for some seconds before each failure.
-    const share = backoff(failures, Math.random()) / LIMITS.clientBackoffMillisecondsMax;
+    const share = backoff(failures, Math.random()) / BACKOFF_MILLISECONDS_MAX;
     const milliseconds = share * RETRY_MILLISECONDS_MAX;
     this.#isIdle = failures === 0;
     await new Promise<void>((resolve) => {

@@ -1,6 +1,5 @@
 /** Leader election, compatible with etcd's `concurrency.Election` and `etcdctl elect`. */
 import { RpcError } from "../../../../api/errors.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { checkOptions } from "../../arguments.ts";
 import { cancelable } from "../../cancelable-iterator.ts";
 import { key as keyIs, put } from "../../operations.ts";
@@ -12,6 +11,7 @@ import { joinSignals, isTransient, throwIfAborted } from "../signals.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../signals.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** The leader of an election, as observers see it. */
 export interface Leader {
@@ -157,7 +157,7 @@ export class Election {
           if (isOver()) return;
           if (error instanceof CompactedError) continue;
           if (!hasBegun || !isTransient(error)) throw error;
-          await pause(LIMITS.clientBackoffMillisecondsMax * Math.random(), signal);
+          await pause(BACKOFF_MILLISECONDS_MAX * Math.random(), signal);
         }
       }
     } finally {

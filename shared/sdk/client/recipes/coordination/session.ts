@@ -3,7 +3,6 @@
  * of a process share. When the lease is lost, so are they.
  */
 import type { RpcError } from "../../../../api/errors.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { checkOptions } from "../../arguments.ts";
 import { pickCallOptions } from "../../transport/caller.ts";
 import type { CallOptions } from "../../transport/caller.ts";
@@ -15,6 +14,7 @@ import type { Codec } from "../../values.ts";
 import { onPage, revokeOnExit } from "./page-exit.ts";
 import { atScopeEnd } from "../signals.ts";
 import type { WaitOptions } from "../signals.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** A store with any codec. Recipes that take one choose their own codec. */
 export interface AnyStore {
@@ -163,7 +163,7 @@ export async function stayPresent(
       if (isOver()) return stopListening();
       // A page that is leaving must not join again. Its timers stop until it is restored.
       const next = isHidden ? undefined : await begin(stopped.signal).catch(() => undefined);
-      if (next === undefined) await pause(LIMITS.clientBackoffMillisecondsMax, stopped.signal);
+      if (next === undefined) await pause(BACKOFF_MILLISECONDS_MAX, stopped.signal);
       else session = next;
     }
   })();

@@ -29,6 +29,7 @@ import {
   boundedWait,
 } from "../signals.ts";
 import type { WaitOptions } from "../signals.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** A lock, permit or leadership that is held. `await using` releases it at the end of the scope. */
 export interface Holding extends AsyncDisposable {
@@ -218,7 +219,7 @@ export class Waiter implements Holding {
         const { outcome } = error as Partial<RpcError>;
         if (own) void session.close().catch(() => undefined);
         if (own || outcome !== "unknown" || isClosed(error) || session.signal.aborted) throw error;
-        await pause(LIMITS.clientBackoffMillisecondsMax * Math.random(), session.signal);
+        await pause(BACKOFF_MILLISECONDS_MAX * Math.random(), session.signal);
       }
     }
   }
@@ -287,7 +288,7 @@ export class Waiter implements Holding {
         // The client is closed, so the key expires with its session.
         if (isClosed(error)) return;
         if (!isOutage(error)) throw error;
-        await pause(LIMITS.clientBackoffMillisecondsMax * Math.random(), this.signal);
+        await pause(BACKOFF_MILLISECONDS_MAX * Math.random(), this.signal);
       }
     } while (!this.signal.aborted);
   }

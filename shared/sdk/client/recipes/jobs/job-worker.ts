@@ -12,7 +12,6 @@
 import { RpcError } from "../../../../api/errors.ts";
 import { EMPTY, utf8 } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { messageOf } from "../../../../base/message-of.ts";
 import { checkOptions, invalid, refuse } from "../../arguments.ts";
 import { key as keyIs, nested, put, remove } from "../../operations.ts";
@@ -40,6 +39,7 @@ import { openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
 import { isFull, isOutage, joinSignals } from "../signals.ts";
 import { untilChanged } from "../coordination/wait-queue.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** Jobs that one worker runs at once: each holds its value in memory. */
 const JOBS_RUNNING_MAX = 1000;
@@ -185,7 +185,7 @@ export class JobWorker<Value> implements AsyncDisposable {
           // A one-off run must end, and its timer starts the next one.
           if (this.#options.untilEmpty && isOutage(error)) throw error;
           this.report(this.#restartError(error));
-          await pause(LIMITS.clientBackoffMillisecondsMax * Math.random(), this.#stopping.signal);
+          await pause(BACKOFF_MILLISECONDS_MAX * Math.random(), this.#stopping.signal);
         }
       }
     } finally {

@@ -10,7 +10,6 @@
  * The process that takes a tick plans the next one by its own times. In a rolling deploy those may
  * be outdated, so the live holder that started last watches the plan and corrects it.
  */
-import * as LIMITS from "../../../../base/link-limits.ts";
 import { invalid, refuse } from "../../arguments.ts";
 import type { CallOptions } from "../../transport/caller.ts";
 import { key as keyIs, put, remove } from "../../operations.ts";
@@ -25,6 +24,7 @@ import { MemberClock } from "./member-clock.ts";
 import { openSession, stayPresent } from "../coordination/session.ts";
 import type { Presence, Session, SessionOptions } from "../coordination/session.ts";
 import { isFull } from "../signals.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** The times of a schedule: a `Cron` of the package croner, or any object with this method. */
 export interface Ticks {
@@ -187,7 +187,7 @@ export class Plan {
       } catch (error) {
         if (isOver()) return;
         report(error);
-        await pause(LIMITS.clientBackoffMillisecondsMax, signal);
+        await pause(BACKOFF_MILLISECONDS_MAX, signal);
       }
     }
   }

@@ -18,6 +18,7 @@ import { WindowFeed } from "./window-feed.ts";
 import type { FedQuery, ShownWindow } from "./window-feed.ts";
 import { joinSignals, isTransient } from "../signals.ts";
 import type { WaitOptions } from "../signals.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /** Options of `LiveRange`. */
 export interface LiveRangeOptions extends WaitOptions, LiveShape {}
@@ -264,7 +265,7 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
         if (!isTransient(error)) throw error;
         // Report the outage to callers that await `ready`.
         if (error.status !== "resourceExhausted") this.#settle(error);
-        await pause(LIMITS.clientBackoffMillisecondsMax, signal);
+        await pause(BACKOFF_MILLISECONDS_MAX, signal);
       }
     }
     feed.leave();

@@ -1,12 +1,12 @@
 /** Which keys share a lease when they are put with a TTL. */
 import { expect, test } from "vitest";
-import { LIMITS } from "../../../../../shared/base/limits.ts";
 import {
   SHARED_LEASE_MILLISECONDS,
   SHARED_LEASES_PER_TTL,
   SharedLeases,
 } from "../../../../../shared/peer/service/lease/shared-leases.ts";
 import { putOp, txnOp } from "../../driven-cluster.ts";
+import { SHARED_LEASE_KEYS_MAX } from "../../../../../shared/lease/limits.ts";
 
 class Fixture {
   now = 0;
@@ -38,7 +38,7 @@ test("keys of one TTL share one for half a second", () => {
 test("a lease has a bounded number of keys, and a steady stream of writes a bounded number of leases", () => {
   const member = new Fixture();
   for (let puts = 0; puts < 10_000; puts += 1) member.put(60);
-  expect(Number(member.opened)).toBe(10_000 / LIMITS.sharedLeaseKeysMax);
+  expect(Number(member.opened)).toBe(10_000 / SHARED_LEASE_KEYS_MAX);
   const days = 30 * 24 * 60 * 60;
   member.opened = 0n;
   for (let second = 0; second < days; second += 10) {
