@@ -46,7 +46,7 @@ import { addMemberMetrics, createTrafficMetrics } from "./peer-transport/network
 import { createPeerMetrics } from "./metrics/peer-metrics.ts";
 import { addProcessMetrics } from "../system/metrics/process-metrics.ts";
 import { readMetrics } from "../system/metrics/read-metrics.ts";
-import { addFeatureMetrics, addServerMetrics } from "./metrics/server-metrics.ts";
+import { addFeatureMetrics, addServerMetrics } from "./metrics/register-metrics.ts";
 import { createNodeHost } from "./node-host.ts";
 import { openPeerListener } from "./listeners/peer-listener.ts";
 import { allListeners, closeListeners, type Listener } from "./listeners/port.ts";

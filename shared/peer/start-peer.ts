@@ -43,7 +43,7 @@ import { QuotaCounter } from "./service/quota/quota-counter.ts";
 import { VersionKeeper } from "./consensus/version-keeper.ts";
 import { WatchStreams } from "./service/watch/watch-service.ts";
 import type { Services } from "./services.ts";
-import { sleepPolicy } from "./sleep-policy.ts";
+import { sleepTraits } from "./sleep-traits.ts";
 import { Sleeper } from "./sleeper.ts";
 import { StateMachine } from "./state/state-machine.ts";
 
@@ -311,7 +311,7 @@ class RunningPeer implements Peer {
     for (const duty of this.#duties) duty.start?.();
     this.#sleeper?.start();
     // A member that sleeps may apply any entry late. Any other has caught up once it is ready.
-    if (sleepPolicy(this.#host).expiresOnWake) return;
+    if (sleepTraits(this.#host).expiresOnWake) return;
     void this.#publisher.done.then(() => (this.#state.lessor.isReplaying = false));
   }
 

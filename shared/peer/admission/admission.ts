@@ -42,7 +42,7 @@ import type { DiskIntroduction, PeerCall, PeerReply } from "../../wire/peer-call
 import type { Duty } from "../duty.ts";
 import type { Host, PeerTransport } from "../host.ts";
 import type { PeerConfig } from "../peer.ts";
-import { sleepPolicy } from "../sleep-policy.ts";
+import { sleepTraits } from "../sleep-traits.ts";
 import type { MemberTable } from "../state/member-table.ts";
 import { DiskRecord } from "./disk-record.ts";
 import { evaluate, type Introduction } from "./evidence.ts";
@@ -139,7 +139,7 @@ export class Admission implements Duty {
     const { host } = this.#parts;
     this.#review(host.now());
     // A request is waiting for this start, so a new member doesn't wait for its first tick.
-    if (!sleepPolicy(host).electsOnDemand || this.takesPart) return;
+    if (!sleepTraits(host).electsOnDemand || this.takesPart) return;
     host.defer(() => this.#introduce(host.now()));
   }
 

@@ -10,7 +10,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Message, NodeId, SnapshotMark } from "../../raft/types.ts";
 import type { PeerCall, PeerReply } from "../../wire/peer-call.ts";
 import type { Host, PeerAddress, PeerInbox, PeerTransport } from "../host.ts";
-import { sleepPolicy } from "../sleep-policy.ts";
+import { sleepTraits } from "../sleep-traits.ts";
 import type { Admission } from "./admission.ts";
 
 /** Batches of messages that wait for one member's introduction. */
@@ -101,7 +101,7 @@ class GuardedTransport implements PeerTransport {
 
   /** Calls `finish` once messages pass or the wait is over. Returns false if nothing may wait. */
   #wait(member: NodeId, finish: (passes: boolean) => void): boolean {
-    if (!sleepPolicy(this.#host).electsOnDemand) return false;
+    if (!sleepTraits(this.#host).electsOnDemand) return false;
     const waiting = this.#waiting.get(member) ?? {
       batches: [],
       cancel: this.#host.schedule(this.#waitMilliseconds, () => this.#release(member)),

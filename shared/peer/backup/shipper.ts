@@ -23,7 +23,7 @@ import { encodePosition } from "./position.ts";
 import type { Position, RecordedTimes } from "./position.ts";
 import { BACKUP_SIZES, openArchive } from "./settings.ts";
 import type { BackupSettings } from "./settings.ts";
-import { sleepPolicy } from "../sleep-policy.ts";
+import { sleepTraits } from "../sleep-traits.ts";
 
 /** Half of the promised 10 s. The other half is for the upload. */
 const ROUND_MILLISECONDS = 5000;
@@ -116,7 +116,7 @@ export class Shipper {
     }
     if (now < this.#nextRoundAt && !(this.#isUrgent && this.#failures === 0)) return;
     // A store that sleeps elects a leader for any read, which must not cost requests to the bucket.
-    const checks = sleepPolicy(this.#context.host).worksWhenIdle && now >= this.#nextCheckAt;
+    const checks = sleepTraits(this.#context.host).worksWhenIdle && now >= this.#nextCheckAt;
     if (!checks && !this.#hasWork()) return;
     this.#round = this.#runRound(now).finally(() => (this.#round = undefined));
   }
@@ -196,7 +196,7 @@ export class Shipper {
 
   async #maySkipListing(position: Position): Promise<boolean> {
     const { host } = this.#context;
-    if (sleepPolicy(host).worksWhenIdle || this.isFailing) return false;
+    if (sleepTraits(host).worksWhenIdle || this.isFailing) return false;
     const age = host.wallClock() - (this.#listedAt ?? position.listedAt ?? -Infinity);
     return Math.abs(age) < LISTING_MILLISECONDS && this.#continuity.hasBase(position);
   }

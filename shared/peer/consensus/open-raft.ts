@@ -9,7 +9,7 @@ import type { Host } from "../host.ts";
 import { assertVersion, baseVersionOf } from "./version-keeper.ts";
 import { MemberRemovedError } from "./membership-keeper.ts";
 import type { PeerConfig } from "../peer.ts";
-import { sleepPolicy } from "../sleep-policy.ts";
+import { sleepTraits } from "../sleep-traits.ts";
 import { forcedLog } from "./force-new-cluster.ts";
 import { clusterIdOf } from "../state/member-table.ts";
 import type { StateMachine } from "../state/state-machine.ts";
@@ -96,7 +96,7 @@ export function openRaft(
       uncommittedBytesMax: budgetsOf(config).uncommittedBytes,
       committedBytesMax: LIMITS.committedBytesMax,
       holdsCommits: true,
-      quiesces: sleepPolicy(host).electsOnDemand,
+      quiesces: sleepTraits(host).electsOnDemand,
       resumesAlone: log.setAlone !== undefined,
     },
     reader,

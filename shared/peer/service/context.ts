@@ -10,7 +10,7 @@ import type { ProposalOwner } from "../consensus/proposals.ts";
 import type { Host } from "../host.ts";
 import type { PeerConfig } from "../peer.ts";
 import type { CallContext, Header, OpResult, ReadLevel } from "../services.ts";
-import { sleepPolicy } from "../sleep-policy.ts";
+import { sleepTraits } from "../sleep-traits.ts";
 import type { Outcome, StateMachine } from "../state/state-machine.ts";
 import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
 import type { Freshness } from "../../wire/link.ts";
@@ -235,7 +235,7 @@ export class ServiceContext {
 
   /** A sleeping store expires nothing until it wakes, which a serializable read alone doesn't do. */
   #maySeeExpiredKeys(): boolean {
-    if (!sleepPolicy(this.host).expiresOnWake) return false;
+    if (!sleepTraits(this.host).expiresOnWake) return false;
     const { lessor } = this.state;
     const now = this.host.now();
     const confirmedAt = now - (this.consensus.ageMilliseconds() ?? Infinity);

@@ -5,7 +5,7 @@
  */
 import type { ServiceContext } from "../context.ts";
 import type { Duty } from "../../duty.ts";
-import { sleepPolicy } from "../../sleep-policy.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 
 const RETRY_MILLISECONDS = 500;
 
@@ -59,7 +59,7 @@ export class MemberPublisher implements Duty {
     const { host, consensus, config, state } = this.#context;
     if (this.#isFinished || consensus.leadership.leader === undefined) return;
     // A member that sleeps starts too often to spend a read on a readiness that nobody awaits.
-    if (!sleepPolicy(host).worksWhenIdle && !this.#isAwaited && this.isEstablished) return;
+    if (!sleepTraits(host).worksWhenIdle && !this.#isAwaited && this.isEstablished) return;
     const now = host.now();
     if (now - this.#triedAt < RETRY_MILLISECONDS) return;
     this.#triedAt = now;

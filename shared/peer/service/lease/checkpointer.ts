@@ -4,7 +4,7 @@
  * renewal is acknowledged.
  */
 import type { ServiceContext } from "../context.ts";
-import { sleepPolicy } from "../../sleep-policy.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 
 /**
  * How long no lease must have been granted or renewed before all deadlines are checkpointed. The
@@ -47,7 +47,7 @@ export class Checkpointer {
   /** True if an eviction now would restart a long lease. */
   get isBusy(): boolean {
     const { host, state } = this.#context;
-    return sleepPolicy(host).expiresOnWake && state.lessor.deadlineChanges !== this.#savedChanges;
+    return sleepTraits(host).expiresOnWake && state.lessor.deadlineChanges !== this.#savedChanges;
   }
 
   /** True if a later leader could expire this lease by a checkpoint, whatever was renewed here. */

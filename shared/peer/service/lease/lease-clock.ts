@@ -22,7 +22,7 @@ import type { ExpiredOptions } from "../../../lease/expiry-queue.ts";
 import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../lease/lessor.ts";
 import type { Duty } from "../../duty.ts";
 import { electionMillisecondsOf } from "../../peer.ts";
-import { sleepPolicy } from "../../sleep-policy.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { HeldExpiries } from "./held-expiries.ts";
@@ -107,7 +107,7 @@ export class LeaseClock implements Duty {
     const { consensus, state, host } = this.#context;
     if (this.#term === consensus.raft.term) return this.#backlog !== undefined;
     // After a sleep, entries that aren't applied yet may hold expired keys too.
-    return sleepPolicy(host).expiresOnWake || state.lessor.firstStoredDeadline <= host.now();
+    return sleepTraits(host).expiresOnWake || state.lessor.firstStoredDeadline <= host.now();
   }
 
   /** Proposes the expiries that are late. Returns the log index of the last such entry, or 0. */
@@ -228,7 +228,7 @@ export class LeaseClock implements Duty {
     if (term === undefined) return;
     const now = host.now();
     // As in etcd, clients get the time that the election took. An election on demand takes none.
-    const extendMilliseconds = sleepPolicy(host).electsOnDemand
+    const extendMilliseconds = sleepTraits(host).electsOnDemand
       ? 0
       : electionMillisecondsOf(config);
     state.lessor.promote({ now, extendMilliseconds });
@@ -255,7 +255,7 @@ export class LeaseClock implements Duty {
     if (backlog === undefined || this.#term === undefined || state.appliedIndex < backlog.index)
       return;
     const { dueBy } = backlog;
-    const isCutShort = !sleepPolicy(host).expiresOnWake && backlog.passes === BACKLOG_PASSES_MAX;
+    const isCutShort = !sleepTraits(host).expiresOnWake && backlog.passes === BACKLOG_PASSES_MAX;
     const isDue = (): boolean => state.lessor.nextDeadline(dueBy) <= dueBy;
     if (isCutShort || !(backlog.passes === 0 ? isDue() : backlog.hasMore)) {
       this.#backlog = undefined;

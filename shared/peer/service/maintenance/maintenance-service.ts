@@ -20,7 +20,7 @@ import type {
   PeerStatus,
   SnapshotPart,
 } from "../../services.ts";
-import { sleepPolicy } from "../../sleep-policy.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 import { TERM_KEY } from "../../state/member-table.ts";
 import type { CompactionHashes } from "./compaction-hashes.ts";
 import type { ServiceContext } from "../context.ts";
@@ -52,7 +52,7 @@ export class MemberMaintenance implements MaintenanceService {
     const context = this.#context;
     await context.admit(call, "user");
     if (
-      sleepPolicy(context.host).electsOnDemand &&
+      sleepTraits(context.host).electsOnDemand &&
       context.consensus.leadership.leader === undefined
     ) {
       await this.#findLeader(call);

@@ -2,7 +2,7 @@
 import { Registry } from "prom-client";
 import { expect, test } from "vitest";
 import { ownProgress } from "../../../../../node-runner/member/http/progress.ts";
-import { addServerMetrics } from "../../../../../node-runner/member/metrics/server-metrics.ts";
+import { addServerMetrics } from "../../../../../node-runner/member/metrics/register-metrics.ts";
 import { EMPTY, prefixEnd, textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { READ_LEASES, encodeReadLease } from "../../../../../shared/wire/read-lease.ts";

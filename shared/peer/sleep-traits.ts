@@ -1,10 +1,10 @@
 /**
- * How a member that may sleep differs from one that always runs. The core asks this policy, and not
+ * How a member that may sleep differs from one that always runs. The core asks for these traits, and not
  * whether the host has `sleep`. `sleeper.ts` decides when a member falls asleep.
  */
 import type { Host } from "./host.ts";
 
-export interface SleepPolicy {
+export interface SleepTraits {
   /**
    * Raft ticks only while it has work, and the first request elects a leader
    * (`consensus/on-demand-ticks.ts`). That request waits, so no step before it may wait for a tick. Such an
@@ -20,13 +20,13 @@ export interface SleepPolicy {
   readonly worksWhenIdle: boolean;
 }
 
-const ALWAYS_AWAKE: SleepPolicy = {
+const ALWAYS_AWAKE: SleepTraits = {
   electsOnDemand: false,
   expiresOnWake: false,
   worksWhenIdle: true,
 };
-const MAY_SLEEP: SleepPolicy = { electsOnDemand: true, expiresOnWake: true, worksWhenIdle: false };
+const MAY_SLEEP: SleepTraits = { electsOnDemand: true, expiresOnWake: true, worksWhenIdle: false };
 
-export function sleepPolicy(host: Pick<Host, "sleep">): SleepPolicy {
+export function sleepTraits(host: Pick<Host, "sleep">): SleepTraits {
   return host.sleep === undefined ? ALWAYS_AWAKE : MAY_SLEEP;
 }
