@@ -174,6 +174,35 @@ test.each(["* 8 15 1 *", "* * 15 * *", "0 0 1 7 *"])(
     }),
 );
 
+test.each(["none", "a yearly one"])(
+  "a new schedule runs although the runner still had %s",
+  (before) =>
+    playStory(async (run) => {
+      const app = new App(run);
+      const { platform } = run;
+      const ticking = (pattern: string) => ({
+        ticks: app.schedule(new Cron(pattern, { utcOffset: 0 })),
+      });
+      await app.deploy(before === "none" ? { orders: app.job() } : ticking("0 0 1 7 *"));
+      await pause(MINUTE);
+      // The deploy reaches the voter first.
+      const Old = platform.objectClass;
+      const New = worker.withFunctions(defineFunctions(ticking("* * * * *")));
+      platform.objectClass = new Proxy(New, {
+        construct: (_, [context, env]: [{ id: { name: string } }, object]) =>
+          context.id.name === "quorate/jobs" ? new Old(context, env) : new New(context, env),
+      });
+      platform.deploy();
+      await app.use((store) => store.get("deployed"));
+      await pause(5000);
+      platform.objectClass = New;
+      platform.object("quorate/jobs").crash();
+      await pause(3 * MINUTE);
+      expect(app.ran.length).toBeGreaterThanOrEqual(2);
+      expect(await app.problems()).toBe("");
+    }),
+);
+
 const ABOUT_EACH_MINUTE: Readonly<Record<string, Ticks["nextRun"]>> = {
   "its argument": (after) => new Date(after.getTime() + MINUTE),
   "the clock": () => new Date(Date.now() + MINUTE),

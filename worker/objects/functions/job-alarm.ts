@@ -26,22 +26,11 @@ import { textOf } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import type { RevisionEvents } from "../../../shared/mvcc/types.ts";
 import type { Host } from "../../../shared/peer/host.ts";
-import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
-import { UPKEEP_QUEUE } from "../../../shared/sdk/client/functions/index-upkeep.ts";
 import { waitingJobOf } from "../../../shared/sdk/client/recipes/jobs/job-layout.ts";
-import { holds, type Premise } from "../../../shared/sdk/client/recipes/jobs/schedule-plan.ts";
+import type { Premise } from "../../../shared/sdk/client/recipes/jobs/schedule-plan.ts";
 import type { RestoreState } from "../restore/participant.ts";
+import type { Declaration } from "./declaration.ts";
 import { CHECK_MILLISECONDS, type Check, type QueueState } from "./job-checks.ts";
-
-export interface Declaration {
-  readonly queues: ReadonlySet<string>;
-  /** It changes when a queue is declared or removed, or a schedule or a collection gets other code. */
-  readonly fingerprint: string;
-  /** The collections' part of it; absent if there are none. */
-  readonly collections?: string | undefined;
-  /** Whether a schedule's times confirm what its plan rests on. It never throws. */
-  confirms(name: string, premise: Premise): boolean;
-}
 
 export interface JobAlarmOptions {
   readonly declared: Declaration;
@@ -94,33 +83,11 @@ const UNANSWERED: QueueState = {
   failure: "the job runner doesn't respond: see the log",
 };
 
-/** During a deploy, the runner may still have planned the indexes of the release before. */
+/** During a deploy, the runner may have planned the ticks and indexes of another release, or none. */
 const OTHER_RELEASE: QueueState = {
   state: "waiting",
-  failure: "the job runner has the collections of another release: finish the deploy",
+  failure: "the job runner is of another release: finish the deploy",
 };
-
-export function declarationOf({ queues, upkeep }: Functions): Declaration {
-  const parts = [...queues].map(([name, definition]) =>
-    definition.kind === "schedule" ? `${name} ${definition.times.nextRun.toString()}` : name,
-  );
-  const collections = upkeep.collections.size > 0 ? upkeep.fingerprint : undefined;
-  if (collections !== undefined) parts.push(collections);
-  return {
-    queues: new Set(queues.keys()),
-    collections,
-    fingerprint: parts.sort().join(),
-    confirms(name, premise) {
-      const definition = queues.get(name);
-      try {
-        return definition?.kind === "schedule" && holds(premise, definition.times);
-      } catch {
-        // The schedule's check reports the app's error. It must not keep the voter from starting.
-        return false;
-      }
-    },
-  };
-}
 
 /** A voter without a declaration follows no jobs, so a later one must not trust an earlier record. */
 export function forgetJobs(storage: JobAlarmOptions["storage"]): void {
@@ -248,17 +215,23 @@ export class JobAlarm {
     this.#appliedMeanwhile = undefined;
     for (const [position, name] of request.queues.entries()) {
       const found = states[position] ?? UNANSWERED;
-      this.#checked(name, this.#isOfOtherRelease(name, found) ? OTHER_RELEASE : found);
+      this.#checked(
+        name,
+        this.#isOfOtherRelease(name, found) ? { ...found, ...OTHER_RELEASE } : found,
+      );
     }
     for (const [name, checkAt] of meanwhile) this.#lower(name, checkAt);
     this.#notBefore = request.now + PACE_MILLISECONDS;
     this.#save();
   }
 
-  #isOfOtherRelease(name: string, found: QueueState): boolean {
-    const { collections } = this.#options.declared;
-    if (name !== UPKEEP_QUEUE || collections === undefined) return false;
-    return found.state === "idle" && found.collections !== collections;
+  #isOfOtherRelease(name: string, { state, planner, premise }: QueueState): boolean {
+    const { declared } = this.#options;
+    const ownPlanner = declared.planners.get(name);
+    if (state !== "idle" || ownPlanner === undefined) return false;
+    if (planner !== ownPlanner) return true;
+    // Two `Cron`s have the same code, and differ only in their times.
+    return premise !== undefined && !declared.confirms(name, premise);
   }
 
   #checked(name: string, found: QueueState): void {

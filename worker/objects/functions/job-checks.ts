@@ -28,8 +28,8 @@ export interface QueueState {
   readonly workerFailure?: string | undefined;
   /** What a schedule's plan rests on. */
   readonly premise?: Premise | undefined;
-  /** The fingerprint of the runner's collections, if this is the queue of their indexes. */
-  readonly collections?: string | undefined;
+  /** The queue's entry in the runner's `Declaration.planners`. */
+  readonly planner?: string | undefined;
 }
 
 /** Resolves to the state of each queue, in order. It waits at most half a second for jobs. */

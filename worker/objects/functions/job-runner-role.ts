@@ -15,7 +15,6 @@ import { shortened } from "../../../shared/base/shortened.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { rootStore } from "../../../shared/sdk/client/connect.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";
-import { UPKEEP_QUEUE } from "../../../shared/sdk/client/functions/index-upkeep.ts";
 import { planJobs, work } from "../../../shared/sdk/client/functions/run-jobs.ts";
 import { get } from "../../../shared/sdk/client/operations.ts";
 import { JobError } from "../../../shared/sdk/client/recipes/jobs/job.ts";
@@ -30,6 +29,7 @@ import { followerConfig } from "../../upstream/named-stores/store-config.ts";
 import { Role, type RoleParts } from "../role.ts";
 import type { CheckRequest, QueueState } from "./job-checks.ts";
 import { runnerCaller } from "./runner-caller.ts";
+import { declarationOf } from "./declaration.ts";
 
 /** A check waits this long for a worker that it has started. If that is done, no second check is needed. */
 const SHORT_RUN_MILLISECONDS = 500;
@@ -44,6 +44,7 @@ export class JobRunnerRole extends Role {
   protected readonly refusal = "the object runs a store's jobs";
   readonly #parts: RoleParts;
   readonly #functions: Functions;
+  readonly #planners: ReadonlyMap<string, string>;
   /** It leads to one generation of a named store, so a late job never creates a deleted one again. */
   readonly #config: EdgeConfig;
   readonly #storeName: string | undefined;
@@ -56,6 +57,7 @@ export class JobRunnerRole extends Role {
     super();
     this.#parts = parts;
     this.#functions = functions;
+    this.#planners = declarationOf(functions).planners;
     this.#config = followerConfig(parts.env, cluster);
     this.#storeName = parseStoreCluster(cluster)?.name;
   }
@@ -73,8 +75,7 @@ export class JobRunnerRole extends Role {
       const state = await this.#check(store, name, now).catch((error: unknown) =>
         failed(name, error),
       );
-      if (name !== UPKEEP_QUEUE) return state;
-      return { ...state, collections: this.#functions.upkeep.fingerprint };
+      return { ...state, planner: this.#planners.get(name) };
     });
     return Response.json(await Promise.all(states));
   }

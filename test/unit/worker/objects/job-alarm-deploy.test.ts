@@ -1,8 +1,9 @@
 /** When a voter has the indexes of its collections planned. */
 import { expect, test, vi } from "vitest";
 import type { Functions } from "../../../../shared/sdk/client/index.ts";
-import { JobAlarm, declarationOf } from "../../../../worker/objects/functions/job-alarm.ts";
+import { JobAlarm } from "../../../../worker/objects/functions/job-alarm.ts";
 import { newRelease, oldRelease } from "../../../support/task-releases.ts";
+import { declarationOf } from "../../../../worker/objects/functions/declaration.ts";
 
 test("it checks after a change, until a runner of its release responds, and not after an eviction", async () => {
   const rows = new Map<string, unknown>();
@@ -10,7 +11,8 @@ test("it checks after a change, until a runner of its release responds, and not 
   /** Starts a voter an hour later, fires its alarm, and returns whether that has called the runner. */
   const callsRunner = async (voter: Functions, runner: Functions): Promise<boolean> => {
     now += 3_600_000;
-    const state = { state: "idle", collections: runner.upkeep.fingerprint } as const;
+    const [planner] = declarationOf(runner).planners.values();
+    const state = { state: "idle", planner } as const;
     const check = vi.fn<() => Promise<[typeof state]>>(async () => [state]);
     const alarm = new JobAlarm({
       declared: declarationOf(voter),

@@ -17,7 +17,12 @@ function checking(store = { isEmpty: (): boolean => false, isUploading: false })
   };
   const start = (): JobAlarm =>
     new JobAlarm({
-      declared: { queues: new Set(["mails"]), fingerprint: "mails", confirms: () => true },
+      declared: {
+        queues: new Set(["mails"]),
+        fingerprint: "mails",
+        planners: new Map(),
+        confirms: () => true,
+      },
       storage: {
         get: (key) => stored.get(key),
         put(key, value) {
