@@ -134,7 +134,7 @@ test("--raw writes anyway, and `collection repair --module` mends it", async () 
 });
 
 test.for(["subtasks/", "teams/*/tasks/"])(
-  "`import --module` refuses the prefix %s",
+  "`import` and `repair` with --module refuse the prefix %s",
   async (prefix) => {
     const result = await quorate(
       "import",
@@ -143,7 +143,9 @@ test.for(["subtasks/", "teams/*/tasks/"])(
       prefix,
       MODULE,
     );
-    expect(result).toEqual([expect.any(Number), expect.stringContaining("name one namespace")]);
+    const refusal = [128, expect.stringContaining("name one namespace")];
+    expect(result).toEqual(refusal);
+    expect(await quorate("collection", "repair", prefix, MODULE)).toEqual(refusal);
     expect(await store.count({ prefix })).toBe(0);
   },
 );

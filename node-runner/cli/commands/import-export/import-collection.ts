@@ -16,7 +16,7 @@ import { withClient } from "../../target/target.ts";
 import {
   declarationOf,
   declaredCollection,
-  exportedCollection,
+  writableCollection,
   linkStoreOf,
 } from "../keys/collection-code.ts";
 import { printable } from "../keys/collections.ts";
@@ -82,11 +82,7 @@ async function destinationOf(client: ClusterClient, parsed: ParsedArgs): Promise
     const { admin, info, place } = await declaredCollection(client, parsed, wanted);
     return { hasSchema: info.hasSchema, apply: (edits) => admin["quorate.edit"](place, edits) };
   }
-  const { collection, namespace } = await exportedCollection(parsed.text("module"), wanted);
-  if (/\*|[\p{L}\p{N}]$/u.test(namespace)) {
-    const fault = `${wanted} would be ${collection.prefix} in the namespace ${JSON.stringify(namespace)}`;
-    throw new CommandFailure(`${fault}: name one namespace, which ends with a separator such as /`);
-  }
+  const { collection, namespace } = await writableCollection(parsed.text("module"), wanted);
   const declared = declarationOf(collection);
   const store = await linkStoreOf(client);
   const keys = store.namespace(namespace + declared.prefix);

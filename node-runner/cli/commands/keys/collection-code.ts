@@ -80,6 +80,19 @@ export async function exportedCollection(
   throw new CommandFailure(`${path} exports no collection for ${wanted}; it has: ${others}`);
 }
 
+/** Like `exportedCollection`, for a command that writes: `subtasks/` must not pass for `tasks/`. */
+export async function writableCollection(
+  path: string,
+  wanted: string,
+): ReturnType<typeof exportedCollection> {
+  const { collection, namespace } = await exportedCollection(path, wanted);
+  if (/\*|[\p{L}\p{N}]$/u.test(namespace)) {
+    const fault = `${wanted} would be ${collection.prefix} in the namespace ${JSON.stringify(namespace)}`;
+    throw new CommandFailure(`${fault}: name one namespace, which ends with a separator such as /`);
+  }
+  return { collection, namespace };
+}
+
 /** Returns what an exported collection declares, for the command's own copy of the client to write with. */
 export function declarationOf(collection: Collection<unknown>): Declaration<unknown> {
   if (typeof collection.inEach === "function") return collection.inEach("").declared;

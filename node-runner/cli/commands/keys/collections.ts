@@ -11,7 +11,12 @@ import { jsonText } from "../../output/go-text.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { formatOf, show } from "../../output/show.ts";
 import { withClient } from "../../target/target.ts";
-import { declaredCollection, exportedCollection, linkStoreOf } from "./collection-code.ts";
+import {
+  declaredCollection,
+  exportedCollection,
+  linkStoreOf,
+  writableCollection,
+} from "./collection-code.ts";
 
 export const check: Action = async (parsed, output) => {
   formatOf(parsed);
@@ -52,7 +57,7 @@ export const repair: Action = async (parsed, output) => {
       );
       return EXIT.done;
     }
-    const { collection, namespace } = await exportedCollection(parsed.text("module"), prefix);
+    const { collection, namespace } = await writableCollection(parsed.text("module"), prefix);
     const store = (await linkStoreOf(client)).namespace(namespace);
     if ((await store.count({ prefix: collection.prefix })) === 0) throw noCollectionAt(prefix);
     const progress = new ProgressLine(output);

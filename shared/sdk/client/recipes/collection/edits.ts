@@ -38,6 +38,8 @@ export interface EditResult {
 /** A result must fit a function's receipt. */
 const DROPPED_FIELDS_MAX = 12;
 const FIELD_CHARACTERS_MAX = 40;
+/** JavaScript takes the first number of such a date for its month, and most countries for its day. */
+const YEAR_LAST = /^\s*\d\d?[./-]\d\d?[./-]\d/;
 
 /** `run` is in the collection's namespace. A record that exists keeps its TTL or lease. */
 export async function applyEdits(
@@ -165,28 +167,37 @@ export function encodeEdit(codec: Codec<unknown>, edit: Edit): Bytes {
  */
 function refuseCoerced({ value, alternatives = {} }: Edit, given: unknown, made: unknown): void {
   for (const [field, others] of Object.entries(alternatives)) {
-    const result = fieldIn(made, field);
-    if (typeof result !== "number" && !(result instanceof Date)) continue;
-    const coerced = Number(fieldIn(given, field));
-    if (result instanceof Date && !Number.isNaN(coerced)) {
-      throw rejection(
-        field,
-        "expected a date such as 2026-04-03; for milliseconds since 1970, state the column's type",
-      );
-    }
     const readings = [fieldIn(value, field), ...others];
-    if (result === coerced && !readings.includes(result))
-      throw rejection(field, "expected a number");
+    const message = coercionFault(fieldIn(given, field), fieldIn(made, field), readings);
+    if (message === undefined) continue;
+    const issue = { message, path: [field] };
+    throw new ValueError(issueText(issue), { issues: [issue] });
   }
+}
+
+/** `given` is the one of a cell's `readings` that the schema has turned into `made`. */
+function coercionFault(
+  given: unknown,
+  made: unknown,
+  readings: readonly unknown[],
+): string | undefined {
+  if (readings.includes(made)) return undefined;
+  if (typeof made === "number" && made === Number(given)) return "expected a number";
+  if (made === true && readings.includes(false)) return "expected a boolean";
+  if (!(made instanceof Date)) return undefined;
+  const expected = "expected a date such as 2026-04-03";
+  if (!Number.isNaN(Number(given))) {
+    return `${expected}; for milliseconds since 1970, pass --column NAME=number`;
+  }
+  const mayBeSwapped =
+    typeof given === "string" && YEAR_LAST.test(given) && made.getTime() === Date.parse(given);
+  return mayBeSwapped
+    ? `${expected}; if the month comes first, pass --column NAME=text`
+    : undefined;
 }
 
 function fieldIn(record: unknown, field: string): unknown {
   return Reflect.get(Object(record) as object, field);
-}
-
-function rejection(field: string, message: string): ValueError {
-  const issue = { message, path: [field] };
-  return new ValueError(issueText(issue), { issues: [issue] });
 }
 
 /** Returns the top-level field that an issue is about; empty for the whole record. */

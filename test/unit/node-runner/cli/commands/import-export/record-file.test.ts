@@ -139,6 +139,7 @@ test.for<[string, z.ZodType]>([
   ["NULL", z.coerce.number()],
   ["20251224", z.coerce.date()],
   ["46015", z.coerce.date()],
+  ["05.11.2025", z.coerce.date()],
   ["7.250", z.coerce.number()],
   ["no", z.coerce.number()],
 ])("a schema doesn't coerce %s to a wrong value (%#)", async ([cell, field]) => {
@@ -163,4 +164,12 @@ test.for([
     generatesIds: true,
   });
   expect(Object.values(records)).toEqual(chores.map((chore) => ({ chore })));
+});
+
+test('a schema that coerces booleans takes "no" for false', async () => {
+  const shape = z.object({ sent: z.coerce.boolean() });
+  expect(await stored("id,sent\na,yes\nb,no", {}, shape)).toEqual({
+    a: { sent: true },
+    b: { sent: false },
+  });
 });
