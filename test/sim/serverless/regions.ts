@@ -116,8 +116,8 @@ async function play(run: Run): Promise<void> {
 
   async function catchUp(): Promise<void> {
     const { revision } = await run.eventually("a write", () => clients.put(platform.edge(0)));
+    await history.reach(revision);
     await run.eventually("every watch gets its events", async () => {
-      if (history.revision < revision) throw new Error("the voters' own watch is behind");
       for (const watch of crowd.watches) history.checkWatch(watch);
       const behind = members.findIndex(({ hasCaughtUp }) => !hasCaughtUp);
       if (behind >= 0) throw new Error(`client${behind} is behind`);

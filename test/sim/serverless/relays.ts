@@ -8,6 +8,7 @@ import { packCalls } from "../../../worker/cluster/call-group.ts";
 import { Instance } from "./isolates.ts";
 import type { Run, Scenario } from "./run.ts";
 import { StoreClients } from "./store-clients.ts";
+import { VoterHistory } from "./voter-history.ts";
 import { worker, type ObjectClass } from "./worker-module.ts";
 
 /** Calls a second for trees of one, two and three levels. */
@@ -105,8 +106,13 @@ async function play(run: Run): Promise<void> {
   await run.eventually("a write that learns the width", () => clients.put(edge));
   platform.onCall = ({ to }) => run.check(!isRelay(to.name), () => "the tree never shrinks");
   const { revision } = await run.eventually("a read", () => clients.read(edge));
+  // A crashed relay leaves many puts with an unknown outcome. Their events spare the checker a search
+  // of all their orders.
+  const history = new VoterHistory(run, voters);
+  await history.reach(revision);
+  history.close();
   await sleep(SHRINK_MILLISECONDS);
-  clients.checkHistory();
+  clients.checkHistory({ events: history.byRevision });
   await run.checkHashes(voters, revision);
   for (const { name, storage } of platform.objects.values()) {
     run.check(!isRelay(name) || storage.isEmpty, () => `${name} has stored something`);

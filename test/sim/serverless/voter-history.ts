@@ -52,9 +52,10 @@ export class VoterHistory {
   readonly #events: SeenEvent[] = [];
 
   constructor(run: Run, voters: readonly string[]) {
-    const { PEER } = run.platform.envOf(new Isolate(run.world, "observer")) as Objects;
     const endpoints = voters.map((_, number) => `http://localhost:${number + 1}`);
     const openSocket = async (url: string): Promise<SocketLike> => {
+      // A fault may have crashed the isolate of the last socket.
+      const { PEER } = run.platform.envOf(new Isolate(run.world, "observer")) as Objects;
       const voter = PEER.getByName(voters[Number(new URL(url).port) - 1] as string);
       const response = await voter.fetch(objectUrl("/link"), { headers: { upgrade: "websocket" } });
       const { webSocket } = response as { webSocket?: SocketLike };
@@ -68,6 +69,13 @@ export class VoterHistory {
 
   get byRevision(): ReadonlyMap<number, readonly ObservedEvent[]> {
     return byRevision(this.#events);
+  }
+
+  /** Resolves once it has all events up to `revision`. */
+  reach(revision: number): Promise<void> {
+    return this.#run.eventually("the voters' own watch gets its events", async () => {
+      if (this.revision < revision) throw new Error(`it is at ${this.revision} of ${revision}`);
+    });
   }
 
   close(): void {
