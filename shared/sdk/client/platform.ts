@@ -55,7 +55,7 @@ export interface Endpoint {
     batch: Bytes,
     how: { headers: Record<string, string>; aborter: Aborter; request?: LinkRequest | undefined },
   ): Promise<Bytes>;
-  /** Opens a WebSocket to the link. With `signal` it sets no timeout of its own. */
+  /** Opens a WebSocket to the link. With `signal`, it may outlast the connect timeout. */
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
 }
 

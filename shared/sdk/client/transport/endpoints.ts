@@ -2,7 +2,10 @@
 import { invalid } from "../arguments.ts";
 import { Connection } from "../connection.ts";
 import { postedReplies } from "./unary-call.ts";
-import type { ClientPlatform, Endpoint } from "../platform.ts";
+import type { ClientPlatform, Endpoint, SocketLike } from "../platform.ts";
+import { within } from "../platform.ts";
+import { clientTimeoutMilliseconds } from "../../../base/link-limits.ts";
+import { RpcError } from "../../../api/errors.ts";
 
 export interface Ring<Each extends Endpoint = Endpoint> {
   readonly count: number;
@@ -76,9 +79,25 @@ export function endpointsAt(
       const init = { method: "POST", headers, body, signal };
       return postedReplies(name, await platform.fetch(postUrl(name), init));
     },
-    dial: () => platform.openSocket(socketUrl(name)),
+    dial: () => openSocket(platform, socketUrl(name)),
   }));
   return new Endpoints(new FixedRing(all));
+}
+
+/**
+ * Opens a WebSocket. A binding returns it only once the upgrade is answered. That wait needs a timeout,
+ * since all later calls of the client would share a dial that hangs.
+ */
+export function openSocket(
+  platform: ClientPlatform,
+  url: string,
+): SocketLike | Promise<SocketLike> {
+  const opening = platform.openSocket(url);
+  if (!("then" in opening)) return opening;
+  return within(opening, { milliseconds: clientTimeoutMilliseconds }, () => {
+    opening.then((late) => late.close()).catch(() => undefined);
+    return new RpcError("unavailable", `${url} did not respond in time`);
+  });
 }
 
 /** Accepts http, https, ws and wss URLs, as an array or comma-separated. A path is kept. */

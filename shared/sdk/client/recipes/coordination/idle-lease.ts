@@ -9,7 +9,7 @@ import { CLOSE_GIVEN_UP, PING, pongOf } from "../../../../wire/idle-lease.ts";
 import { encodeCallFrame, joinFrames } from "../../../../wire/link-codec.ts";
 import { LINK_VERSION } from "../../../../wire/link.ts";
 import { refuse } from "../../arguments.ts";
-import { socketUrl } from "../../transport/endpoints.ts";
+import { socketUrl, openSocket } from "../../transport/endpoints.ts";
 import type { HeldLease, Lease, LeaseOptions } from "../../lease.ts";
 import type { ClientCore } from "../../core.ts";
 import { isWorkerd } from "../../platform.ts";
@@ -116,7 +116,7 @@ class HubKeeper {
       const timeout = PONG_MILLISECONDS;
       await withToken(token, timeout, async (presented) => {
         const url = `${socketUrl(endpoints.ring.current.name)}?idle=${this.#lease.id}`;
-        const socket = await platform.openSocket(url);
+        const socket = await openSocket(platform, url);
         if (this.#lease.over !== undefined) return socket.close();
         const hello = { kind: "hello", version: LINK_VERSION, role, token: presented } as const;
         const request = { method: "leaseKeepAlive", ids: [this.#lease.id] } as const;
