@@ -58,7 +58,7 @@ export class KeySpace {
   }
 
   decode(key: Bytes): Bytes {
-    return key.subarray(this.prefix.length);
+    return this.prefix.length === 0 ? key : key.subarray(this.prefix.length);
   }
 
   /**

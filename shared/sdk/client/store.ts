@@ -204,7 +204,7 @@ export class Store<Value> implements AsyncDisposable {
     const pages: Listing<Value>[] = [];
     for await (const page of this.pages(selector, options)) pages.push(page);
     const first = pages[0] as Listing<Value>;
-    const entries = pages.flatMap((page) => page.entries);
+    const entries = pages.length === 1 ? first.entries : pages.flatMap((page) => page.entries);
     const count = Math.max(first.count, entries.length);
     return { ...first, more: (pages.at(-1) as Listing<Value>).more, entries, count };
   }

@@ -198,12 +198,23 @@ export interface EntryJson<Value> {
 }
 
 /**
+ * A base class that can make its subclass's instance a plain object, private fields included. That is a
+ * microsecond faster than a later `Object.setPrototypeOf`.
+ */
+// oxlint-disable-next-line typescript/no-extraneous-class -- only a base constructor can replace `this`
+class MaybePlain {
+  constructor(isPlain: boolean) {
+    if (isPlain) return {};
+  }
+}
+
+/**
  * A key with its value and metadata at one revision. The value is decoded on first access.
  *
  * An entry is a plain object, since Cloudflare's RPC and Workflows reject instances of classes. A
  * spread or a structured clone has the decoded `value`, but no `toJSON`.
  */
-export class Entry<Value> {
+export class Entry<Value> extends MaybePlain {
   /** The key as a string. For a key that is not UTF-8, use `keyBytes`. */
   readonly key: string;
   /** The exact key, without the store's namespace. */
@@ -222,6 +233,7 @@ export class Entry<Value> {
   #value: { readonly decoded: Value } | undefined;
 
   constructor(kv: KeyValue, space: KeySpace, codec: Codec<Value>) {
+    super(new.target === Entry && codec !== relayedBytes);
     const isCopied = codec !== relayedBytes && isWorkerd();
     this.keyBytes = isCopied ? alone(space.decode(kv.key)) : space.decode(kv.key);
     this.key = textOf(this.keyBytes);
@@ -236,12 +248,11 @@ export class Entry<Value> {
     const hasValue = kv.value.length > 0 || decodesEmpty(codec);
     Object.defineProperty(this, "value", hasValue ? ownMembers.value : ownMembers.noValue);
     Object.defineProperty(this, "toJSON", ownMembers.toJSON);
-    Object.defineProperty(this, Symbol.for("nodejs.util.inspect.custom"), ownMembers.toJSON);
-    if (new.target === Entry) Object.setPrototypeOf(this, Object.prototype);
+    Object.defineProperty(this, INSPECT, ownMembers.toJSON);
   }
 
   /** Makes `instanceof Entry` work without the prototype. */
-  static [Symbol.hasInstance](value: unknown): boolean {
+  static override [Symbol.hasInstance](value: unknown): boolean {
     return #codec in Object(value);
   }
 
@@ -274,6 +285,8 @@ export class Entry<Value> {
     }
   }
 }
+
+const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 
 type OwnMembers = Readonly<Record<"value" | "noValue" | "toJSON", PropertyDescriptor>>;
 
