@@ -1,5 +1,6 @@
 /** The part of the command table for developing and serving an app: `dev`, `init`, `edge`, `grpc-proxy` and `token`. */
 import { type Command, flag } from "./command.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
 
 /** These commands connect to no cluster. `in` and `to` remain abbreviations of `incr` and `top`. */
 const LOCAL = { isClient: false, needsFullName: true, usageCode: 1 } as const;
@@ -100,7 +101,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
         default: "10s",
       }),
       flag("max-send-bytes", "integer", "the store's request limit, if it was raised", {
-        default: "1572864",
+        default: String(LIMITS.requestBytesMax),
       }),
       flag("max-concurrent-streams", "integer", "streams of one client connection", {
         default: "4294967295",

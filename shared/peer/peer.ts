@@ -142,11 +142,6 @@ export function electionMillisecondsOf(
   return config.electionTicks * config.tickMilliseconds;
 }
 
-/** etcd's minimum TTL: 1.5 election timeouts in whole ticks, rounded up to seconds. */
-export function leaseSecondsMinOf({ electionTicks, tickMilliseconds }: PeerConfig): number {
-  return Math.ceil((Math.floor(1.5 * electionTicks) * tickMilliseconds) / 1000);
-}
-
 /** The part of the request timeout that is for queuing, computation and the disk, as in etcd. */
 const REQUEST_WORK_MILLISECONDS = 5000;
 

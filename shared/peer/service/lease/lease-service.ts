@@ -13,7 +13,6 @@ import type { WriteIdentity } from "../../../wire/command.ts";
 import type { LeaseCall, PeerReply } from "../../../wire/peer-call.ts";
 import type { UnappliedLeases } from "../../consensus/unapplied-leases.ts";
 import type { Duty } from "../../duty.ts";
-import { leaseSecondsMinOf } from "../../peer.ts";
 import type { Need } from "../auth/access.ts";
 import type { ServiceContext } from "../context.ts";
 import { headerOnly } from "../context.ts";
@@ -27,7 +26,7 @@ import { ReadBounds } from "../kv/read-bounds.ts";
 import { LEASE_COST_BYTES } from "../kv/request-size.ts";
 import type { CallContext, Header, LeaseService } from "../../services.ts";
 import { whenWhole } from "../../whole-state.ts";
-import { LEASE_TTL_SECONDS_MAX } from "../../../lease/limits.ts";
+import { LEASE_TTL_SECONDS_MAX, leaseSecondsMinOf } from "../../../lease/limits.ts";
 
 /** How many leases are authorized per step when listing them. */
 const AUTHORIZED_PER_STEP = 500;

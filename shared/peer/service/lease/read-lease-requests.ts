@@ -2,10 +2,10 @@
 import { RpcError } from "../../../api/errors.ts";
 import type { Command } from "../../../wire/command.ts";
 import { READ_LEASE_SECONDS, decodeReadLease, isReadLeaseKey } from "../../../wire/read-lease.ts";
-import { leaseSecondsMinOf } from "../../peer.ts";
 import type { PeerConfig } from "../../peer.ts";
 import type { Host } from "../../host.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
+import { leaseSecondsMinOf } from "../../../lease/limits.ts";
 
 interface Member {
   readonly host: Pick<Host, "now">;
