@@ -45,6 +45,16 @@ test("it stays within the default timeout if the directory was evicted", () =>
     }
   }));
 
+test.for(NAMES)("it stays within the default timeout if %s is the very first store", (name) =>
+  playStory(async (run) => {
+    deployOnSlowDisks(run);
+    expect(await firstPut(run, name)).toBeLessThan(25);
+    expect(await run.succeed("GET", "/stores")).toMatchObject({
+      stores: [{ name, state: "ready" }],
+    });
+  }),
+);
+
 test("an explicit creation succeeds although it must create the directory too", () =>
   playStory(async (run) => {
     deployOnSlowDisks(run);

@@ -86,6 +86,8 @@ export class StoreController {
   #work: Promise<void> | undefined;
   /** The rest of work that has paused. It resolves when that is done, or an attempt fails. */
   #remainder: Deferred<void> | undefined;
+  /** Resolves when the store that is being created is ready, before the directory has learned of that. */
+  #built: Deferred<void> = deferred();
   /** Why the last attempt at the pending work failed. */
   #obstacle: string | undefined;
   #copiedBytes = 0;
@@ -159,7 +161,9 @@ export class StoreController {
     const isNew = mayCreate();
     if (isNew) this.#begin(spec);
     const wasCreating = this.entry.state === "creating";
-    if (wasCreating) await this.#awaitWork();
+    // A write has a short timeout, so it runs concurrently with the directory's last update.
+    if (wasCreating && isImplicit) await Promise.race([this.#built.promise, this.#awaitWork()]);
+    else if (wasCreating) await this.#awaitWork();
     const { entry, failure } = this.#record;
     if (wasCreating && failure !== undefined) throw new RpcError(failure.status, failure.message);
     if (entry.state === "creating" || entry.state === "ready") return { entry, isNew };
@@ -170,7 +174,8 @@ export class StoreController {
   async #consultDirectory(tenant: string | undefined): Promise<void> {
     const directory = new Directory(this.#options.env);
     const before = this.#record;
-    const listed = await directory.find(before.entry.name);
+    const listed = await directory.findIfFounded(before.entry.name);
+    if (listed === "unfounded") return;
     if (listed?.state !== "ready" || listed.generation < before.entry.generation) {
       return directory.checkRoom(tenant);
     }
@@ -198,6 +203,7 @@ export class StoreController {
       fork: fork && { source: fork.cluster, revision: fork.revision },
     });
     this.#copiedBytes = 0;
+    this.#built = deferred();
     this.#options.onCreating();
   }
 
@@ -302,6 +308,7 @@ export class StoreController {
       if (!isWanted()) return;
       if (!isComplete) return "paused";
       this.#change({ entry: { ...this.entry, state: "ready" }, afterwards: "deleted" });
+      this.#built.resolve();
     } catch (error) {
       if (!isWanted()) return;
       if (!isPermanent(error)) throw error;

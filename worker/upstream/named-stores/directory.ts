@@ -14,6 +14,7 @@ import { EVERYTHING } from "../../auth/grant.ts";
 import { configOf } from "../edge-config.ts";
 import type { EdgeEnv } from "../bindings.ts";
 import { storeOver, Upstream } from "../upstream.ts";
+import { StoreObjects } from "../voters/store-objects.ts";
 import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
 import type { StoreEntry } from "../../cluster/store-entry.ts";
 import type { NameRange } from "../../auth/store-patterns.ts";
@@ -38,17 +39,32 @@ export class StaleEntryError extends Error {
 /** All methods throw `RpcError`. Those that write also throw `StaleEntryError`. */
 export class Directory {
   readonly #store: Store<string>;
+  readonly #objects: StoreObjects;
   readonly #storesPerTenant: number;
 
   constructor(env: EdgeEnv) {
     const config = configOf(env, DIRECTORY_CLUSTER);
     this.#store = storeOver(new Upstream(config, EVERYTHING)).as(text);
+    this.#objects = new StoreObjects(env, DIRECTORY_CLUSTER);
     this.#storesPerTenant = config.settings.storesPerTenant;
   }
 
   async find(name: string): Promise<StoreEntry | undefined> {
     const found = await this.#store.get(STORES + name);
     return found && (JSON.parse(found.value) as StoreEntry);
+  }
+
+  /**
+   * Like `find`, but returns "unfounded" at once if all witnesses say that there is no directory yet. The
+   * read founds it, and would wait for its first election only to find it empty.
+   */
+  findIfFounded(name: string): Promise<StoreEntry | "unfounded" | undefined> {
+    const lookup = this.#objects.lookUp();
+    const found = this.find(name);
+    const early = lookup.then(async ({ roster, failures }) =>
+      roster === undefined && failures.length === 0 ? ("unfounded" as const) : found,
+    );
+    return Promise.race([found, early]);
   }
 
   /** Returns the first `limit` entries of the ranges. */
