@@ -101,11 +101,17 @@ export function strictText(bytes: Bytes): string | undefined {
   }
 }
 
+/** A call with this many arguments is far from overflowing the stack. */
+const ARGUMENTS_MAX = 1024;
+
 /**
  * Returns a string with one character per byte, from \0 to \xff. Such strings sort and match
  * prefixes as the bytes do, and can be the keys of a `Map`.
  */
 export function toBinaryString(bytes: Bytes): string {
+  // One call makes a flat string. A `Map` would have to flatten a concatenated one first.
+  if (bytes.length <= ARGUMENTS_MAX)
+    return Reflect.apply(String.fromCharCode, String, bytes) as string;
   let text = "";
   for (const byte of bytes) text += String.fromCharCode(byte);
   return text;

@@ -40,7 +40,14 @@ import { assert } from "../../base/assert.ts";
 import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import { EMPTY, concatBytes, equalBytes, hexOf, readUint64, utf8 } from "../../base/bytes.ts";
+import {
+  EMPTY,
+  concatBytes,
+  equalBytes,
+  readUint64,
+  toBinaryString,
+  utf8,
+} from "../../base/bytes.ts";
 import { Tally } from "../../base/fair-share.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
@@ -104,7 +111,7 @@ export class DedupTable {
   readonly #clusterVersion: ClusterVersion | undefined;
   #backend: BackendReader;
   #shares: DedupShares | undefined;
-  /** Rows by client id in hex: all of them once `#isLoaded`, and until then those used since the start. */
+  /** Rows by client id: all of them once `#isLoaded`, and until then those used since the start. */
   #rows = new Map<string, Row>();
   /** The same rows by log index. Finding a `Map`'s first entry would step over all deleted slots. */
   #order = new RisingMap<Row>();
@@ -231,7 +238,7 @@ export class DedupTable {
       outcome,
       storedBytes,
     };
-    const name = hexOf(client);
+    const name = toBinaryString(client);
     this.#charge(row, to);
     const size = this.#unloadedSize;
     if (size === undefined) {
@@ -292,7 +299,7 @@ export class DedupTable {
     if (held <= slotsMax) return;
     this.#loadRows();
     // The replaced row is no longer charged, so it must not be evicted.
-    this.#drop(hexOf(row.client));
+    this.#drop(toBinaryString(row.client));
     this.#evictFrom(share, to, (freed) => held - freed > slotsMax * (1 - EVICTED_PART));
   }
 
@@ -305,7 +312,7 @@ export class DedupTable {
       if (!isOver(freed)) break;
       freed += this.#slotsOf(row);
       ({ index } = row);
-      this.#drop(hexOf(row.client));
+      this.#drop(toBinaryString(row.client));
       to.delete("dedup", row.client);
     }
     this.shares.charge(share, -freed, to, index);
@@ -316,7 +323,7 @@ export class DedupTable {
   }
 
   #find(client: Bytes): Row | undefined {
-    const name = hexOf(client);
+    const name = toBinaryString(client);
     const cached = this.#rows.get(name);
     if (cached !== undefined || this.#isLoaded) return cached;
     const value = this.#backend.get("dedup", client);
@@ -334,7 +341,7 @@ export class DedupTable {
       if (!isOver) return isExact || this.byteCountMax <= bytesMax;
       const oldest = this.#nextHinted();
       if (oldest === undefined) break;
-      this.#rows.delete(hexOf(oldest.client));
+      this.#rows.delete(toBinaryString(oldest.client));
       this.#forget(oldest, to);
       this.#storeFloor(to);
       this.#size = { rows: size.rows - 1, bytes: size.bytes - oldest.storedBytes };
@@ -361,7 +368,7 @@ export class DedupTable {
       return true;
     });
     rows.sort((a, b) => a.index - b.index);
-    this.#rows = new Map(rows.map((row) => [hexOf(row.client), row]));
+    this.#rows = new Map(rows.map((row) => [toBinaryString(row.client), row]));
     this.#order = new RisingMap();
     for (const row of rows) this.#order.add(row.index, row);
     this.#bytes = rows.reduce((sum, row) => sum + sizeOf(row), 0);
@@ -376,7 +383,7 @@ export class DedupTable {
     while (isOver()) {
       const row = this.#order.first;
       assert(row !== undefined && row.index > this.#floor, "rows are evicted in log order");
-      this.#drop(hexOf(row.client));
+      this.#drop(toBinaryString(row.client));
       this.#forget(row, to);
     }
     if (this.#floor !== before) this.#storeFloor(to);

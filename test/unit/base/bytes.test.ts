@@ -29,6 +29,11 @@ test("binary strings convert back, and sort and match prefixes as their bytes do
   );
 });
 
+test.for([1024, 1025, 500_000])("a binary string holds %i bytes", (length) => {
+  const long = Uint8Array.from({ length }, (_, position) => position);
+  expect(toBinaryString(long)).toBe(Buffer.from(long).toString("latin1"));
+});
+
 describe("bytes", () => {
   test("order is unsigned and a proper prefix comes first", () => {
     const sorted = [[], [0], [0, 255], [1], [127], [128], [255], [255, 0]].map((b) =>
