@@ -36,8 +36,10 @@ export function kindOf(value: unknown): string {
  * name a different key, so such a string is rejected.
  */
 export function bytesFrom(value: unknown, name: string): Bytes {
-  if (kindOf(value) === "Uint8Array") return new Uint8Array(value as Uint8Array);
-  if (typeof value !== "string") refuse(name, "a string or a Uint8Array", value);
+  if (typeof value !== "string") {
+    if (kindOf(value) === "Uint8Array") return new Uint8Array(value as Uint8Array);
+    refuse(name, "a string or a Uint8Array", value);
+  }
   if (/[\ud800-\udfff]/u.test(value)) {
     throw invalid(`${name} contains an unpaired surrogate: was the string cut inside an emoji?`);
   }
@@ -84,9 +86,9 @@ export function checkOptions<Options extends object>(
   shared: readonly string[] = SHARED,
 ): void {
   checkObject(options);
-  const accepted = [...known, ...shared];
   for (const [field, value] of Object.entries(options) as [string, unknown][]) {
     if (value === undefined || value === null) continue;
+    const accepted = [...known, ...shared];
     if (!accepted.includes(field)) {
       throw invalid(`unknown option ${JSON.stringify(field)}; expected ${alternatives(accepted)}`);
     }

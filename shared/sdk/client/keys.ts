@@ -66,6 +66,7 @@ export class KeySpace {
    * prefix or an undefined `to` is usually a variable that was never set.
    */
   range(selector: Selector, deletes = false): KeyRange {
+    if (typeof selector === "string") return { key: this.encode(selector), rangeEnd: EMPTY };
     const fields = kindOf(selector) === "Object" ? Object.entries(selector) : [];
     const form = fields.flatMap(([name, value]) => (value === undefined ? [] : name)).join();
     if (form === "") return { key: this.encode(selector as Key), rangeEnd: EMPTY };

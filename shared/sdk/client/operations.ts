@@ -442,10 +442,13 @@ export function rangeOp<Value>(
   checkOptions(given, RANGE_OPTIONS);
   const options = { ...given, ...fixed };
   const { sort, modified = {}, created = {} } = options;
-  for (const bounds of [modified, created]) checkOptions(bounds, ["from", "to"]);
+  if (options.modified !== undefined) checkOptions(modified, ["from", "to"]);
+  if (options.created !== undefined) checkOptions(created, ["from", "to"]);
+  const { key, rangeEnd } = view.space.range(selector);
   return {
     kind: "range",
-    ...view.space.range(selector),
+    key,
+    rangeEnd,
     revision: options.revision ?? 0,
     limit: options.limit ?? 0,
     sortOrder: sort ? nameFrom(sort.order, ["ascend", "descend"], "sort.order") : "none",

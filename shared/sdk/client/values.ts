@@ -295,7 +295,9 @@ let ownMembers: OwnMembers | undefined;
 
 function membersOf(prototype: Entry<unknown>): OwnMembers {
   const { value, toJSON } = Object.getOwnPropertyDescriptors(prototype);
-  return { value: { ...value, enumerable: true }, noValue: value, toJSON };
+  // With `set: undefined`, V8 takes twice as long to define the property.
+  const { set: _, ...getter } = value;
+  return { value: { ...getter, enumerable: true }, noValue: getter, toJSON };
 }
 
 /** RPC would copy a view's whole buffer, which holds the other entries of the response. */
