@@ -102,12 +102,14 @@ async function onCluster<T>(cluster: Cluster, use: (place: Place) => Promise<T>)
 interface Load {
   readonly clients?: number;
   readonly script: (run: Run) => Script;
+  readonly onShed?: () => void;
 }
 
-/** Returns the members' CPU time per call, in microseconds. */
+/** Returns the members' CPU time per successful call, in microseconds. */
 async function costOf({ addresses, pids }: Place, load: Load): Promise<number> {
   const { clients = DEFAULT_CLIENTS, script } = load;
   const run = new Run(1);
+  run.onShed = load.onShed;
   const usages: Usage[] = [];
   const scripts = Array.from({ length: clients }, () => script(run));
   const connections = Math.min(clients, CONNECTIONS_MAX);
@@ -244,9 +246,10 @@ async function growClients(sizes: readonly number[], onRow: (row: Row) => void):
   for (const clients of sizes) {
     await onMembers(1, async (place) => {
       await putAll(place.addresses[0] as string, { keys, seed: 1 });
-      const put = await costOf(place, { clients, script: puts(keys) });
+      let shed = 0;
+      const put = await costOf(place, { clients, script: puts(keys), onShed: () => (shed += 1) });
       const get = await costOf(place, { clients, script: ranges(keys, {}) });
-      onRow([clients, put, get, anonymousMebibytes(place.pids)]);
+      onRow([clients, put, shed, get, anonymousMebibytes(place.pids)]);
     });
   }
 }
@@ -380,7 +383,7 @@ const GROWTHS: Readonly<Record<Dimension, Growth>> = {
     ],
     run: growKeys,
   },
-  clients: { heads: [PUT, GET, MEMORY], run: growClients },
+  clients: { heads: [PUT, "puts shed", GET, MEMORY], run: growClients },
   watchers: { heads: ["event, us", MEMORY], run: growWatchers },
   leases: { heads: ["grant, us", "renewal, us", MEMORY], run: growLeases },
   bytes: {

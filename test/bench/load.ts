@@ -39,6 +39,8 @@ export interface LoadOptions extends Windows {
   readonly isPreloaded?: boolean;
 }
 
+const SHED_TEXT = "etcdserver: too many requests";
+
 /** One client. It starts its next call when the previous one ends. */
 class LoadClient implements Call {
   readonly unary = true;
@@ -82,6 +84,7 @@ class LoadClient implements Call {
     const good = status === 0 && this.#checked !== false;
     if (good && this.#checked === "further" && !run.stopping) return this.#ask();
     if (good) run.done(this.#startedAt);
+    else if (run.onShed !== undefined && text === SHED_TEXT) run.onShed();
     else run.fail(`status ${status}, ${this.#checked ? "a good reply" : "no good reply"}: ${text}`);
     if (!run.stopping && status !== -1) this.begin();
     else run.clientEnded();

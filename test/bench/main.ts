@@ -62,7 +62,7 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
   --growth [LIST]       instead of the comparison: how Quorate's cost grows with keys, clients, watchers, leases, bytes
                         (of a value, beside etcd) and members; all, or no list: these six, ten minutes. Not among them:
                         mebibytes (of a database), which writes up to 20 GB
-  --largest N           the largest size of --growth (1000000); 10000000 keys take 5 GB of disk and half an hour
+  --largest N           the largest size of --growth (1000000); 10000000 keys take 5 GB of disk and ten minutes more
   --against COMMIT      instead of the comparison: ordinary uses beside a commit of this repository, in turns: serverless,
                         through the edge and on Node. It marks what is slower by more than the noise, and then exits with 1.
                         The commit uses this checkout's dependencies; to compare those too, name an installed checkout's folder

@@ -59,6 +59,8 @@ export class Run {
   /** Clients that have not ended yet; the last one calls `finished`. */
   active = 0;
   finished: (() => void) | undefined;
+  /** Called for each call that the server sheds. Without it, such a call is an error. */
+  onShed: (() => void) | undefined;
   #measuring = false;
   #samples = new Float64Array(SAMPLES_FIRST);
   #sampleCount = 0;

@@ -93,6 +93,7 @@ export async function compareAgainst({ other, only, rounds }: AgainstOptions): P
     const rows = rowsOf(deployment, only);
     const offered = rows.filter(({ load }) => load.isOffered?.(checkouts.other) ?? true);
     for (let round = 0; round < rounds && offered.length > 0; round += 1) {
+      console.error(`${deployment.name}: round ${round + 1} of ${rounds}`);
       await addRound(deployment, checkouts, offered);
     }
     for (const row of rows) {
