@@ -8,7 +8,8 @@
  *   tier 3     relays 3 to 6
  *
  * A caller draws a relay of one tier, and moves to the next tier if that relay is full. So nobody keeps
- * a list of relays, and they are at most twice as many as needed.
+ * a list of relays, and they are at most twice as many as needed. A coordinator would be one more object
+ * that every new socket must ask.
  */
 
 /** The last tier has 2048 relays. */

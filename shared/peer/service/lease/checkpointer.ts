@@ -1,7 +1,8 @@
 /**
  * Keeps the lease checkpoint (`lease-checkpoint.ts`) up to date on the leader of a store that may
  * sleep. It commits the deadlines once renewals pause, and drops a lease from them before its
- * renewal is acknowledged.
+ * renewal is acknowledged. Logging every renewal would cost a write each, and without any record a
+ * lease would restart at each wake.
  */
 import type { ServiceContext } from "../context.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
