@@ -4,6 +4,7 @@
  * run of writes is valid only if the store's revision grew by exactly their number and no two
  * writes got the same revision.
  */
+import { rpcError } from "../../shared/api/errors.ts";
 import type { TxnInit } from "../support/clients/etcd-client.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -39,7 +40,7 @@ export interface LoadOptions extends Windows {
   readonly isPreloaded?: boolean;
 }
 
-const SHED_TEXT = "etcdserver: too many requests";
+const SHED_TEXT = rpcError("requestTooManyRequests").message;
 
 /** One client. It starts its next call when the previous one ends. */
 class LoadClient implements Call {

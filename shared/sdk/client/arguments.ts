@@ -88,8 +88,8 @@ export function checkOptions<Options extends object>(
   checkObject(options);
   for (const [field, value] of Object.entries(options) as [string, unknown][]) {
     if (value === undefined || value === null) continue;
-    const accepted = [...known, ...shared];
-    if (!accepted.includes(field)) {
+    if (!(known as readonly string[]).includes(field) && !shared.includes(field)) {
+      const accepted = [...known, ...shared];
       throw invalid(`unknown option ${JSON.stringify(field)}; expected ${alternatives(accepted)}`);
     }
     if (INTEGERS.includes(field) && !Number.isSafeInteger(value))
