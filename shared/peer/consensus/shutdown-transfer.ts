@@ -56,16 +56,19 @@ function mayRespond(host: Host, id: NodeId): boolean {
   return host.sleep !== undefined || host.transport.idleMilliseconds(id) !== undefined;
 }
 
-/** Returns undefined if this member isn't the leader, or nobody else can be. */
+/**
+ * Returns undefined if this member isn't the leader, or nobody else can be. Each quorum check clears
+ * `recentlyActive` for all members until they reply, so it only decides who is asked first.
+ */
 function successorOf({ raft }: Consensus, isEligible: (id: NodeId) => boolean): NodeId | undefined {
   const { role, id, progress } = raft.status();
   if (role !== "leader") return undefined;
-  let successor: { id: NodeId; match: number } | undefined;
-  for (const [member, { match, recentlyActive, learner }] of progress) {
-    if (member === id || learner || !recentlyActive || !isEligible(member)) continue;
-    if (successor === undefined || match > successor.match) successor = { id: member, match };
-  }
-  return successor?.id;
+  const [first] = [...progress]
+    .filter(([member, { learner }]) => member !== id && !learner && isEligible(member))
+    .sort(
+      ([, a], [, b]) => Number(b.recentlyActive) - Number(a.recentlyActive) || b.match - a.match,
+    );
+  return first?.[0];
 }
 
 function knowsSuccessor({ raft }: Consensus): boolean {

@@ -140,6 +140,19 @@ describe("a stopping leader of five", () => {
     await stopLeader();
   });
 
+  test("finds a successor between its quorum check and the next replies", async () => {
+    driven = await startDriven({ members: 5 });
+    const { peer, nodeId } = await driven.leader();
+    const { network } = driven.cluster;
+    const deliver = network.deliver.bind(network);
+    network.deliver = (...values) => void driven.clock.schedule(30, () => deliver(...values));
+    await driven.clock.advance(500);
+    await driven.clock.until(() =>
+      [...peer.raftStatus().progress].every(([id, each]) => id === nodeId || !each.recentlyActive),
+    );
+    await stopLeader();
+  });
+
   test("passes over a member that is still connected, but stopping", async () => {
     driven = await startDriven({ members: 5 });
     await driven.clock.advance(300);
