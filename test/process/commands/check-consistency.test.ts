@@ -124,6 +124,29 @@ describe.concurrent("with one member", () => {
     expect(log).toMatch(/^ok +history .*; unchecked attempts: \d+ failed calls$/m);
   });
 
+  test("a round's delete that fails, and is applied in the next round, is no violation", async (context) => {
+    const UNAVAILABLE = 14;
+    let held: Call | undefined;
+    let isApplied = false;
+    const { log } = await reportBehind(context, "late/", async (call, harmed) => {
+      const { method, body } = call;
+      const endsRound =
+        method === "DeleteRange" && body.includes("/round/") && !body.includes("/h/");
+      if (endsRound && held === undefined) {
+        held = call;
+        return UNAVAILABLE;
+      }
+      const response = await call.forward();
+      if (held !== undefined && !isApplied && method === "Put" && body.includes("/round/1/h/")) {
+        isApplied = true;
+        await held.forward();
+        harmed();
+      }
+      return response;
+    });
+    expect(log).toMatch(/^ok +history /m);
+  });
+
   test("in an outage, a later Ctrl-C ends it and says which keys remain", async (context) => {
     let isSilent = false;
     const child = await startBehind(context, "outage/", (call) => {

@@ -98,8 +98,9 @@ class ConsistencyRun {
         operationsEach: ROUND_OPERATIONS_EACH,
         pauseMilliseconds: PAUSE_MILLISECONDS,
       });
-      // A long run must not pile up keys. If this fails, a later round or the cleanup deletes them.
-      await own.store.delete({ prefix: "round/" }).catch(() => undefined);
+      // A long run must not pile up keys. A delete that fails may still be applied during a later
+      // round, so it covers only this one. The cleanup deletes what is left.
+      await own.store.delete({ prefix }).catch(() => undefined);
       return result;
     };
     const expiry = (number: number): Promise<StepResult> =>

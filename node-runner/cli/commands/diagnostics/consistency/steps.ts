@@ -144,10 +144,12 @@ export async function ttlStep(
   const sentAt = clock.now();
   const granted = await leases?.call("leaseGrant", { TTL: BigInt(TTL_SECONDS) });
   await store.put(key, "", granted === undefined ? { ttl: TTL_SECONDS } : { lease: granted.ID });
-  await patiently(async () => {
-    if ((await store.get(key)) === undefined) return;
-    throw new RpcError("deadlineExceeded", "the key has not expired");
-  });
+  if (!(await expires(store, key))) {
+    return {
+      count: 0,
+      doubt: `a key with a TTL of ${TTL_SECONDS} s was still there after a minute`,
+    };
+  }
   const lasted = clock.now() - sentAt;
   if (lasted + TTL_TOLERANCE_MILLISECONDS >= TTL_SECONDS * 1000) return { count: 1 };
   const seconds = (lasted / 1000).toFixed(1);
@@ -155,4 +157,23 @@ export async function ttlStep(
     count: 1,
     violation: `a key with a TTL of ${TTL_SECONDS} s was gone after ${seconds} s`,
   };
+}
+
+/** Waits until a key is gone. If it stays and a read has failed, this rejects: a new leader restarts leases. */
+async function expires(store: Store<string>, key: string): Promise<boolean> {
+  const lingering = new RpcError("deadlineExceeded", "the key has not expired");
+  let hadOutage = false;
+  try {
+    await patiently(async () => {
+      const entry = await store.get(key).catch((error: unknown) => {
+        hadOutage = true;
+        throw error;
+      });
+      if (entry !== undefined) throw lingering;
+    });
+    return true;
+  } catch (error) {
+    if (error !== lingering || hadOutage) throw error;
+    return false;
+  }
 }

@@ -124,6 +124,24 @@ test.for([
   expect((await ttlStep(store, "key")).violation).toEqual(violation);
 });
 
+test.for([
+  ["while every read succeeds", 0, "unknown"],
+  ["after an outage, which restarts leases", 1, "ok"],
+] as const)("a key that outlives its TTL by a minute %s", async ([, outages, result]) => {
+  vi.useFakeTimers({ toFake: ["Date", "performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+  let reads = 0;
+  const get = async () => {
+    vi.advanceTimersByTime(40_000);
+    if ((reads += 1) <= outages) throw new RpcError("unavailable", "no leader");
+    return { value: "" };
+  };
+  const tally = new StepTally("keys expired");
+  await tally.add(Promise.resolve({ count: 1 }));
+  await tally.add(ttlStep({ put: async () => {}, get } as unknown as Store<string>, "key"));
+  expect(tally.finding.result).toBe(result);
+});
+
 test("an overloaded member is waited for", async () => {
   const attempt = vi.fn<() => Promise<string>>().mockResolvedValue("done");
   attempt.mockRejectedValueOnce(rpcError("requestTooManyRequests"));
