@@ -50,6 +50,7 @@ import { addFeatureMetrics, addServerMetrics } from "./metrics/register-metrics.
 import { createNodeHost } from "./node-host.ts";
 import type { RunningMember } from "./running-member.ts";
 import { openPeerListener } from "./listeners/peer-listener.ts";
+import { awaitsDataDir } from "./awaits-data-dir.ts";
 import { bindFirstPorts } from "./listeners/first-ports.ts";
 import { allListeners, closeListeners, type BoundPorts, type Listener } from "./listeners/port.ts";
 import { secretsOf } from "../network/same-secret.ts";
@@ -118,19 +119,22 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
   const { config, logger } = options;
   const signIn = signInConfig(config, logger);
   const tracer = config.tracing && new OpenTelemetryTracer(config.tracing);
-  const { clientTls, peerTls } = await loadTls(config, logger, opened);
   const { memberSet } = config;
-  const setParts = { config, logger, clientTls, peerTls };
-  const setOrigin = memberSet && new SetOrigin(memberSet, createSetHost(memberSet, setParts));
-  const origin = setOrigin ?? new Origin(config, { logger, tls: () => peerTls.dialOptions() });
   // A member of a set listens while it waits, and its identity doesn't depend on its flags.
   const isNew = memberSet === undefined && identityOf(config.dataDir) === undefined;
   const bind = async (): Promise<BoundPorts | undefined> =>
     isNew ? bindFirstPorts(config, logger, opened) : undefined;
-  // Discovery may register the member with a service. Otherwise wrong flags are reported first.
-  let bound = config.discovery && (await bind());
+  // Discovery may register the member with a service, and self-signed certificates are stored.
+  // Otherwise wrong flags are reported first.
+  const bindsFirst = config.discovery !== undefined || config.clientTls.auto || config.peerTls.auto;
+  let bound = bindsFirst ? await bind() : undefined;
+  const { clientTls, peerTls } = await loadTls(config, logger, opened);
+  const setParts = { config, logger, clientTls, peerTls };
+  const setOrigin = memberSet && new SetOrigin(memberSet, createSetHost(memberSet, setParts));
+  const origin = setOrigin ?? new Origin(config, { logger, tls: () => peerTls.dialOptions() });
   const identity = await origin.identity();
   bound ??= await bind();
+  const earlyAuditor = auditLogAwaitsDataDir(config) ? undefined : auditorOf(config);
   const metrics = new Registry();
   const storage = await openStorage({
     dataDir: config.dataDir,
@@ -173,7 +177,7 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
       registry: metrics,
       slowApplyMilliseconds: config.slowApplyMilliseconds,
     }),
-    auditor: auditorOf(config),
+    auditor: earlyAuditor ?? auditorOf(config),
     onTimer: addNodeMetrics(metrics),
     logger,
     onFatal,
@@ -388,6 +392,10 @@ function isConnectedToLeader({ id, leader }: RaftStatus, transport: WsPeerTransp
   return (
     leader !== undefined && (leader === id || transport.idleMilliseconds(leader) !== undefined)
   );
+}
+
+function auditLogAwaitsDataDir({ auditTargets, dataDir }: Config): boolean {
+  return auditTargets.some((each) => each.kind === "file" && awaitsDataDir(each.path, dataDir));
 }
 
 /** Throws `ConfigError` when a file can't be written. */

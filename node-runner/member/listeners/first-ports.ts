@@ -3,13 +3,12 @@
  * so a member that had bootstrapped with a busy port could never follow the advice to choose another.
  * Connections wait until the member serves them.
  */
-import { existsSync } from "node:fs";
-import { dirname } from "node:path";
 import type { Config } from "../../config/config.ts";
 import type { Listeners } from "../../network/http2/listeners.ts";
 import type { ListenAddress } from "../../network/url.ts";
 import type { CleanupStack } from "../../system/cleanup-stack.ts";
 import type { Logger } from "../../system/logging/logger.ts";
+import { awaitsDataDir } from "../awaits-data-dir.ts";
 import { clientPorts } from "./client-listener.ts";
 import { bindPort, type BoundPorts } from "./port.ts";
 
@@ -25,8 +24,7 @@ export async function bindFirstPorts(
   ];
   const bound = new Map<ListenAddress, Listeners>();
   for (const port of wanted) {
-    // A Unix socket may lie in the data directory, which doesn't exist yet.
-    if (port.address.kind === "unix" && !existsSync(dirname(port.address.path))) continue;
+    if (port.address.kind === "unix" && awaitsDataDir(port.address.path, config.dataDir)) continue;
     const sockets = await bindPort({ ...port, isShared: config.sharesPorts, logger });
     opened.defer(() => sockets.close());
     bound.set(port.address, sockets);

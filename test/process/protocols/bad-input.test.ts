@@ -115,22 +115,25 @@ test("--version and --help print to standard output and end with 0", async () =>
   }
 });
 
-test.each(["client", "peer"] as const)(
-  "a busy %s port is named, and leaves no data",
-  async (which) => {
-    const urls = await freeUrls();
-    const holder = createServer().listen(Number(new URL(urls[which]).port), "127.0.0.1");
-    await once(holder, "listening");
-    try {
-      const text = await refusal(memberFlags({ ...urls, dataDir: join(directory, "new") }));
-      expect(readdirSync(directory)).toEqual([]);
-      expect(text).toContain(`can't listen on ${urls[which]}`);
-      expect(text).toContain("EADDRINUSE");
-    } finally {
-      holder.close();
-    }
-  },
-);
+test.each([
+  ["client", []],
+  ["peer", []],
+  ["client", ["--peer-auto-tls"]],
+  ["peer", ["--auto-tls", "--audit-log-outputs=audit.log"]],
+] as const)("a busy %s port is named, and leaves no data, with %j", async (which, more) => {
+  const urls = await freeUrls();
+  const holder = createServer().listen(Number(new URL(urls[which]).port), "127.0.0.1");
+  await once(holder, "listening");
+  try {
+    const flags = memberFlags({ ...urls, dataDir: join(directory, "new") });
+    const text = await refusal([...flags, ...more]);
+    expect(readdirSync(directory)).toEqual([]);
+    expect(text).toContain(`can't listen on ${urls[which]}`);
+    expect(text).toContain("EADDRINUSE");
+  } finally {
+    holder.close();
+  }
+});
 
 test("a first start may have its audit log and a socket in the new data directory", async () => {
   const dataDir = join(directory, "new");
@@ -140,10 +143,17 @@ test("a first start may have its audit log and a socket in the new data director
   await expect.poll(() => child.log, { timeout: REFUSAL_MILLISECONDS }).toContain("ready to serve");
 });
 
-test("an address that can't be bound and a folder that can't be created are named", async () => {
+test("a socket or an audit log in a missing folder is named, and leaves no data", async () => {
   const urls = await freeUrls();
   const client = `unix://${join(directory, "missing", "socket")}`;
   expect(await refusal(memberFlags({ ...urls, client }))).toContain(`can't listen on ${client}`);
+  const audit = `--audit-log-outputs=${join(directory, "missing", "audit.log")}`;
+  expect(await refusal([...memberFlags(urls), audit])).toContain("audit.log can't be written");
+  expect(readdirSync(directory)).toEqual([]);
+});
+
+test("a data directory that can't be created is named", async () => {
+  const urls = await freeUrls();
   writeFileSync(join(directory, "file"), "");
   const dataDir = join(directory, "file", "data");
   expect(await refusal(memberFlags({ ...urls, dataDir }))).toContain(dataDir);
