@@ -6,7 +6,7 @@ import { RUN_BYTES_MAX, Scheduler } from "../../../shared/functions/scheduler.ts
 import { RUNTIME_TIMERS } from "../../../shared/functions/timers.ts";
 import { decodeOutcome } from "../../../shared/sdk/client/functions/outcome.ts";
 import { atomically, collection, defineFunctions } from "../../../shared/sdk/client/index.ts";
-import { bytes, json } from "../../../shared/sdk/client/index.ts";
+import { RateLimiter, bytes, json } from "../../../shared/sdk/client/index.ts";
 import type { FunctionTx } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { LinkRequest, LinkResponse } from "../../../shared/wire/link.ts";
@@ -219,6 +219,20 @@ test("a loop over a query gives the app no error when it passes the limit", asyn
     for (let id = 0; id < 400; id += 1) await records.put(`${id}`.padEnd(500), new Uint8Array());
     const begin = () => records.all()[Symbol.asyncIterator]().next().catch(seen);
     await Promise.all(Array.from({ length: 200 }, begin));
+  }, STILL);
+  await expect(call()).rejects.toThrow("536870912 bytes of encoding and decoding");
+  expect(seen).not.toHaveBeenCalled();
+});
+
+// The padding moves the charge that passes the limit, among the limiter's reads and writes.
+test.for([0, 1, 2, 3, 4, 5])("nor does a rate limiter (padding %i)", async (padding) => {
+  const seen = vi.fn();
+  const caller = "c".repeat(20_000);
+  const { call } = await hostOf(async (tx) => {
+    await spendMostWork(tx);
+    tx.as(bytes).put("padding", new Uint8Array(padding * 15_000));
+    const limiter = new RateLimiter(tx, "api", { limit: 1, windowMilliseconds: 86_400_000 });
+    await repeat(2000, () => limiter.take(caller).catch(seen));
   }, STILL);
   await expect(call()).rejects.toThrow("536870912 bytes of encoding and decoding");
   expect(seen).not.toHaveBeenCalled();

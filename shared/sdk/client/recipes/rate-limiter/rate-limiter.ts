@@ -4,6 +4,7 @@ import { pickCallOptions } from "../../transport/caller.ts";
 import type { CallOptions } from "../../transport/caller.ts";
 import { text } from "../../values.ts";
 import type { StmRun } from "../atomically/stm.ts";
+import { proceeds } from "../atomically/stm-work.ts";
 import type { AnyStore } from "../coordination/session.ts";
 import type { Algorithm, RateLimitResult } from "./algorithm.ts";
 import { fixedWindow } from "./fixed-window.ts";
@@ -106,7 +107,10 @@ function counterIn(run: StmRun<unknown>, prefix: string, algorithm: Algorithm): 
       const keys = keysOf(caller);
       await Promise.all(keys.map((key) => tx.get(key)));
       // Another `take` of this transaction may write during a read, and must be seen.
-      const state = keys.map((key) => tx.known(key));
+      let state: (string | undefined)[] = [];
+      const reread = (): void => void (state = keys.map((key) => tx.known(key)));
+      // A read of a stopped run never settles.
+      if (!proceeds(run.state.host.meter, reread)) return new Promise(() => undefined);
       const { result, writes } = algorithm.evaluate({ keys, cost, now: Date.now() }, state);
       tx.do(...writes);
       return result;
