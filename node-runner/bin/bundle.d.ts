@@ -1,3 +1,4 @@
-/** The types of `bundle.js`, for tests that bundle a program of their own like the executable. */
+/** The types of `bundle.js`, for its tests, and for those that bundle a program of their own like the executable. */
 
 export function bundle(entryPoint?: string): { text: string; paths: string[] };
+export function licensesOf(paths: readonly string[]): string;

@@ -96,19 +96,31 @@ export function bundleEntries(entryPoints, { outdir, external }) {
  * its license.
  */
 export function licensesOf(paths) {
-  const folders = paths.flatMap((path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []);
-  return [...new Set(folders)].map((folder) => licenseOf(join(projectRoot, folder))).join("\n\n");
+  const folderOf = (path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path)?.[0];
+  const folders = new Set(paths.flatMap((path) => folderOf(path) ?? []));
+  const sourcesIn = (folder) => paths.filter((path) => folderOf(path) === folder);
+  return [...folders].map((folder) => licenseOf(folder, sourcesIn(folder))).join("\n\n");
 }
 
-/** Some packages have no file for their license, and only name it in their manifest. */
-function licenseOf(folder) {
+/** A package without a file for its license gets its author, and the notices that esbuild strips from its sources. */
+function licenseOf(path, sources) {
+  const folder = join(projectRoot, path);
   const read = (file) => readFileSync(join(folder, file), "utf8");
-  const { name, version, license } = JSON.parse(read("package.json"));
+  const { name, version, license, author } = JSON.parse(read("package.json"));
   const files = readdirSync(folder).filter((file) =>
     /^(licen[cs]e|(copyright)?notice)/i.test(file),
   );
   const heading = `${name} ${version}${license === undefined ? "" : ` (${license})`}`;
-  return [heading, ...files.map(read)].join("\n\n");
+  if (files.length > 0) return [heading, ...files.map(read)].join("\n\n");
+  const byline = author === undefined ? [] : [`By ${author.name ?? author}`];
+  return [heading, ...byline, ...new Set(sources.flatMap(noticeIn))].join("\n\n");
+}
+
+/** Returns the comment that opens a source file, in a list, if that states a copyright. */
+function noticeIn(source) {
+  const text = readFileSync(join(projectRoot, source), "utf8");
+  const [, comment] = /^(?:"use strict";\s*)?((?:\/\/.*\r?\n)+|\/\*[^]*?\*\/)/.exec(text) ?? [];
+  return comment !== undefined && /copyright/i.test(comment) ? [comment.trim()] : [];
 }
 
 const CACHED = "quorate.cjs";
