@@ -6,7 +6,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, sep } from "node:path";
 import { projectRoot } from "./modern-node.js";
 
 const RUNTIME = "node-runner/runtime";
@@ -21,6 +21,8 @@ const INSTALLED = join(projectRoot, "node_modules", ".package-lock.json");
 const ADDING = join(projectRoot, "node_modules", ".quorate-adding");
 const STARTING_OVER =
   "quorate: the last install was cut short, so all packages are replaced. If npm start is running, stop it.\n";
+const IN_USE =
+  "quorate: the packages must be replaced, which Windows refuses while this script runs. Run npm ci, then try again.\n";
 /** Set for the npm that this file starts, which runs `prepare` again. */
 const NESTED = "QUORATE_INSTALLING";
 
@@ -63,8 +65,7 @@ export function ensureRuntime() {
   if (isInstalled(RUNTIME)) return;
   // `npm ci` empties node_modules, and a checkout that had the tools must not lose them.
   if (TOOLS in installedPackages()) return ensureInstalled();
-  announce("what npm start needs (npm ci)");
-  runNpm("ci", WITH_RUNTIME);
+  replaceAll("what npm start needs", WITH_RUNTIME);
 }
 
 /** Returns once everything is installed. If npm fails, the process exits with npm's exit code. */
@@ -73,8 +74,7 @@ export function ensureInstalled() {
   // `npm start` may be running, so its packages must stay in place.
   if (isInstalled(RUNTIME) && !existsSync(ADDING)) return addWorkspaces();
   if (existsSync(ADDING)) process.stdout.write(STARTING_OVER);
-  announce("the dependencies (npm ci)");
-  runNpm("ci", WITH_ALL);
+  replaceAll("the dependencies", WITH_ALL);
 }
 
 /** Adds the workspaces after `npm ci` or `npm install` in a checkout. Does nothing while npm prepares a dependency. */
@@ -84,12 +84,24 @@ export function addTools() {
     ["ci", "install", "install-ci-test", "install-test"].includes(env.npm_command) &&
     realpathSync(env.npm_config_local_prefix ?? projectRoot) === realpathSync(projectRoot);
   if (!isOwnInstall || isGitDependency() || env[NESTED] !== undefined) return;
-  if (!isInstalled(RUNTIME, TOOLS)) addWorkspaces();
+  if (existsSync(ADDING)) ensureInstalled();
+  else if (!isInstalled(RUNTIME, TOOLS)) addWorkspaces();
 }
 
 /** True in the temporary clone in which npm builds a git dependency. */
 export function isGitDependency() {
   return /[\\/]_cacache[\\/]tmp[\\/]git-clone/.test(projectRoot);
+}
+
+/** npm's scripts run on the Node in `node_modules`, and Windows can't delete a program that is running. */
+function replaceAll(what, workspaces) {
+  const modules = join(projectRoot, "node_modules", sep);
+  if (process.platform === "win32" && process.execPath.startsWith(modules)) {
+    process.stderr.write(IN_USE);
+    process.exit(1);
+  }
+  announce(`${what} (npm ci)`);
+  runNpm("ci", workspaces);
 }
 
 function addWorkspaces() {

@@ -77,6 +77,27 @@ test("npm test adds its tools to those of npm start, and starts over if that was
   expect(run(TEST).stdout).toContain(INSTALLS_ALL);
 });
 
+/** Returns the flag that runs some code before a script. */
+const after = (code: string): string => `--import=data:text/javascript,${encodeURIComponent(code)}`;
+
+test("npm install also starts over if its tools were cut short", () => {
+  recordInstalled(RUNTIME);
+  const prepare = [after('process.env.npm_command = "install"'), BUILD, "--lenient"];
+  expect(run(...prepare).stdout).toContain(ADDS_TOOLS);
+  expect(run(...prepare).stdout).toContain(INSTALLS_ALL);
+});
+
+test("on Windows, the checkout's own Node asks for npm ci, which would have to delete it", () => {
+  recordInstalled(RUNTIME, { "node_modules/ws": { version: "1.0.0" } });
+  const onWindows = (node: string): string =>
+    after(`Object.defineProperty(process, "platform", { value: "win32" });
+           process.execPath = process.cwd() + "/${node}";`);
+  const { stdout, stderr, status } = run(onWindows("node_modules/node/bin/node.exe"), START);
+  expect([stdout, status]).toEqual(["", 1]);
+  expect(stderr).toContain("Run npm ci, then try again");
+  expect(run(onWindows("elsewhere/node.exe"), START).stdout).toContain("quorate: installing");
+});
+
 test("npm start replaces outdated packages, and a checkout keeps the tools that it had", () => {
   const outdated = { "node_modules/ws": { version: "1.0.0" } };
   recordInstalled(RUNTIME, outdated);
