@@ -1,6 +1,6 @@
 /** Adds packages and scripts to a project's `package.json`. What it has already is left alone. */
-import { readFileSync } from "node:fs";
-import { join, relative, resolve, sep } from "node:path";
+import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { applyEdits, modify } from "jsonc-parser";
 import { packageRoot } from "../../system/package-root.ts";
 import { WRANGLER_NODE, findPackage, isOlder } from "./edge-runtime.ts";
@@ -99,5 +99,12 @@ function ownSource({ folder }: Draft): string {
   const source = dependencyOn(new Draft(installer), "quorate") ?? `file:${packageRoot()}`;
   if (!source.startsWith("file:")) return source;
   const path = resolve(installer, source.slice("file:".length));
-  return `file:${relative(folder, path).replaceAll("\\", "/")}`;
+  return `file:${relative(realFolder(folder), path).replaceAll("\\", "/")}`;
+}
+
+/** npm resolves a relative path from the project's real folder, which may not exist yet. */
+function realFolder(folder: string): string {
+  if (existsSync(folder)) return realpathSync(folder);
+  const parent = dirname(folder);
+  return parent === folder ? folder : join(realFolder(parent), basename(folder));
 }

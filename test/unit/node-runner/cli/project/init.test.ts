@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { planInit } from "../../../../../node-runner/cli/project/init-plan.ts";
 import { readLocalSecrets } from "../../../../../node-runner/cli/project/local-secrets.ts";
+import { packageRoot } from "../../../../../node-runner/system/package-root.ts";
 import { PEER, TOML, WORKER, data, folder, init, read, run } from "./project-folder.ts";
 import { snapshot, useProjectFolder, write } from "./project-folder.ts";
 
@@ -33,6 +34,16 @@ test("an empty folder gets a Worker, a test, and secrets that git ignores", asyn
   const { mode } = fs.statSync(join(folder, ".dev.vars"));
   if (process.platform !== "win32") expect(mode & 0o077).toBe(0);
   expect(read(".gitignore")).toContain(".dev.vars\n");
+});
+
+test("a new project below a link finds the package from its real folder", async () => {
+  const real = join(folder, "a", "b");
+  fs.mkdirSync(real, { recursive: true });
+  fs.symlinkSync(real, join(folder, "link"), "junction");
+  planInit(join(folder, "link", "app"), {}).draft.write();
+  const source = JSON.parse(read("a/b/app/package.json")).dependencies.quorate as string;
+  const found = join(fs.realpathSync(join(real, "app")), source.slice("file:".length));
+  expect(found).toBe(packageRoot());
 });
 
 test("AGENTS.md keeps its text, and names pages that the manual has", async () => {
