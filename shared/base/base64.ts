@@ -2,17 +2,10 @@
  * Base64 for every runtime. Workers and browsers have no `Buffer`, and `btoa` takes only strings of
  * single bytes.
  */
-import { type Bytes, fromBinaryString } from "./bytes.ts";
-
-/** At most this many bytes are passed as the arguments of one call. */
-const CHUNK_BYTES = 0x2000;
+import { type Bytes, fromBinaryString, toBinaryString } from "./bytes.ts";
 
 export function encodeBase64(bytes: Bytes): string {
-  let binary = "";
-  for (let start = 0; start < bytes.length; start += CHUNK_BYTES) {
-    binary += String.fromCharCode(...bytes.subarray(start, start + CHUNK_BYTES));
-  }
-  return btoa(binary);
+  return btoa(toBinaryString(bytes));
 }
 
 /** Encodes with the URL-safe alphabet and without padding. */

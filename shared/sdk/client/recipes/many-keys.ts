@@ -3,7 +3,7 @@
  * offers both functions as methods, and documents them there.
  */
 import { RpcError } from "../../../api/errors.ts";
-import { hexOf, textOf } from "../../../base/bytes.ts";
+import { textOf, toBinaryString } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { bytesFrom, checkOptions, invalid, refuse } from "../arguments.ts";
@@ -116,7 +116,7 @@ function encodeEntries<Value>(
     const [given, value] = Array.isArray(entry) ? entry : refuse("an entry", "[key, value]", entry);
     const key = bytesFrom(given, "a key");
     if (key.length === 0) throw invalid("a key must not be empty");
-    if (names.size === names.add(hexOf(key)).size) {
+    if (names.size === names.add(toBinaryString(key)).size) {
       throw invalid(`the key ${JSON.stringify(textOf(key))} is given twice`);
     }
     return [key, encodeValue(store.codec, value)] as const;
