@@ -4,7 +4,11 @@ import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ConnectOptions, Store } from "../../../shared/sdk/client/index.ts";
 import { pause, type SocketLike } from "../../../shared/sdk/client/platform.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
-import type { TestCluster, TestClusterOptions } from "../../../shared/sdk/testing/index.ts";
+import type {
+  TestCluster,
+  TestClusterOptions,
+  TestMember,
+} from "../../../shared/sdk/testing/index.ts";
 import type { MemorySocket } from "../../../shared/sdk/testing/memory-socket.ts";
 import { memberAt } from "../../../shared/sdk/testing/test-cluster.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
@@ -97,4 +101,22 @@ export class PageNetwork {
     this.sent.push(...frames);
     return joinFrames(frames.map(encodeCallFrame));
   }
+}
+
+/** After a call of the result, nothing arrives that the member sends on the sockets that it has by then. */
+export function muteLater(member: TestMember): () => void {
+  let opened = 0;
+  let muted = 0;
+  const open = member.openSocket.bind(member);
+  member.openSocket = () => {
+    const socket = open();
+    const listen = socket.addEventListener.bind(socket);
+    const number = (opened += 1);
+    socket.addEventListener = (type, listener) =>
+      listen(type, (event) => {
+        if (type !== "message" || number > muted) listener(event);
+      });
+    return socket;
+  };
+  return () => void (muted = opened);
 }

@@ -21,7 +21,7 @@ import { writeIdentityOf } from "../../../shared/wire/command-codec.ts";
 import type { WriteName } from "../../../shared/wire/command.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkCallFrame } from "../../../shared/wire/link.ts";
-import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";
+import { inVirtualTime, muteLater, PageNetwork } from "../../support/clients/page-network.ts";
 import { putRelayBefore } from "../../support/peers/memory-relay.ts";
 import { failureOf } from "../../support/failure-of.ts";
 
@@ -82,24 +82,6 @@ function stallable(member: TestMember): { stall(): void; deliver(): void } {
     stall: () => void (held = []),
     deliver: () => held?.forEach((send) => send()),
   };
-}
-
-/** After a call of the result, nothing arrives that the member sends on the sockets that it has by then. */
-function muteLater(member: TestMember): () => void {
-  let opened = 0;
-  let muted = 0;
-  const open = member.openSocket.bind(member);
-  member.openSocket = () => {
-    const socket = open();
-    const listen = socket.addEventListener.bind(socket);
-    const number = (opened += 1);
-    socket.addEventListener = (type, listener) =>
-      listen(type, (event) => {
-        if (type !== "message" || number > muted) listener(event);
-      });
-    return socket;
-  };
-  return () => void (muted = opened);
 }
 
 /** What an edge or a member of release 0.3.0 makes of a client's frames. */

@@ -26,7 +26,7 @@ import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
 import { LinkConnection } from "./link-connection.ts";
-import { AbandonedWrites, WritePlace } from "./send-order.ts";
+import { AbandonedWrites, WritePlace, isRetriedRefusal } from "./send-order.ts";
 import type { Sending } from "./send-order.ts";
 import { withToken } from "./token.ts";
 import type { Greeting, Token } from "./token.ts";
@@ -256,7 +256,9 @@ export class LinkCaller implements Caller {
         write.sending = undefined;
         const { code, message } = error as RpcError;
         // A store before 0.4.0 applies the next write regardless, so a retry would come behind that.
-        if (!keepsOrder && code === "leaseExist" && write.next?.sending) {
+        // Once that has succeeded, this one has no `next`.
+        const isFollowed = !write.next || write.next.sending;
+        if (!keepsOrder && isRetriedRefusal(code) && isFollowed) {
           throw new RpcError("aborted", message);
         }
         if (code !== "writeOutOfOrder" || !ahead) throw error;

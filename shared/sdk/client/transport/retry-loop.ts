@@ -203,8 +203,10 @@ export class Attempts {
       this.#uncertain ||= error.outcome === "unknown";
       throw this.#overall(error);
     }
-    if (this.#usesLane && error.code === "writeForgotten" && !this.#uncertain) {
-      // The write was not applied and never will be: it needs a key with a newer floor.
+    const isKeySpent = error.code === "writeForgotten" || error.code === "authOldRevision";
+    if (this.#usesLane && isKeySpent && !this.#uncertain) {
+      // The write was not applied and never will be. It needs a key with a newer floor, or one under
+      // which no refusal is stored after a change of users or roles.
       this.end();
       return withOutcome(error, "none");
     }

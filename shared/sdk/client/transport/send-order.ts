@@ -35,8 +35,15 @@ const FENCE: LinkRequest = {
 
 /** The statuses of a seal that has not reached the deduplication table, or whose response was lost. */
 const UNDECIDED = ["unavailable", "deadlineExceeded", "canceled", "unauthenticated"];
+/** These refusals look transient. But a seal needs neither space nor a permission, so they are the write's own. */
+const RECORDED: readonly unknown[] = ["noSpace", "quotaExceeded", "authOldRevision"];
 const OVERTAKEN = "a later write of this client may have been applied, so this one was dropped";
 const UNSETTLED = "the connection was lost before the write's outcome was known";
+
+/** Whether the store records this refusal like a result, and the client retries the write with a new key. */
+export function isRetriedRefusal(code: unknown): boolean {
+  return code === "leaseExist" || code === "authOldRevision";
+}
 
 /** An app's own transaction with this result has written nothing either. */
 function isEmptyWrite(response: LinkResponse): boolean {
@@ -79,7 +86,8 @@ export class WritePlace {
   #isFollowed = false;
   /** A later write was applied, or may have been. */
   #isOvertaken = false;
-  #hasLeaseConflict = false;
+  /** The store may have recorded a refusal of it, and let the next write pass. */
+  #wasRefused = false;
 
   /** Whether the write must call `settle` before it is sent again. */
   get isUnsettled(): boolean {
@@ -120,9 +128,9 @@ export class WritePlace {
     this.#attempt = response.then(
       () => (this.#state = "recorded"),
       ({ code, outcome }: RpcError) => {
-        // After these two refusals the write gets a new key (`Attempts.failed`).
+        this.#wasRefused ||= isRetriedRefusal(code);
+        // After `leaseExist` and `writeForgotten`, the write gets a new key (`Attempts.failed`).
         if (code === "leaseExist") {
-          this.#hasLeaseConflict = true;
           this.#state = "unused";
         } else if (this.#state === "unused" && code !== "writeForgotten" && outcome !== "none") {
           this.#state = "unknown";
@@ -177,7 +185,12 @@ export class WritePlace {
       const { code, status, retryable } = error as RpcError;
       if (code === "writeOutOfOrder") return;
       // Any other refusal comes from the deduplication table, which gives the write itself the same.
-      if (!code || retryable || UNDECIDED.includes(status)) throw error;
+      const isUndecided = !code || retryable || UNDECIDED.includes(status);
+      if (isUndecided && !RECORDED.includes(code)) throw error;
+      if (code === "authOldRevision") {
+        this.#wasRefused = true;
+        state = "sealed";
+      }
     }
     if (this.#key === key && this.#state === "sealing") this.#state = state;
   }
@@ -189,8 +202,9 @@ export class WritePlace {
       this.#state = "unused";
     }
     // Nothing follows a function into the log before that is recorded, unless the function only reads.
-    const mayBeLate = attempts.request.method === "run" && !this.#hasLeaseConflict;
-    const isLate = this.#isOvertaken && this.#state !== "recorded" && !mayBeLate;
+    const mayBeLate = attempts.request.method === "run" && !this.#wasRefused;
+    const mayBeOvertaken = this.#isOvertaken || (this.#wasRefused && this.#isFollowed);
+    const isLate = mayBeOvertaken && this.#state !== "recorded" && !mayBeLate;
     // Only a transport that can't seal leaves a write unsettled.
     if (this.#state === "sealing") throw new RpcError("aborted", UNSETTLED, { outcome: "unknown" });
     if (isLate) throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
