@@ -214,10 +214,15 @@ export class Waiter implements Holding {
   readonly ahead: ReadonlyMap<string, number | undefined>;
   readonly #store: Store<string>;
   readonly #own: boolean;
+  /** Another call may have created its key, and may yet get that response. So its token stays claimed. */
+  readonly #isAdopted: boolean;
 
   private constructor(
     store: Store<string>,
-    waiter: Pick<Waiter, "key" | "token" | "session" | "ahead"> & { own: boolean },
+    waiter: Pick<Waiter, "key" | "token" | "session" | "ahead"> & {
+      own: boolean;
+      isAdopted: boolean;
+    },
   ) {
     this.#store = store;
     this.key = waiter.key;
@@ -225,6 +230,7 @@ export class Waiter implements Holding {
     this.session = waiter.session;
     this.ahead = waiter.ahead;
     this.#own = waiter.own;
+    this.#isAdopted = waiter.isAdopted;
   }
 
   get signal(): AbortSignal {
@@ -263,7 +269,8 @@ export class Waiter implements Holding {
           const counts = (succeeded ? rivals : []).map(
             (rival, at) => [rival, reads[at]?.count] as const,
           );
-          return new Waiter(store, { key, token, session, ahead: new Map(counts), own });
+          const ahead = new Map(counts);
+          return new Waiter(store, { key, token, session, ahead, own, isAdopted: !succeeded });
         }
         if (token !== 0) {
           throw new RpcError("alreadyExists", `this session already holds or waits for ${prefix}`);
@@ -361,7 +368,7 @@ export class Waiter implements Holding {
     do {
       try {
         await this.#store.txn({ if: [mine], do: [remove(this.key)] });
-        claimedTokens.get(this.session)?.delete(this.token);
+        if (!this.#isAdopted) claimedTokens.get(this.session)?.delete(this.token);
         return;
       } catch (error) {
         // The client is closed, so the key expires with its session.

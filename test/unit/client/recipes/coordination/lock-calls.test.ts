@@ -99,3 +99,31 @@ test("a try whose request was lost doesn't adopt the key of another try of its s
     expect(holders.filter((holder) => holder !== undefined)).toHaveLength(1);
     expect(await store.count({ prefix: "a/" })).toBe(1);
   }));
+
+test("a try whose response is late doesn't hold a key that its session's other try has released", () =>
+  simulate(CALM, async ({ store }) => {
+    const mutex = new Mutex(store, "a", { session: await openSession(store) });
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    const { promise: delivered, resolve: deliver } = Promise.withResolvers<void>();
+    vi.spyOn(client, "call")
+      .mockImplementationOnce(async () => {
+        await sleep(1000);
+        throw new RpcError("deadlineExceeded", "no response", { outcome: "unknown" });
+      })
+      .mockImplementationOnce(async (...given) => {
+        const response = await call(...given);
+        await delivered;
+        return response;
+      });
+    const lost = mutex.tryLock();
+    const late = mutex.tryLock();
+    // The first try adopts the key that the second has created, and deletes it.
+    const adopted = await lost;
+    expect(adopted).toBeDefined();
+    await adopted?.release();
+    const other = await new Mutex(store, "a").lock();
+    deliver();
+    const holders = [other, await late].filter((each) => each?.signal.aborted === false);
+    expect(holders).toHaveLength(1);
+  }));
