@@ -34,6 +34,8 @@ export class LinkFeed {
   readonly #creating: ProxiedWatch[] = [];
   /** The watches that the member has created and not yet canceled, by their id on the link. */
   readonly #created = new Map<bigint, ProxiedWatch>();
+  /** A relay confirms a watch with `afterKey` late. Later requests wait for that, or they would overtake it. */
+  #resuming: { readonly watch: ProxiedWatch; readonly waiting: (() => void)[] } | undefined;
   #isClosed = false;
 
   constructor(options: FeedOptions) {
@@ -41,8 +43,31 @@ export class LinkFeed {
   }
 
   add(watch: ProxiedWatch): void {
+    this.#inTurn(() => this.#create(watch));
+  }
+
+  cancel({ linkId }: ProxiedWatch): void {
+    this.#inTurn(() => this.#whenOpen((handle) => handle.cancel?.(linkId)));
+  }
+
+  requestProgress(): void {
+    this.#inTurn(() => this.#whenOpen((handle) => handle.progress?.()));
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#whenOpen((handle) => handle.close());
+  }
+
+  #inTurn(request: () => void): void {
+    if (this.#resuming === undefined) request();
+    else this.#resuming.waiting.push(request);
+  }
+
+  #create(watch: ProxiedWatch): void {
     const { link, compactRevision, traceparent } = this.#options;
     const create = watch.begin(compactRevision);
+    if (create.afterKey !== undefined) this.#resuming = { watch, waiting: [] };
     this.#creating.push(watch);
     if (this.#handle !== undefined) return this.#whenOpen((handle) => handle.create?.(create));
     const response = (received: LinkWatchResponse): void => this.#receive(received);
@@ -50,19 +75,6 @@ export class LinkFeed {
       if (!this.#isClosed) this.#options.listener.broke(error);
     };
     this.#handle = link.caller.watch(create, { response, end }, traceparent).catch(end);
-  }
-
-  cancel({ linkId }: ProxiedWatch): void {
-    this.#whenOpen((handle) => handle.cancel?.(linkId));
-  }
-
-  requestProgress(): void {
-    this.#whenOpen((handle) => handle.progress?.());
-  }
-
-  close(): void {
-    this.#isClosed = true;
-    this.#whenOpen((handle) => handle.close());
   }
 
   #whenOpen(send: (handle: WatchHandle) => void): void {
@@ -83,5 +95,9 @@ export class LinkFeed {
     if (canceled) this.#created.delete(watch.linkId);
     else if (created) this.#created.set(watch.linkId, watch);
     listener.response(watch, response, header);
+    if (watch !== this.#resuming?.watch || this.#isClosed) return;
+    const { waiting } = this.#resuming;
+    this.#resuming = undefined;
+    for (const request of waiting) this.#inTurn(request);
   }
 }
