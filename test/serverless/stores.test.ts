@@ -8,6 +8,7 @@ import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import type { StoreInfo, StoreOptions, StorePage } from "../../shared/api/stores.ts";
 import { connect, type ConnectOptions, type Store } from "../../shared/sdk/client/index.ts";
 import { idleLease, type SocketLike } from "../../shared/sdk/client/index.ts";
+import type { ClientPlatform } from "../../shared/sdk/client/platform.ts";
 import { CLOSE_GIVEN_UP } from "../../shared/wire/idle-lease.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
@@ -690,4 +691,31 @@ test("the command line chooses, forks, restores, lists and deletes stores", asyn
   expect(await run("get a --store=c.1", `--endpoints=${edge.url}`)).toContain(
     "--store is for an edge",
   );
+});
+
+test("an ordered client's first write, which has stalled, doesn't replace the one that creates the store", async () => {
+  const abandon = new AbortController();
+  const stalled: (() => Promise<unknown>)[] = [];
+  const line = (url: string, init: RequestInit): Promise<Response> => {
+    if (!Buffer.from(init.body as Uint8Array).includes("older value")) return fetch(url, init);
+    stalled.push(async () => (await fetch(url, { ...init, signal: null })).arrayBuffer());
+    return new Promise(() => undefined);
+  };
+  const store = connect({
+    edge: edge.url,
+    store: "stalled-first-write",
+    token: SECRET,
+    transport: "post",
+    ordered: true,
+    timeoutMilliseconds: 60_000,
+    platform: { fetch: line as unknown as ClientPlatform["fetch"] },
+  });
+  onTestFinished(() => store.close());
+  const older = store.put("k", "older value", { signal: abandon.signal });
+  await expect.poll(() => stalled.length).toBe(1);
+  abandon.abort();
+  await expect(older).rejects.toMatchObject({ outcome: "unknown" });
+  await store.put("k", "newer value");
+  await stalled[0]?.();
+  expect((await store.get("k"))?.value).toBe("newer value");
 });

@@ -70,6 +70,11 @@ export const EVERYTHING: Grant = {
   expiresAt: Number.POSITIVE_INFINITY,
 };
 
+/** Whether the caller may write anything, itself or through a function. */
+export function mayWriteAny(grant: Grant): boolean {
+  return grant.admin || mayWrite(grant) || (grant.functions ?? []).length > 0;
+}
+
 /** Throws `permissionDenied` unless the grant applies in this store; undefined is the default store. */
 export function checkStore({ stores = DEFAULT_STORE_ONLY }: Grant, name: string | undefined): void {
   if (matchesStore(stores, name)) return;

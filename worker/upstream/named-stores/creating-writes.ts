@@ -48,6 +48,17 @@ export function isCreatingFrame(frame: LinkCallFrame): boolean {
   );
 }
 
+/** Whether it is the empty write with which a client fences or seals another (`send-order.ts`). */
+export function isFence(frame: LinkCallFrame): boolean {
+  if (frame.kind !== "call" || frame.request.method !== "txn") return false;
+  const { op } = frame.request;
+  return frame.identity !== undefined && isLinkWrite(frame.request) && isEmpty(op);
+}
+
+function isEmpty(op: Op): boolean {
+  return op.kind === "txn" && [...op.success, ...op.failure].every(isEmpty);
+}
+
 function hasPut(op: Op): boolean {
   return op.kind === "put" || (op.kind === "txn" && [...op.success, ...op.failure].some(hasPut));
 }

@@ -1,7 +1,7 @@
 /** What all calls of one caller share on the call path: its store, its tenant, its region and its entry point. */
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import type { LinkRequest, LinkRequestOf, LinkWelcome } from "../../../shared/wire/link.ts";
-import type { Grant } from "../../auth/grant.ts";
+import { mayWriteAny, type Grant } from "../../auth/grant.ts";
 import { lanesFor, relayTenant } from "../../auth/scoped-identity.ts";
 import type { EdgeEnv } from "../bindings.ts";
 import { jurisdictionOf, type EdgeConfig } from "../edge-config.ts";
@@ -37,6 +37,7 @@ export class CallRoute {
   readonly client: MemberCaller;
   /** The region that the caller's request has named. */
   readonly region: string | undefined;
+  readonly mayWrite: boolean;
   /** The latest welcome that `client` has heard from a member. */
   welcome: LinkWelcome | undefined;
   hedgesLeft: number;
@@ -60,6 +61,7 @@ export class CallRoute {
     this.config = config;
     this.entry = options.entry;
     this.region = options.region;
+    this.mayWrite = grant !== undefined && mayWriteAny(grant);
     this.hedgesLeft = options.entry.hedgesMax;
     this.#options = options;
     this.#declared = isServerless ? undefined : options.functions;

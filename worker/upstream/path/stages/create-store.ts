@@ -9,14 +9,17 @@ import {
   deadlineError,
   withOutcome,
 } from "../../../../shared/sdk/client/transport/caller.ts";
-import { isCreatingFrame } from "../../named-stores/creating-writes.ts";
+import { isCreatingFrame, isFence } from "../../named-stores/creating-writes.ts";
 import type { StoreAccess } from "../../named-stores/store-access.ts";
 import { DECLINED, timeLeft, type Call, type Declined, type Stage } from "../call.ts";
 
 export const createStore: Stage = (call) => {
   const { store } = call.route.config;
-  if (store === undefined || store.isReady || !isCreatingFrame(call.frame)) return DECLINED;
-  return create(store, call);
+  if (store === undefined || store.isReady) return DECLINED;
+  // The stand-in would forget a fence, and the store would then apply the abandoned write. A fence
+  // needs no permission, so only a writer's creates the store.
+  const creates = isCreatingFrame(call.frame) || (call.route.mayWrite && isFence(call.frame));
+  return creates ? create(store, call) : DECLINED;
 };
 
 async function create(store: StoreAccess, call: Call): Promise<Declined> {
