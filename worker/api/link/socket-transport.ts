@@ -8,6 +8,7 @@
  * a fence row for each read, and no function could run at the edge. So the socket ends when the first
  * subrequest is refused. Its client connects again, and repeats the calls that were in flight.
  */
+import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOutOfSubrequests } from "../../../shared/base/cloudflare-errors.ts";
 import { LiveLink } from "../../../shared/functions/live/live-link.ts";
@@ -155,7 +156,8 @@ export class SocketTransport implements Transport {
       if (routing === undefined) continue;
       // A write that waits for its store to be created must not be overtaken.
       const { request } = frame;
-      if (isLinkWrite(request) && !this.#route.runsFunction(request)) await routing;
+      const isInTurn = isLinkWrite(request) && !this.#route.runsFunction(request);
+      if (isInTurn) await routing.catch(asOutage);
       else routing.catch((error: unknown) => this.#fail(frame, error));
     }
   }
@@ -279,4 +281,10 @@ export class SocketTransport implements Transport {
   #toMember(frames: readonly LinkCallFrame[]): void {
     (this.#voterReads ?? this.#socket).send(frames);
   }
+}
+
+/** A write's timeout ends the link here, and the client's watches resume only after `unavailable`. */
+function asOutage(error: unknown): never {
+  const isLate = error instanceof RpcError && error.status === "deadlineExceeded";
+  throw isLate ? new RpcError("unavailable", "the store is being created: try again") : error;
 }
