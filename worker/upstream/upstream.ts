@@ -128,7 +128,9 @@ export class Upstream implements Caller {
     // A request counts as one watch, however often it reconnects.
     this.gate.releaseWatches();
     this.gate.admitWatch(create);
-    const replicas = (this.#replicas ??= await this.#nearReplicas());
+    const found = this.#replicas ?? (await this.#nearReplicas());
+    // Another watch of this request may have got here meanwhile.
+    const replicas = (this.#replicas ??= found);
     const near = await replicas?.watch(create, {
       ...listener,
       response: (response) => {

@@ -105,3 +105,25 @@ test("watches fail over from a voter that never responds to an upgrade", async (
   expect(await storeOver(upstream).watch("a").ready).toBeGreaterThan(0);
   upstream.close();
 });
+
+test("watches that one request opens together, as Deno KV does, share one socket to the replica", async () => {
+  const memory = memoryPlatform({ "http://replica": new Endpoint(new MemoryServices()) });
+  let dials = 0;
+  const fetch = async () => {
+    dials += 1;
+    return { status: 101, webSocket: await memory.openSocket("ws://replica/link") };
+  };
+  // The replica serves every watch, so the member is never called.
+  const MEMBER_NETWORK = { fetch: () => Promise.reject(new Error("no member")) };
+  const settings = { QUORATE_PEERS: "http://peer", QUORATE_REPLICAS: "a/", MEMBER_NETWORK };
+  const env = { ...settings, REPLICA: { getByName: () => ({ fetch }) } } as unknown as EdgeEnv;
+  const upstream = new Upstream(configOf(env), EVERYTHING);
+  const watches = ["a/1", "a/2", "a/3"].map((key) => storeOver(upstream).watch(key));
+  try {
+    await Promise.all(watches.map((watch) => watch.ready));
+    expect(dials).toBe(1);
+  } finally {
+    for (const watch of watches) watch.close();
+    upstream.close();
+  }
+});
