@@ -199,7 +199,9 @@ export function useQuery<Args extends unknown[], Value>(
     if (isWaiting && isSameCaller) return last;
     return { client, family, value: error === undefined ? outcome.value : undefined };
   });
-  return useMemo(() => ({ value, isLoading, error }), [value, isLoading, error]);
+  // While other arguments load, the state may be that of the previous ones.
+  const ownError = isLoading && !state.isLoading ? undefined : error;
+  return useMemo(() => ({ value, isLoading, error: ownError }), [value, isLoading, ownError]);
 }
 
 /** These errors say nothing about the caller's access, and pass by themselves. */
@@ -352,7 +354,8 @@ function wantedQuery<Value>(
   checkOptions(options, ["suspense"], []);
   const { watched, sort, limit } = (query && rangeOfQuery(query)) ?? {};
   const name = JSON.stringify(["query", watched ?? query?.name, sort?.order]);
-  const range = query && { name, limit, open: () => new LiveRange(query) };
+  const family = query?.family ?? name;
+  const range = query && { name, family, limit, open: () => new LiveRange(query) };
   return { ...options, hook: "useLive", store: query?.store, range };
 }
 

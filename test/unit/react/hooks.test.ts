@@ -9,6 +9,7 @@ import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import {
   RpcError,
   bytes,
+  collection,
   defineFunction,
   defineFunctions,
   functionsOf,
@@ -100,13 +101,34 @@ test("useQuery skips, shares a call, and shows nothing after an error", async ()
   const denied = { value: undefined, isLoading: false, error: { message: "not a member" } };
   await expect.poll(() => shown[0], { timeout: 10_000 }).toMatchObject(denied);
   flushSync(() => choose("go"));
-  expect(shown[0]).toMatchObject({ value: undefined, isLoading: true });
+  expect(shown[0]).toEqual({ value: undefined, isLoading: true, error: undefined });
   flushSync(() => choose("chess"));
   flushSync(() => choose(""));
   expect(shown[0]).toEqual({ isLoading: false });
   await page.delete("chess/members/ada");
   await expect.poll(() => shown[1], { timeout: 10_000 }).toMatchObject(denied);
 });
+
+test.for([false, true])(
+  "a query's entries stay while a longer list loads (idsOnly: %s)",
+  async (idsOnly) => {
+    const tasks = collection("tasks/", {
+      codec: json<{ tags: string[] }>(),
+      indexes: { byTag: { keys: (task) => task.tags, idsOnly } },
+    }).in(store);
+    for (const id of ["a", "b", "c"]) await tasks.put(id, { tags: ["x"] });
+    let choose = (_limit: number): void => undefined;
+    const { shown } = render(() => {
+      const [limit, setLimit] = useState(2);
+      choose = setLimit;
+      return useLive(tasks.query("byTag", { equals: "x", limit })).entries.size;
+    });
+    await expect.poll(() => shown[0]).toBe(2);
+    flushSync(() => choose(9));
+    expect(shown[0]).toBe(2);
+    await expect.poll(() => shown[0]).toBe(3);
+  },
+);
 
 test("useQuery keeps its value while the store is busy, but not after a denial or for another user", async () => {
   const read = async (tx: FunctionTx): Promise<string | undefined> => {

@@ -202,6 +202,8 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
   readonly watched: RangeSelector;
   /** @internal True for an ID-only index, in which a record can change without its entry. */
   readonly needsReads: boolean;
+  /** @internal */
+  readonly family: string;
   readonly #keys: Store<Bytes>;
   readonly #plan: Plan<Value>;
 
@@ -211,6 +213,7 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
     this.#plan = plan;
     this.store = keys.as(plan.declared.codec);
     this.name = JSON.stringify([plan.range, plan.reverse, plan.limit]);
+    this.family = JSON.stringify([plan.range, plan.reverse]);
     this.watched = hasOnlyIds(plan)
       ? { from: CATALOG, to: `${RECORDS.slice(0, -1)}0` }
       : plan.range;

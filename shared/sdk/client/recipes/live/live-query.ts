@@ -29,6 +29,8 @@ export interface LiveQuery<Value> {
   asRange?(): WindowRange<Value>;
   /** @internal Whether a change needs a `read` all the same. */
   readonly needsReads?: boolean;
+  /** @internal It is equal for queries that differ only in their limit. */
+  readonly family?: string;
 }
 
 /** Returns the range whose events give a query's result, if there is one. */
