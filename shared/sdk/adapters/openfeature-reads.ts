@@ -32,7 +32,7 @@ interface Known extends FlagsRead {
 export class FlagReads {
   readonly #store: Store<string>;
   readonly #maxAgeMilliseconds: number;
-  /** The last known flags of a client that has no cache. */
+  /** The last known flags, for when the client has no cache, or that has evicted them. */
   #own: Known = {};
 
   /** `store` is the namespace of the flags. */
@@ -75,8 +75,7 @@ export class FlagReads {
   }
 
   get #known(): Known {
-    const slot = this.#slot;
-    return slot === undefined ? this.#own : (slot.value ?? {});
+    return this.#slot?.value ?? this.#own;
   }
 
   get #slot(): Slot<Known> | undefined {

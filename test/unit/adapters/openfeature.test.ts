@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { expect, test, vi } from "vitest";
 import { QuorateProvider } from "../../../shared/sdk/adapters/openfeature.ts";
+import { takeSlot } from "../../../shared/sdk/client/cache/slots.ts";
 import { RpcError } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 
@@ -103,4 +104,19 @@ test("with a maximum age, flags follow in time, cost few calls, and outlast an o
     calls.mockRestore();
     await sleep(5001);
     expect(await isOn()).toEqual({ value: true, reason: "STATIC" });
+  }));
+
+test("a provider keeps its last flags in an outage, although other reads have evicted them from the cache", () =>
+  simulate({ seed: 1, faults: [] }, async ({ store }) => {
+    await store.put("flags/on", "true");
+    const provider = new QuorateProvider(store, { maxAgeMilliseconds: 5000 });
+    await provider.initialize();
+    const isOn = () => provider.resolveBooleanEvaluation("on", false);
+    expect((await isOn()).value).toBe(true);
+    // This stands for 17 MiB of other cached reads in the isolate.
+    for (let each = 0; each < 17; each += 1)
+      takeSlot({ key: `other ${each}` }, "").store(0, 2 ** 20);
+    vi.spyOn(store.scope.client, "call").mockRejectedValue(new RpcError("unavailable", "down"));
+    await sleep(5001);
+    expect(await isOn()).toMatchObject({ value: true, flagMetadata: { stale: true } });
   }));

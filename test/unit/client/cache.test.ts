@@ -122,3 +122,14 @@ test("a client whose token is a function caches nothing, since each POST may be 
   for (let each = 0; each < 2; each += 1) await store.get("a", MINUTE);
   expect(calls).toHaveBeenCalledTimes(2);
 });
+
+test("a listing that its limit has cut is not the first page of a whole one", () =>
+  simulate(CALM, async ({ store }) => {
+    await store.putMany(Array.from({ length: 1001 }, (_, n) => [`k/${n}`, ""] as const));
+    await sleep(1000);
+    const keys = [];
+    for await (const { key } of store.entries({ prefix: "k/" }, { ...MINUTE, limit: 1000 }))
+      keys.push(key);
+    await store.compact((await store.put("other", "")).revision);
+    expect((await store.list({ prefix: "k/" }, MINUTE)).count).toBe(1001);
+  }));

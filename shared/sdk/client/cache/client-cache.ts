@@ -59,7 +59,10 @@ export class ClientCache {
     read: () => Promise<Response>,
     listingLimit?: number,
   ): Promise<Response> {
-    const slot = this.slot<Cached>(op, JSON.stringify({ ...op, key: 0, rangeEnd: 0 }));
+    const slot = this.slot<Cached>(
+      op,
+      JSON.stringify({ ...op, key: 0, rangeEnd: 0, listingLimit }),
+    );
     const sentAt = this.now();
     const cached = slot.value;
     // A Worker's only clock is the wall clock, which may step back.
