@@ -47,7 +47,7 @@ export function typedRows(table: Table, options: CellOptions): TypedRow[] {
   const isPointDecimal = suggestsDecimalPoint(table);
   const columns = names.map((name, position): Column => {
     const cells = rows
-      .filter((row) => !isNull(row.cells[position] ?? "", row))
+      .filter((row) => !isNull(row, position))
       .map((row) => row.cells[position]?.trim() ?? "")
       .filter((cell) => cell !== "");
     const decimal = options.decimal ?? provenMark(cells);
@@ -95,7 +95,7 @@ function typedRow(row: Row, columns: readonly Column[], { note }: Reporter): Typ
       alternatives.set(name, [null, cell]);
       continue;
     }
-    if (!isVerbatim && isNull(cell, row)) {
+    if (!isVerbatim && isNull(row, position)) {
       const condition = isFinal ? "" : ", if the schema allows that";
       note(
         `${cell} in ${name} is read as no value${condition}. --column ${name}=text keeps it as text.`,
@@ -129,8 +129,9 @@ function typedRow(row: Row, columns: readonly Column[], { note }: Reporter): Typ
   };
 }
 
-function isNull(cell: string, { hasQuotedNull }: Row): boolean {
-  return NULL_CELLS.includes(cell) && !(cell === "NULL" && hasQuotedNull === true);
+function isNull({ cells, isQuoted }: Row, position: number): boolean {
+  const cell = cells[position] ?? "";
+  return NULL_CELLS.includes(cell) && !(cell === "NULL" && isQuoted?.[position] === true);
 }
 
 function inferredType(name: string, cells: readonly string[], hasSchema: boolean): CellType {

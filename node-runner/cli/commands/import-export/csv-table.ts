@@ -6,8 +6,8 @@ import { RecordError } from "./json-records.ts";
 export interface Row {
   readonly line: number;
   readonly cells: readonly string[];
-  /** Whether the row has `"NULL"` in quotes, which databases write for that text. */
-  readonly hasQuotedNull?: boolean;
+  /** Whether each cell is in quotes. It is present only in a row with `"NULL"`, which databases write for that text. */
+  readonly isQuoted?: readonly boolean[] | undefined;
 }
 
 /** Tells the user what was assumed, and how far the reading is. */
@@ -31,6 +31,11 @@ const TOP_ROWS = 20;
 /** The name for a first column without one. pandas calls it that too. */
 const INDEX = "index";
 const LINE_BREAK = /\r\n|\r|\n/;
+const LENIENT: Options = {
+  record_delimiter: ["\r\n", "\n", "\r"],
+  relax_column_count: true,
+  relax_quotes: true,
+};
 
 /** `hasId` says whether one of a row's cells names the column of IDs. Throws `RecordError`. */
 export function readTable(saved: string, hasId: HasId, reporter: Reporter): Table {
@@ -46,6 +51,12 @@ export function readTable(saved: string, hasId: HasId, reporter: Reporter): Tabl
   if (header === undefined) throw new RecordError("it has no header");
   if (layout.titleRows > 0) {
     note(`The header is in line ${header.line}; the lines above it are skipped.`);
+  }
+  // Other programs write tabs without escapes, and unescaping would damage their files.
+  if (layout.delimiter === "\t" && /\\[\\nrt]/.test(text)) {
+    note(
+      "Warning: backslash escapes such as \\n stay as they are. From PostgreSQL, export with FORMAT csv.",
+    );
   }
   const columns = header.cells.map((name) => name.trim());
   // Files that were joined repeat their header.
@@ -210,10 +221,16 @@ function parseRows(
 ): Row[] {
   const rows: Row[] = [];
   let line = 1;
+  const lenient = { ...options, ...LENIENT };
+  // A cast slows the parser severalfold, so only the rows that need it are read again.
+  const quotingOf = (raw: string): boolean[] | undefined => {
+    const cast: Options["cast"] = (_, { quoting }) => quoting;
+    return (parse(raw, { ...lenient, cast }) as unknown as boolean[][])[0];
+  };
   const take = (parsed: unknown): null => {
     const { record: cells, raw } = parsed as { record: string[]; raw: string };
     if (cells.some((cell) => cell.trim() !== "")) {
-      const row = { line, cells, hasQuotedNull: raw.includes('"NULL"') };
+      const row = { line, cells, isQuoted: raw.includes('"NULL"') ? quotingOf(raw) : undefined };
       check?.(row, raw);
       rows.push(row);
     }
@@ -221,14 +238,7 @@ function parseRows(
     return null;
   };
   try {
-    parse(text, {
-      ...options,
-      record_delimiter: ["\r\n", "\n", "\r"],
-      relax_column_count: true,
-      relax_quotes: true,
-      raw: true,
-      on_record: take,
-    });
+    parse(text, { ...lenient, raw: true, on_record: take });
   } catch (cause) {
     if (!(cause instanceof CsvError)) throw cause;
     const unclosed = "a quote isn't closed: the file is cut off, or the quote must be doubled";
@@ -240,7 +250,7 @@ function parseRows(
 
 /** Returns the cells of the named columns. Spreadsheets add empty columns, and omit empty last cells. */
 function namedCells(row: Row, columns: readonly string[], skipsIndex: boolean): Row {
-  const { line, cells } = row;
+  const { line, cells, isQuoted } = row;
   const stray = cells.findIndex(
     (cell, position) => !columns[position] && cell.trim() !== "" && (position > 0 || !skipsIndex),
   );
@@ -252,8 +262,10 @@ function namedCells(row: Row, columns: readonly string[], skipsIndex: boolean): 
       { line },
     );
   }
+  const named = columns.flatMap((name, position) => (name === "" ? [] : [position]));
   return {
-    ...row,
-    cells: columns.flatMap((name, position) => (name === "" ? [] : [cells[position] ?? ""])),
+    line,
+    cells: named.map((position) => cells[position] ?? ""),
+    isQuoted: isQuoted && named.map((position) => isQuoted[position] === true),
   };
 }

@@ -152,6 +152,10 @@ function readCsv(text: string, options: RecordOptions): Parsed[] {
   });
 }
 
+const MONGO_WRAPPER = /"\$(?:oid|date|number(?:Int|Long|Double|Decimal))"\s*:/;
+const WRAPPERS_STAY =
+  "Warning: MongoDB's wrappers, such as $date, stay objects unless the record's ID is one too.";
+
 async function readJson(text: string, options: RecordOptions): Promise<Parsed[]> {
   if (options.decimal !== undefined || options.types.size > 0) {
     throw new RecordError("it is JSON, and --column and --decimal are for CSV");
@@ -164,7 +168,9 @@ async function readJson(text: string, options: RecordOptions): Promise<Parsed[]>
     options.progress?.(() => `${line} lines read`);
     try {
       const value = parseLossless(record.text, options.note) as Fields;
-      records.push({ line, value: withPlainId(value, options) });
+      const plain = withPlainId(value, options);
+      if (plain === value && MONGO_WRAPPER.test(record.text)) options.note(WRAPPERS_STAY);
+      records.push({ line, value: plain });
     } catch (cause) {
       throw new RecordError(`it is not JSON: ${messageOf(cause)}`, { line, cause });
     }
@@ -208,7 +214,8 @@ function nodeWithin(outer: Fields, { collection = "", note }: RecordOptions): Fi
     throw new RecordError(`it has several collections (${names.join(", ")}): export one of them`);
   }
   const name = named ?? names[0] ?? "";
-  note(`The records are those in ${JSON.stringify(name)}.`);
+  const remedy = "If that is one record, put it with its ID in a JSON array.";
+  note(`The records are those in ${JSON.stringify(name)}. ${remedy}`);
   return outer[name] as Fields;
 }
 
