@@ -394,8 +394,10 @@ function isConnectedToLeader({ id, leader }: RaftStatus, transport: WsPeerTransp
   );
 }
 
-function auditLogAwaitsDataDir({ auditTargets, dataDir }: Config): boolean {
-  return auditTargets.some((each) => each.kind === "file" && awaitsDataDir(each.path, dataDir));
+function auditLogAwaitsDataDir(config: Config): boolean {
+  return config.auditTargets.some(
+    (each) => each.kind === "file" && awaitsDataDir(each.path, config),
+  );
 }
 
 /** Throws `ConfigError` when a file can't be written. */

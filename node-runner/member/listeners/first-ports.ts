@@ -24,7 +24,7 @@ export async function bindFirstPorts(
   ];
   const bound = new Map<ListenAddress, Listeners>();
   for (const port of wanted) {
-    if (port.address.kind === "unix" && awaitsDataDir(port.address.path, config.dataDir)) continue;
+    if (port.address.kind === "unix" && awaitsDataDir(port.address.path, config)) continue;
     const sockets = await bindPort({ ...port, isShared: config.sharesPorts, logger });
     opened.defer(() => sockets.close());
     bound.set(port.address, sockets);

@@ -143,6 +143,13 @@ test("a first start may have its audit log and a socket in the new data director
   await expect.poll(() => child.log, { timeout: REFUSAL_MILLISECONDS }).toContain("ready to serve");
 });
 
+test("a first start may have its audit log beside a new --wal-dir", async () => {
+  const disk = join(directory, "disk");
+  const more = [`--wal-dir=${join(disk, "wal")}`, `--audit-log-outputs=${join(disk, "audit.log")}`];
+  const child = await spawn([...memberFlags(await freeUrls()), ...more]);
+  await expect.poll(() => child.log, { timeout: REFUSAL_MILLISECONDS }).toContain("ready to serve");
+});
+
 test("a socket or an audit log in a missing folder is named, and leaves no data", async () => {
   const urls = await freeUrls();
   const client = `unix://${join(directory, "missing", "socket")}`;
