@@ -74,8 +74,10 @@ export class FlagReads {
     );
   }
 
+  /** Another provider may have read newer flags, which must outlast an eviction too. */
   get #known(): Known {
-    return this.#slot?.value ?? this.#own;
+    this.#own = this.#slot?.value ?? this.#own;
+    return this.#own;
   }
 
   get #slot(): Slot<Known> | undefined {

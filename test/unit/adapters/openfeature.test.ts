@@ -120,3 +120,23 @@ test("a provider keeps its last flags in an outage, although other reads have ev
     await sleep(5001);
     expect(await isOn()).toMatchObject({ value: true, flagMetadata: { stale: true } });
   }));
+
+test("after an eviction, a provider doesn't go back to flags older than those it has served", () =>
+  simulate({ seed: 1, faults: [] }, async ({ store }) => {
+    await store.put("flags/on", "true");
+    const first = new QuorateProvider(store, { maxAgeMilliseconds: 5000 });
+    const second = new QuorateProvider(store, { maxAgeMilliseconds: 5000 });
+    const isOn = async (provider: QuorateProvider) =>
+      (await provider.resolveBooleanEvaluation("on", false)).value;
+    await first.initialize();
+    await second.initialize();
+    expect(await isOn(first)).toBe(true);
+    await store.put("flags/on", "false");
+    await sleep(5001);
+    expect([await isOn(second), await isOn(first)]).toEqual([false, false]);
+    for (let each = 0; each < 17; each += 1)
+      takeSlot({ key: `other ${each}` }, "").store(0, 2 ** 20);
+    vi.spyOn(store.scope.client, "call").mockRejectedValue(new RpcError("unavailable", "down"));
+    await sleep(5001);
+    expect([await isOn(first), await isOn(second)]).toEqual([false, false]);
+  }));
