@@ -1,14 +1,12 @@
 /** Refusals that look transient, but that the store records under a write's idempotency key. */
 import { afterEach, expect, test, vi } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
-import type { Bytes } from "../../../shared/base/bytes.ts";
 import { ServiceContext } from "../../../shared/peer/service/context.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { Quotas, defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
 import { pause } from "../../../shared/sdk/client/platform.ts";
-import type { TestCluster, TestMember } from "../../../shared/sdk/testing/index.ts";
-import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
-import type { LinkCallFrame } from "../../../shared/wire/link.ts";
+import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { interpose, oldRelease } from "../../support/clients/hops.ts";
 import { inVirtualTime, muteLater, PageNetwork } from "../../support/clients/page-network.ts";
 
 const USERS = { users: { ann: { password: "a", read: ["ann/"], write: ["ann/"] } } };
@@ -20,26 +18,6 @@ const functions = defineFunctions({
 });
 
 afterEach(() => void vi.restoreAllMocks());
-
-function asOld(frame: LinkCallFrame): LinkCallFrame {
-  return frame.kind === "hello" ? { ...frame, asksForOrder: undefined } : frame;
-}
-
-/** Makes its later sockets behave like those of 0.3.0, which keep no order. */
-function makeOld(member: TestMember): void {
-  const open = member.openSocket.bind(member);
-  member.openSocket = () => {
-    const socket = open();
-    const send = socket.send.bind(socket);
-    socket.send = (data: Bytes | string) =>
-      send(
-        typeof data === "string"
-          ? data
-          : joinFrames(decodeCallBatch(data).map(asOld).map(encodeCallFrame)),
-      );
-    return socket;
-  };
-}
 
 // oxlint-disable-next-line typescript/unbound-method -- it is called with its receiver
 const { author } = ServiceContext.prototype;
@@ -99,7 +77,7 @@ test.each([0, 50])(
   "at 0.3.0, a refusal that is %i ms late isn't retried behind a later write",
   (late) =>
     inVirtualTime(async (cluster) => {
-      makeOld(cluster.member(0));
+      interpose(cluster.member(0), oldRelease);
       const store = new PageNetwork(cluster).connect({ ordered: false });
       await store.get("a");
       vi.spyOn(cluster.member(0).services.kv, "put").mockImplementationOnce(async () => {
@@ -146,7 +124,7 @@ test("a refused write is not retried behind a later one through a hop of 0.3.0",
   inVirtualTime(async (cluster) => {
     const store = new PageNetwork(cluster).connect(ANN);
     await store.put("ann/a", "0");
-    makeOld(cluster.member(0));
+    interpose(cluster.member(0), oldRelease);
     addRoleBefore(cluster, 1);
     const { kv } = cluster.member(0).services;
     const kvPut = kv.put.bind(kv);

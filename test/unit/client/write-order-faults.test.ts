@@ -19,8 +19,7 @@ import type { TestCluster, TestMember } from "../../../shared/sdk/testing/index.
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
 import { writeIdentityOf } from "../../../shared/wire/command-codec.ts";
 import type { WriteName } from "../../../shared/wire/command.ts";
-import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
-import type { LinkCallFrame } from "../../../shared/wire/link.ts";
+import { interpose, oldRelease, type Hop } from "../../support/clients/hops.ts";
 import { inVirtualTime, muteLater, PageNetwork } from "../../support/clients/page-network.ts";
 import { putRelayBefore } from "../../support/peers/memory-relay.ts";
 import { failureOf } from "../../support/failure-of.ts";
@@ -50,26 +49,6 @@ const functions = defineFunctions({
 
 const valueOf = async (store: Store<string>, key: string) => (await store.get(key))?.value;
 
-type Hop = (frames: LinkCallFrame[], pass: (frames: LinkCallFrame[]) => void) => void;
-
-/** Puts a hop before the member, which gets each batch of the member's next `sockets` sockets. */
-function interpose(member: TestMember, hop: Hop, sockets = Infinity): void {
-  const open = member.openSocket.bind(member);
-  let left = sockets;
-  member.openSocket = () => {
-    const socket = open();
-    left -= 1;
-    if (left < 0) return socket;
-    const send = socket.send.bind(socket);
-    const pass = (frames: LinkCallFrame[]): void => send(joinFrames(frames.map(encodeCallFrame)));
-    socket.send = (data: Bytes | string) =>
-      typeof data === "string" ? send(data) : hop(decodeCallBatch(data), pass);
-    // The client's close doesn't get through either, so the member reads on.
-    socket.close = () => undefined;
-    return socket;
-  };
-}
-
 /** The member's next socket holds what its client sends after `stall`, until `deliver`. */
 function stallable(member: TestMember): { stall(): void; deliver(): void } {
   let held: (() => void)[] | undefined;
@@ -83,17 +62,6 @@ function stallable(member: TestMember): { stall(): void; deliver(): void } {
     deliver: () => held?.forEach((send) => send()),
   };
 }
-
-/** What an edge or a member of release 0.3.0 makes of a client's frames. */
-const oldRelease: Hop = (frames, pass) =>
-  pass(
-    frames.map((frame) => {
-      if (frame.kind === "hello") return { ...frame, asksForOrder: undefined };
-      if (frame.kind !== "call" || frame.identity === undefined) return frame;
-      const { client, sequence, floor } = frame.identity;
-      return { ...frame, identity: { client, sequence, floor } };
-    }),
-  );
 
 /** Drops the next message that forwards proposals to the leader. */
 function loseNextProposal(): { isLost: boolean } {
