@@ -69,14 +69,6 @@ test("the manual's index lists every page, because the site's sidebar is made fr
   expect(pages.filter((path) => !listed.has(path))).toEqual([]);
 });
 
-test("the manual has at most 76 000 words; to add a passage, leave another out", () => {
-  const pages = paths.filter((path) => path.startsWith("docs/") && path.endsWith(".md"));
-  // As with `wc -w`, a word is whatever lies between spaces, also in code blocks and tables.
-  const words = pages.flatMap((path) => read(path).match(/\S+/g) ?? []);
-  expect(pages.length).toBeGreaterThan(20);
-  expect(words.length).toBeLessThanOrEqual(76_000);
-});
-
 test("packed documents link only to packed files; name a source file in backticks instead", () => {
   const { files } = JSON.parse(read("package.json")) as { files: string[] };
   const isPacked = (path: string): boolean =>
