@@ -6,24 +6,25 @@ import { bundle } from "../../node-runner/cli/dev/edge.ts";
 import { ROOT } from "../runner/plan.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
-export const LAST_RELEASE = "c00d536";
+export const RELEASE_0_3 = "c00d536";
+export const LAST_RELEASE = "3d876e5";
 
 /** `entry` is relative to the project's root. */
 export function currentScript(entry: string): Promise<string> {
   return bundle(join(ROOT, entry));
 }
 
-/** False in a shallow clone. */
+/** Whether git has the releases that tests run. It is false in a shallow clone. */
 export function hasLastRelease(): boolean {
-  return spawnSync("git", ["cat-file", "-e", LAST_RELEASE], { cwd: ROOT }).status === 0;
+  return spawnSync("git", ["cat-file", "-e", RELEASE_0_3], { cwd: ROOT }).status === 0;
 }
 
-export async function releasedScript(entry: string): Promise<string> {
+export async function releasedScript(entry: string, release = LAST_RELEASE): Promise<string> {
   const folder = makeTempDir("release");
   const archive = join(folder, "sources.tar");
   const paths = ["shared", "worker", "test/worker", "test/support", "tsconfig.base.json"];
   try {
-    execFileSync("git", ["archive", "--output", archive, LAST_RELEASE, ...paths], { cwd: ROOT });
+    execFileSync("git", ["archive", "--output", archive, release, ...paths], { cwd: ROOT });
     execFileSync("tar", ["-xf", archive], { cwd: folder });
     symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
     copyFileSync(join(ROOT, entry), join(folder, entry));
@@ -35,12 +36,13 @@ export async function releasedScript(entry: string): Promise<string> {
 
 const imported = new Map<string, Promise<unknown>>();
 
-/** Loads an entry into this process, bundled from the last release's sources. */
-export function importReleased<Code>(entry: string): Promise<Code> {
+/** Loads an entry into this process, bundled from a release's sources. */
+export function importReleased<Code>(entry: string, release = LAST_RELEASE): Promise<Code> {
   const load = (script: string): Promise<unknown> =>
     import(`data:text/javascript;base64,${Buffer.from(script).toString("base64")}`);
-  if (!imported.has(entry)) imported.set(entry, releasedScript(entry).then(load));
-  return imported.get(entry) as Promise<Code>;
+  const name = `${release}:${entry}`;
+  if (!imported.has(name)) imported.set(name, releasedScript(entry, release).then(load));
+  return imported.get(name) as Promise<Code>;
 }
 
 /** Gives voters room for two sockets, so that the third client of a store is at a regional relay. */
