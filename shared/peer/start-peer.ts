@@ -46,6 +46,7 @@ import type { Services } from "./services.ts";
 import { sleepTraits } from "./sleep-traits.ts";
 import { Sleeper } from "./sleeper.ts";
 import { StateMachine } from "./state/state-machine.ts";
+import { StorageGuard } from "./repair/storage-guard.ts";
 
 export const startPeer: StartPeer = (host, config) => new RunningPeer(host, config);
 
@@ -95,6 +96,10 @@ class RunningPeer implements Peer {
       consensus,
       access: new Access(state, { tokens, signed: signIn.signedTokens, passwords }),
       passwords,
+      storage: new StorageGuard((damage) => {
+        consensus.stop();
+        host.fatal(damage);
+      }),
     });
     const upkeep = config.upkeep ?? DEFAULT_UPKEEP;
     const compactor = new Compactor(host, state, upkeep);

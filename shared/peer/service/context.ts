@@ -21,6 +21,7 @@ import { ReadScheduler } from "./kv/read-scheduler.ts";
 import { freeLeaseId } from "./lease/lease-ids.ts";
 import { checkReadLeaseRequest } from "./lease/read-lease-requests.ts";
 import { SharedLeases } from "./lease/shared-leases.ts";
+import type { StorageGuard } from "../repair/storage-guard.ts";
 
 export interface Written {
   readonly header: Header;
@@ -39,6 +40,7 @@ export class ServiceContext {
   readonly consensus: Consensus;
   readonly access: Access;
   readonly passwords: Passwords;
+  readonly storage: StorageGuard;
   readonly budgets: Budgets;
   readonly callerLimits: CallerLimits;
   /** Schedules long reads, one step per event-loop iteration. */
@@ -52,7 +54,9 @@ export class ServiceContext {
     readonly consensus: Consensus;
     readonly access: Access;
     readonly passwords: Passwords;
+    readonly storage: StorageGuard;
   }) {
+    this.storage = parts.storage;
     this.host = parts.host;
     this.config = parts.config;
     this.state = parts.state;

@@ -29,6 +29,7 @@ import type { Quota } from "../kv/quota.ts";
 import { runCursor } from "../kv/range-reader.ts";
 import type { LeaseClock } from "../lease/lease-clock.ts";
 import { whenWhole } from "../../whole-state.ts";
+import { describeStorage } from "../../repair/storage-state.ts";
 
 /** How long Status waits for a woken store to elect a leader before it reports that there is none. */
 const WAKE_MILLISECONDS = 1000;
@@ -68,6 +69,8 @@ export class MemberMaintenance implements MaintenanceService {
     for (const { member, alarm } of alarms) {
       errors.push(`memberID:${member} alarm:${alarm.toUpperCase()}`);
     }
+    const storageProblem = describeStorage(context.storage.state);
+    if (storageProblem !== undefined) errors.push(storageProblem);
     return {
       header: context.header(),
       leader: BigInt(raft.leader ?? "0"),
