@@ -21,6 +21,7 @@ import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 import { Miniflare, convertV4MiniflareOptions } from "miniflare";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { CORE_BYTES_MAX } from "../support/bundle-budgets.ts";
 import { neededBy } from "../../node-runner/bin/install.js";
 import type { LockedPackage } from "../../node-runner/bin/install.js";
 import { connect } from "../../shared/sdk/client/index.ts";
@@ -36,7 +37,6 @@ import { VENDORED_OUTPUT, VENDORED_PROGRAM, serveCredentials } from "./vendored.
 const ROOT = join(import.meta.dirname, "..", "..");
 const MODULES = join(ROOT, "node_modules");
 const EXECUTABLE = join("node_modules", "quorate", "node-runner", "bin", "quorate.js");
-const CORE_BYTES_MAX = 30 * 1024;
 /** Unbundled, the edge has over 600 modules. */
 const TEST_MODULES_MAX = 80;
 const APP_PACKAGES_MAX = 35;

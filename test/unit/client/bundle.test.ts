@@ -6,14 +6,15 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 import { describe, expect, test } from "vitest";
+import { CORE_BYTES_MAX, PAGE_BYTES_MAX } from "../../support/bundle-budgets.ts";
 
 const CLIENT = join(import.meta.dirname, "..", "..", "..", "shared", "sdk", "client");
-const CORE_BYTES_MAX = 30 * 1024;
 
 async function bundle(code: string): Promise<string> {
   const { outputFiles } = await build({
     stdin: { contents: code, resolveDir: CLIENT },
     bundle: true,
+    external: ["react"],
     minify: true,
     write: false,
     format: "esm",
@@ -27,12 +28,21 @@ async function bundle(code: string): Promise<string> {
 const sizeOf = (text: string): number => gzipSync(text, { level: 9 }).length;
 
 describe("the client's bundle", () => {
-  test("the core (keys, transactions, watches, leases, both transports) has 30 KB at most", async () => {
+  test("the core (keys, transactions, watches, leases, both transports) stays within its budget", async () => {
     const code = `export { connect, key, put, get, remove } from "./index.ts";`;
     const core = sizeOf(await bundle(code));
     const all = sizeOf(await bundle(`export * from "./index.ts";`));
     console.log(`client bundle, gzip: core ${core} bytes, everything it exports ${all} bytes`);
     expect(core).toBeLessThanOrEqual(CORE_BYTES_MAX);
+  });
+
+  test("a page with functions, a collection and hooks stays within its budget", async () => {
+    const code = `
+      export { collection, functionsOf, json, schema, tokenFrom } from "./index.ts";
+      export { StoreProvider, useLive, useQuery, useStore } from "../react/index.ts";`;
+    const page = sizeOf(await bundle(code));
+    console.log(`a page's bundle, gzip: ${page} bytes`);
+    expect(page).toBeLessThanOrEqual(PAGE_BYTES_MAX);
   });
 
   test("an unused import leaves no code, and nothing uses eval or Node", async () => {
