@@ -82,6 +82,16 @@ export function bufferOf(bytes: Bytes): ArrayBuffer {
   return isWhole ? buffer : new Uint8Array(bytes).buffer;
 }
 
+/**
+ * Returns the bytes in a buffer that holds nothing else. Every array that an app gets must pass here,
+ * because `structuredClone`, RPC and frameworks' serializers copy a view's whole buffer. That buffer
+ * may be a network message with the responses of other callers, or Node's pool.
+ */
+export function ownBytes(view: Bytes): Bytes {
+  const isWhole = view.byteOffset === 0 && view.length === view.buffer.byteLength;
+  return isWhole ? view : new Uint8Array(view);
+}
+
 /** Encodes text as UTF-8. */
 export function utf8(text: string): Bytes {
   return encoder.encode(text);

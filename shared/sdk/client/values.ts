@@ -1,12 +1,11 @@
 /** Codecs, which convert an app's values to bytes and back, and the `Entry` that reads return. */
 import { RpcError } from "../../api/errors.ts";
-import { EMPTY, textOf, utf8 } from "../../base/bytes.ts";
+import { EMPTY, ownBytes, textOf, utf8 } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { bytesFrom, kindOf } from "./arguments.ts";
 import type { KeyValue } from "../../base/key-value.ts";
 import { messageOf } from "../../base/message-of.ts";
 import type { KeySpace } from "./keys.ts";
-import { isWorkerd } from "./platform.ts";
 
 /** Converts values to bytes and back. `Store.as` selects one. */
 export interface Codec<Value> {
@@ -242,10 +241,10 @@ export class Entry<Value> extends MaybePlain {
 
   constructor(kv: KeyValue, space: KeySpace, codec: Codec<Value>) {
     super(new.target === Entry && codec !== forwardedBytes);
-    const isCopied = codec !== forwardedBytes && isWorkerd();
-    this.keyBytes = isCopied ? alone(space.decode(kv.key)) : space.decode(kv.key);
+    const isCopied = codec !== forwardedBytes;
+    this.keyBytes = isCopied ? ownBytes(space.decode(kv.key)) : space.decode(kv.key);
     this.key = textOf(this.keyBytes);
-    this.bytes = isCopied ? alone(kv.value) : kv.value;
+    this.bytes = isCopied ? ownBytes(kv.value) : kv.value;
     this.createRevision = kv.createRevision;
     this.modRevision = kv.modRevision;
     this.version = kv.version;
@@ -306,11 +305,6 @@ function membersOf(prototype: Entry<unknown>): OwnMembers {
   // With `set: undefined`, V8 takes twice as long to define the property.
   const { set: _, ...getter } = value;
   return { value: { ...getter, enumerable: true }, noValue: getter, toJSON };
-}
-
-/** RPC would copy a view's whole buffer, which holds the other entries of the response. */
-function alone(view: Bytes): Bytes {
-  return view.length === view.buffer.byteLength ? view : new Uint8Array(view);
 }
 
 const emptyDecoders = new WeakMap<Codec<unknown>, boolean>();

@@ -11,6 +11,7 @@
  * A database that is deleted while a page is open stays deleted, as a sign-out requires.
  */
 import type { Table } from "../../backend/backend.ts";
+import { ownBytes } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { invalid, textFrom } from "../client/arguments.ts";
 import type { CopyStorage, OpenStorage, StoredRow } from "./copy-storage.ts";
@@ -106,8 +107,7 @@ class PageStorage implements OpenStorage {
       for (const { table, key, value } of changes) {
         const at = [prefix, table, key];
         if (value === undefined) rows.delete(at);
-        // Copy the bytes, since IndexedDB would store the view's whole buffer.
-        else rows.put(value.slice(), at);
+        else rows.put(ownBytes(value), at);
       }
     });
     await ended;

@@ -7,6 +7,7 @@ import type { BatchWriter, ShadowBackend } from "../../backend/backend.ts";
 import { TABLES } from "../../backend/backend.ts";
 import { MemoryBackend } from "../../backend/memory-backend.ts";
 import { DELETED, Overlay, OverlayWalk } from "../../backend/overlay.ts";
+import { ownBytes } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { pause } from "../client/platform.ts";
@@ -125,7 +126,8 @@ export class StoredBackend extends MemoryBackend {
     this.#needsFullWrite = false;
     this.#changes = new Overlay();
     try {
-      const isWritten = await storage.write(prefix, [...rows, ...this.#options.also()], isWhole);
+      const written = [...rows, ...this.#options.also()].map(withOwnBytes);
+      const isWritten = await storage.write(prefix, written, isWhole);
       this.#trouble = isWritten ? undefined : "another page or process stores this copy";
     } catch (error) {
       this.#trouble = messageOf(error);
@@ -151,4 +153,9 @@ function rowsOf(changes: Overlay): StoredRow[] {
     rows.push({ table, key, value: value === DELETED ? undefined : value });
   });
   return rows;
+}
+
+/** The storage may be the app's own, and may clone what it gets. */
+function withOwnBytes({ table, key, value }: StoredRow): StoredRow {
+  return { table, key: ownBytes(key), value: value && ownBytes(value) };
 }

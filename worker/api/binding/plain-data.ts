@@ -1,4 +1,5 @@
 /** Entries and events as plain data, which RPC over a service binding can carry. */
+import { ownBytes } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { text } from "../../../shared/sdk/client/values.ts";
 import type { Entry } from "../../../shared/sdk/client/values.ts";
@@ -33,7 +34,9 @@ export interface StoredEvent {
 }
 
 export function storedEntry(entry: Entry<Bytes>): StoredEntry {
-  const { key, keyBytes, bytes, createRevision, modRevision, version, lease } = entry;
+  const { key, createRevision, modRevision, version, lease } = entry;
+  const keyBytes = ownBytes(entry.keyBytes);
+  const bytes = ownBytes(entry.bytes);
   const value = text.decode(bytes);
   return { key, keyBytes, value, bytes, createRevision, modRevision, version, lease };
 }

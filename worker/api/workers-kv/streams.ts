@@ -2,7 +2,7 @@
  * Converts between streams and chunks. It doesn't call `new ReadableStream()`, which Workers with a
  * compatibility date before 2022-11-30 lack.
  */
-import { type Bytes, concatAll } from "../../../shared/base/bytes.ts";
+import { type Bytes, concatAll, ownBytes } from "../../../shared/base/bytes.ts";
 import { type KvBody, WHOLE_BYTES_MAX } from "./kv-storage.ts";
 
 /** Copies a buffer or a view, because its owner may reuse it. Returns undefined for anything else. */
@@ -39,7 +39,7 @@ export function streamOf(chunks: AsyncIterable<Bytes>, length?: number): Readabl
   else pipe = length === undefined ? new IdentityTransformStream() : new FixedLengthStream(length);
   const writer = pipe.writable.getWriter();
   const pump = async (): Promise<void> => {
-    for await (const chunk of chunks) if (chunk.length > 0) await writer.write(chunk);
+    for await (const chunk of chunks) if (chunk.length > 0) await writer.write(ownBytes(chunk));
     await writer.close();
   };
   // The reader gets the error, unless it has canceled.

@@ -1,5 +1,5 @@
 /** Limits of bytes and keys per prefix, on top of their special keys (`quota-keys.ts`). */
-import { EMPTY, concatBytes, textOf, utf8 } from "../../../base/bytes.ts";
+import { EMPTY, concatBytes, ownBytes, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { QUOTAS, USAGE, encodeQuota } from "../../../wire/quota-keys.ts";
 import type { QuotaLimits, QuotaUsage } from "../../../wire/quota-keys.ts";
@@ -97,7 +97,7 @@ export class Quotas {
   }
 
   #decode(key: Bytes, value: Bytes): Quota {
-    const prefixBytes = key.subarray(USAGE.length + this.#namespace.length);
+    const prefixBytes = ownBytes(key.subarray(USAGE.length + this.#namespace.length));
     return { prefix: textOf(prefixBytes), prefixBytes, ...(JSON.parse(textOf(value)) as object) };
   }
 }
