@@ -59,8 +59,11 @@ export function rateLimits(store: Store<string>, options: RateLimitOptions = {})
   let counters = all.namespace(`${milliseconds}-${limitName(undefined)}/`);
   let own: { readonly name: string; readonly twins: Twins } | undefined;
   let refusedAbove = COUNT_BASE;
+  // Another server's `resetKey` must take effect at once. So a read, which writes no row, confirms each refusal.
   const shared = (): SharedLimit =>
-    new SharedLimit(counters, fixedWindow(refusedAbove, milliseconds, 0), onOutage);
+    new SharedLimit(counters, fixedWindow(refusedAbove, milliseconds, 0), onOutage, {
+      rememberedMilliseconds: 0,
+    });
   return {
     init: (settings) => {
       const { windowMs, limit } = settings;

@@ -2,6 +2,9 @@
  * `quorate/openfeature`: a provider for OpenFeature's server SDK. A flag is a key whose value is
  * JSON. All flags are held in memory, and the last known values stay during an outage. A watch keeps
  * them current. In a Worker, where a watch dies with its request, bounded reads do (`openfeature-reads.ts`).
+ *
+ * A Durable Object can keep a watch, but workerd doesn't say whether code runs in one. So there the watch
+ * starts from a timer, which an ordinary request doesn't live to see, and serves only its own request.
  */
 import { deferred } from "../../base/deferred.ts";
 import type { Deferred } from "../../base/deferred.ts";
@@ -10,7 +13,7 @@ import { checkOptions, refuse } from "../client/arguments.ts";
 import { closedError } from "../client/transport/caller.ts";
 import { LiveRange, text } from "../client/index.ts";
 import type { CallOptions, Entry, Store } from "../client/index.ts";
-import { isWorkerd, pause } from "../client/platform.ts";
+import { isWorkerd, markRequest, pause } from "../client/platform.ts";
 import { ProviderEvents } from "./openfeature-events.ts";
 import { FlagReads } from "./openfeature-reads.ts";
 import type { Flags, FlagsRead } from "./openfeature-reads.ts";
@@ -19,6 +22,8 @@ import type { Flags, FlagsRead } from "./openfeature-reads.ts";
 const RETRY_MILLISECONDS = 2000;
 /** The default age of the flags in a Worker. */
 const MAX_AGE_MILLISECONDS = 5000;
+/** In workerd, the time for which a request must last before it watches the flags. */
+const WATCH_DELAY_MILLISECONDS = 1000;
 
 type Status = "PROVIDER_READY" | "PROVIDER_STALE" | "PROVIDER_ERROR";
 type Kind = "boolean" | "string" | "number" | "object";
@@ -37,6 +42,19 @@ export interface FlagResolution<Value> {
 
 type ErrorCode = "PROVIDER_NOT_READY" | "FLAG_NOT_FOUND" | "PARSE_ERROR" | "TYPE_MISMATCH";
 
+/** The provider's watch, from `initialize` to `onClose`. */
+interface Run {
+  readonly stop: AbortController;
+  /** It settles with the first read. */
+  readonly first: Deferred<void>;
+  /** Whether the current Worker request is the one that has the watch. */
+  readonly isHere: () => boolean;
+  /** In workerd, the read that precedes the watch, while it is in flight. */
+  opening?: Promise<FlagsRead> | undefined;
+  /** Undefined until the watch has read the flags. */
+  flags?: Flags;
+}
+
 /** Options of `QuorateProvider`. */
 export interface QuorateProviderOptions extends Pick<
   CallOptions,
@@ -45,8 +63,8 @@ export interface QuorateProviderOptions extends Pick<
   /** The prefix of the flags' keys; "flags/" by default. */
   readonly prefix?: string | undefined;
   /**
-   * Reads the flags when they are this old, and keeps no watch. It is 5000 by default in a Worker.
-   * Set it wherever else the process is frozen between requests.
+   * Reads the flags when they are this old, and keeps no watch. Set it wherever the process is frozen
+   * between requests, or to let a Durable Object hibernate. A Worker's requests use 5000 by default.
    */
   readonly maxAgeMilliseconds?: number | undefined;
 }
@@ -67,12 +85,13 @@ export class QuorateProvider {
   /** Emits CONFIGURATION_CHANGED, STALE during an outage, ERROR if denied, and READY on recovery. */
   readonly events = new ProviderEvents();
   readonly #store: Store<string>;
-  /** Undefined if a watch follows the flags. */
+  /** Undefined if only a watch follows the flags. */
   readonly #reads: FlagReads | undefined;
+  readonly #mayWatch: boolean;
   /** Undefined before the first read. */
   #flags: Flags | undefined;
   #status: Status | undefined;
-  #run: { readonly stop: AbortController; readonly first: Deferred<void> } | undefined;
+  #run: Run | undefined;
 
   constructor(store: Store<string>, options: QuorateProviderOptions = {}) {
     checkOptions(options, ["prefix", "maxAgeMilliseconds"]);
@@ -84,6 +103,7 @@ export class QuorateProvider {
       .as(text)
       .withDefaults(options)
       .namespace(options.prefix ?? "flags/");
+    this.#mayWatch = options.maxAgeMilliseconds === undefined;
     this.#reads = maxAge === undefined ? undefined : new FlagReads(this.#store, maxAge);
   }
 
@@ -96,12 +116,12 @@ export class QuorateProvider {
     // one, the evaluations of all other requests fail.
     if (this.#reads !== undefined) {
       this.#status ??= "PROVIDER_READY";
+      if (this.#mayWatch && this.#run === undefined) void this.#followIfRequestLasts(this.#reads);
       return Promise.resolve();
     }
     if (this.#run === undefined) {
-      this.#run = { stop: new AbortController(), first: deferred() };
-      this.#store.connection.listeners.add(this.#onConnection);
-      void this.#follow(this.#run.stop.signal);
+      this.#run = newRun();
+      void this.#follow(this.#run);
     }
     return this.#flags === undefined ? this.#run.first.promise : Promise.resolve();
   }
@@ -109,25 +129,54 @@ export class QuorateProvider {
   /** Stops following the flags. The store stays open. */
   onClose(): Promise<void> {
     this.#store.connection.listeners.delete(this.#onConnection);
-    this.#run?.stop.abort();
-    this.#run?.first.reject(new Error("the provider was closed"));
+    // Another Worker request's watch ends with that request.
+    if (this.#run?.isHere()) {
+      this.#run.stop.abort();
+      this.#run.first.reject(new Error("the provider was closed"));
+    }
     this.#run = undefined;
     this.#flags = undefined;
     this.#status = undefined;
     return Promise.resolve();
   }
 
-  async #follow(signal: AbortSignal): Promise<void> {
+  async #followIfRequestLasts(reads: FlagReads): Promise<void> {
+    let run: Run;
+    try {
+      run = newRun();
+    } catch {
+      // The Worker's module is loading, which is in no request.
+      return;
+    }
+    this.#run = run;
+    // The watch reports what has changed since this read. The request's evaluations wait for the same read.
+    run.opening = this.#read(reads);
+    run.first.resolve();
+    await run.opening;
+    run.opening = undefined;
+    await pause(WATCH_DELAY_MILLISECONDS, run.stop.signal);
+    if (this.#run === run && !this.#store.scope.client.closed) await this.#follow(run);
+  }
+
+  async #follow(run: Run): Promise<void> {
+    const { signal } = run.stop;
+    this.#store.connection.listeners.add(this.#onConnection);
     const fail = (error: unknown): void => {
-      if (signal.aborted) return;
-      this.#run?.first.reject(error);
+      // In workerd a client may be unable to watch. Its evaluations then go on reading, and report any fault.
+      if (this.#run !== run || (this.#reads !== undefined && run.flags === undefined)) return;
+      run.first.reject(error);
       this.#become("PROVIDER_ERROR", messageOf(error));
     };
-    while (!signal.aborted) {
+    while (this.#run === run) {
       const live = new LiveRange(this.#store, { all: true }, { signal });
       live.ready.catch(fail);
       try {
-        for await (const flags of live) if (!signal.aborted) this.#update(flags);
+        for await (const flags of live) {
+          if (this.#run !== run) break;
+          run.flags = flags;
+          run.first.resolve();
+          this.#update(flags);
+        }
       } catch (error) {
         fail(error);
       }
@@ -139,7 +188,6 @@ export class QuorateProvider {
   #update(flags: Flags): void {
     const before = this.#flags;
     this.#flags = flags;
-    this.#run?.first.resolve();
     this.#become("PROVIDER_READY");
     if (before === undefined || before === flags) return;
     const flagsChanged = [...new Set([...before.keys(), ...flags.keys()])].filter(
@@ -183,8 +231,7 @@ export class QuorateProvider {
   }
 
   async #resolve<Value>(flag: string, fallback: Value, kind: Kind): Promise<FlagResolution<Value>> {
-    const { flags, fault } =
-      this.#reads === undefined ? this.#watched : await this.#read(this.#reads);
+    const { flags, fault } = await this.#current();
     if (flags === undefined) {
       const why = fault ?? "the flags were not read yet, or the provider is closed";
       return refused(fallback, "PROVIDER_NOT_READY", why);
@@ -197,9 +244,13 @@ export class QuorateProvider {
     return fault === undefined ? resolution : { ...resolution, flagMetadata: { stale: true } };
   }
 
-  get #watched(): Pick<FlagsRead, "flags" | "fault"> {
-    const isBehind = this.#flags !== undefined && this.#status !== "PROVIDER_READY";
-    return { flags: this.#flags, fault: isBehind ? "the watch has lost the store" : undefined };
+  #current(): FlagsRead | Promise<FlagsRead> {
+    const run = this.#run?.isHere() ? this.#run : undefined;
+    const flags = run?.flags;
+    if (flags === undefined && this.#reads !== undefined)
+      return run?.opening ?? this.#read(this.#reads);
+    const isBehind = flags !== undefined && this.#status !== "PROVIDER_READY";
+    return { flags, fault: isBehind ? "the watch has lost the store" : undefined };
   }
 
   async #read(reads: FlagReads): Promise<FlagsRead> {
@@ -209,6 +260,10 @@ export class QuorateProvider {
     else this.#become(flags && isOutage ? "PROVIDER_STALE" : "PROVIDER_ERROR", fault);
     return read;
   }
+}
+
+function newRun(): Run {
+  return { isHere: markRequest(), stop: new AbortController(), first: deferred() };
 }
 
 function valueOf<Value>(

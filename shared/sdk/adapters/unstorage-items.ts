@@ -8,6 +8,7 @@
  *
  * - A key below another base's marker is never taken for a legacy item.
  * - `clear` deletes no legacy item. It hides those that are older than the marker's "cleared".
+ * - `migrate` is the app's word that the listed legacy items are its own.
  */
 import { prefixEnd, utf8 } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -23,6 +24,7 @@ export interface Items {
   remove(name: string): Promise<unknown>;
   names(prefix: string): Promise<string[]>;
   clear(prefix: string): Promise<unknown>;
+  migrate(): Promise<number>;
 }
 
 export function itemsAt(store: Store<string>, base: string): Items {
@@ -37,6 +39,7 @@ export function itemsAt(store: Store<string>, base: string): Items {
       const { entries } = await view.list({ prefix }, { keysOnly: true });
       return entries.map(({ key }) => key).filter(isItemName);
     },
+    migrate: () => Promise.resolve(0),
     clear: (prefix) => {
       if (prefix !== "") return view.delete({ prefix });
       if (view.scope.prefix.length > 0) return view.delete({ all: true });
@@ -88,8 +91,7 @@ class ItemsWithLegacy implements Items {
   }
 
   write(name: string, value: Bytes, ttl: number | undefined): Promise<unknown> {
-    const mark = nested({ if: [keyIs(MARKER).isMissing()], do: [put(MARKER, utf8(""))] });
-    return this.#keys.txn({ do: [put(MARKER + name, value, { ttl }), mark, removeLegacy(name)] });
+    return this.#keys.txn({ do: [put(MARKER + name, value, { ttl }), mark(), removeLegacy(name)] });
   }
 
   remove(name: string): Promise<unknown> {
@@ -104,9 +106,7 @@ class ItemsWithLegacy implements Items {
     const keys = new Set(entries.map(({ key }) => key));
     const names = entries.flatMap(({ key, modRevision }) => {
       if (key.startsWith(MARKER)) return key.slice(MARKER.length);
-      const isOwn =
-        LISTED_LEGACY_NAME.test(key) && !markersAbove(key).some((each) => keys.has(each));
-      return isOwn && modRevision > clearedAt(marker) ? key : [];
+      return isLegacyName(key, keys) && modRevision > clearedAt(marker) ? key : [];
     });
     return [...new Set(names)].filter((name) => isItemName(name) && name.startsWith(prefix));
   }
@@ -119,6 +119,32 @@ class ItemsWithLegacy implements Items {
     const items = { from: `${MARKER}\0`, to: ";" };
     await this.#keys.txn({ do: [remove(items), put(MARKER, utf8(CLEARED))] });
   }
+
+  async migrate(): Promise<number> {
+    await this.#keys.txn({ do: [mark()] });
+    const { entries, revision } = await this.#keys.list({ all: true }, { keysOnly: true });
+    const keys = new Set(entries.map(({ key }) => key));
+    let count = 0;
+    for (const { key, lease, modRevision } of entries) {
+      // An item with a TTL goes by itself, and a copy would lose that TTL.
+      if (lease !== 0n || !isItemName(key) || !isLegacyName(key, keys)) continue;
+      const [item] = await this.read([key]);
+      // A legacy item that was cleared or replaced is only deleted.
+      const copy = item?.key === key ? [put(MARKER + key, item.bytes)] : [];
+      const isUncleared = keyIs(MARKER).modRevision.lessThan(revision + 1);
+      const { succeeded } = await this.#keys.txn({
+        if: [keyIs(key).modRevision.equals(modRevision), isUncleared],
+        do: [...copy, remove(key)],
+      });
+      if (succeeded) count += 1;
+    }
+    return count;
+  }
+}
+
+/** Whether a key among all `keys` of a base is listed as a legacy item. */
+function isLegacyName(key: string, keys: ReadonlySet<string>): boolean {
+  return LISTED_LEGACY_NAME.test(key) && !markersAbove(key).some((each) => keys.has(each));
 }
 
 /** Returns the keys at which another base that contains this key would have its marker. */
@@ -128,6 +154,10 @@ function markersAbove(key: string): string[] {
 
 function clearedAt(marker: Entry<Bytes> | undefined): number {
   return marker !== undefined && marker.bytes.length > 0 ? marker.modRevision : 0;
+}
+
+function mark(): Operation<Bytes> {
+  return nested({ if: [keyIs(MARKER).isMissing()], do: [put(MARKER, utf8(""))] });
 }
 
 function removeLegacy(name: string): Operation<Bytes> {

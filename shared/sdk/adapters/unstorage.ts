@@ -48,6 +48,11 @@ export interface QuorateDriver {
   getKeys(base?: string): Promise<string[]>;
   clear(base?: string): Promise<void>;
   watch(onChange: (event: "update" | "remove", key: string) => void): Promise<() => void>;
+  /**
+   * Moves the items that releases before 0.1.2 stored without a separator after the base, so that `clear`
+   * deletes them. Call it only if no other program's keys begin with the base. Returns their number.
+   */
+  migrate(): Promise<number>;
   dispose(): void;
 }
 
@@ -95,6 +100,7 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
     removeItem: async (key) => void (await items.remove(key)),
     getKeys: (prefix = "") => items.names(prefix),
     clear: async (prefix = "") => void (await items.clear(prefix)),
+    migrate: () => items.migrate(),
     watch: async (onChange) => {
       const request = ownRequest("a watch");
       const ended = new AbortController();
@@ -139,9 +145,10 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
  * stored. In a runtime without Buffers, it is a Uint8Array that converts to text in the same way.
  */
 function bufferFrom(bytes: Bytes): Uint8Array {
-  const { Buffer } = globalThis as { Buffer?: { from(bytes: Bytes): Uint8Array } };
-  if (Buffer !== undefined) return Buffer.from(bytes);
+  const { Buffer } = globalThis as { Buffer?: { from(buffer: ArrayBuffer): Uint8Array } };
   const copy = new Uint8Array(bytes);
+  // Given an array, `Buffer.from` would copy it into a pool that the whole process shares.
+  if (Buffer !== undefined) return Buffer.from(copy.buffer);
   return Object.defineProperty(copy, "toString", { value: () => textOf(copy) });
 }
 

@@ -133,7 +133,7 @@ test("random calls get the same results as from MemoryStore", () =>
     theirs.shutdown();
   }));
 
-test("a caller who is over the limit costs no call, unless requests can be taken back", async () => {
+test("a caller who is over the limit costs no write, unless requests can be taken back", async () => {
   const callsOfRefusals = async (skipFailedRequests: boolean) => {
     const store = cluster.connect({ namespace: `refused-${skipFailedRequests}/` });
     const settings = { windowMs: CENTURY_MILLISECONDS, limit: 2, skipFailedRequests };
@@ -143,7 +143,7 @@ test("a caller who is over the limit costs no call, unless requests can be taken
     for (let n = 0; n < 2; n += 1) expect((await app.request("/")).status).toBe(200);
     const calls = vi.spyOn(store.scope.client, "call");
     for (let n = 0; n < 50; n += 1) expect((await app.request("/")).status).toBe(429);
-    return calls.mock.calls.length;
+    return calls.mock.calls.filter(([request]) => isLinkWrite(request as LinkRequest)).length;
   };
   expect([await callsOfRefusals(false), await callsOfRefusals(true)]).toEqual([0, 50]);
 });

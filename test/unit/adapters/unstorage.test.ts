@@ -170,3 +170,22 @@ test("random calls on overlapping bases get the same results as from memory driv
   });
   await fc.assert(property, { numRuns: 10 });
 });
+
+test("migrate moves legacy items, deletes cleared ones, and leaves those of another base", async () => {
+  await using own = await startTestCluster();
+  const keys = own.connect();
+  const driver = quorate({ store: keys, base: "shop" });
+  await keys.put("shopcleared", "1");
+  await driver.clear();
+  await keys.put("shopcart:ada", "2");
+  await quorate({ store: keys, base: "shopping" }).setItem("list", "3");
+  expect(await driver.migrate()).toBe(2);
+  const { entries } = await keys.list({ all: true });
+  expect(entries.map(({ key }) => key)).toEqual([
+    "shop:",
+    "shop:cart:ada",
+    "shopping:",
+    "shopping:list",
+  ]);
+  expect(await driver.getItem("cart:ada")).toBe("2");
+});

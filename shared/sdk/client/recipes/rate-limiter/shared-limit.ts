@@ -35,9 +35,16 @@ export class SharedLimit {
   readonly #store: Store<string>;
   readonly #algorithm: Algorithm;
   readonly #onOutage: OutagePolicy;
+  readonly #rememberedMilliseconds: number;
 
   /** `store` is the namespace of the limiter's keys. */
-  constructor(store: Store<string>, algorithm: Algorithm, onOutage: OutagePolicy) {
+  constructor(
+    store: Store<string>,
+    algorithm: Algorithm,
+    onOutage: OutagePolicy,
+    { rememberedMilliseconds = REMEMBERED_MILLISECONDS_MAX } = {},
+  ) {
+    this.#rememberedMilliseconds = rememberedMilliseconds;
     this.#store = store;
     this.#algorithm = algorithm;
     this.#onOutage = onOutage;
@@ -124,7 +131,7 @@ export class SharedLimit {
     };
     const remembered = this.#slot(request)?.value;
     const refusal = remembered && refusalIn(remembered.state);
-    if (!refusal || request.now - remembered.readAt < REMEMBERED_MILLISECONDS_MAX) return refusal;
+    if (!refusal || request.now - remembered.readAt < this.#rememberedMilliseconds) return refusal;
     try {
       const { state } = await this.#commit(request, options);
       this.#remember(request, state);
