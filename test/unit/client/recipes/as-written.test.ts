@@ -132,6 +132,19 @@ describe("a forgotten await", () => {
     expect(await client.count({ all: true })).toBe(0);
   });
 
+  test("is told from a lost race by the write that follows", async () => {
+    const race = (late: (tx: StmRun<Letter>) => void) =>
+      atomically(store, async (tx) => {
+        await tx.get("near");
+        await Promise.any([tx.get("near"), tx.get("far").then(() => late(tx))]);
+        tx.put("done", { to: "all" });
+      });
+    await expect(race((tx) => tx.delete("late"))).rejects.toThrow("read in flight");
+    expect(await store.count({ all: true })).toBe(0);
+    await race(() => undefined);
+    expect(await store.count({ all: true })).toBe(1);
+  });
+
   test("is noticed while a finished read is still on its way to the callback", async () => {
     for (let ticks = 0; ticks < 12; ticks += 1) {
       const run = atomically(store, async (tx) => {

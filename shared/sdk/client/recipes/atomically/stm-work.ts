@@ -1,6 +1,9 @@
 /**
  * Notices a forgotten `await` in a run of `atomically`, which would commit only part of its function.
  * It sees the promises that the run has given to the app, and not the app's own.
+ *
+ * The loser of a `Promise.any` or `Promise.race` is in flight too when the function returns. So a read that
+ * another has overtaken may finish, and the run commits unless a write follows.
  */
 import { RpcError } from "../../../../api/errors.ts";
 import { messageOf } from "../../../../base/message-of.ts";
@@ -39,6 +42,8 @@ interface InFlight {
   readonly kind: "read" | "write";
   /** It settles even in a stopped run, unlike the app's promise. */
   readonly work: Promise<unknown>;
+  /** How many reads of the run had settled when it started. */
+  readonly readsBefore: number;
 }
 
 /** The reads and writes of one run. Each is in flight, has failed, or has succeeded and is forgotten. */
@@ -49,6 +54,8 @@ class RunWork {
   readonly #failed = new Map<TrackedPromise<unknown>, unknown>();
   readonly #host: RunHost;
   #hasPassed = false;
+  #settledReads = 0;
+  #writes = 0;
 
   constructor(host: RunHost) {
     this.#host = host;
@@ -60,6 +67,7 @@ class RunWork {
     if (this.#hasPassed) return start();
     const { meter } = this.#host;
     if (!proceeds(meter, () => meter?.begin(kind))) return new Promise(() => undefined);
+    if (kind === "write") this.countWrite();
     const work = start();
     const tracked = new TrackedPromise<Result>((resolve, reject) => {
       work.then(
@@ -76,17 +84,27 @@ class RunWork {
         },
       );
     });
-    this.#inFlight.set(tracked, { kind, work });
+    this.#inFlight.set(tracked, { kind, work, readsBefore: this.#settledReads });
     return tracked;
+  }
+
+  countWrite(): void {
+    this.#writes += 1;
   }
 
   #settled(tracked: TrackedPromise<unknown>, kind: "read" | "write"): void {
     this.#inFlight.delete(tracked);
+    if (kind === "read") this.#settledReads += 1;
     this.#host.meter?.end(kind);
   }
 
   /** Follows the function's return. Throws if its writes may be incomplete. */
   async check(): Promise<void> {
+    if (this.#hasOnlyOvertakenReads()) {
+      const writes = this.#writes;
+      await this.#drain();
+      if (this.#writes > writes) throw refusal("returned with a read in flight");
+    }
     for (let microtask = 0; microtask < IDLE_MICROTASKS; microtask += 1) {
       const error = this.#unseenFailure() ?? this.#unfinishedWork();
       if (error !== undefined) {
@@ -117,11 +135,24 @@ class RunWork {
   }
 
   #unfinishedWork(): RpcError | undefined {
-    for (const [{ isAwaited }, { kind }] of this.#inFlight) {
+    const [first] = this.#unfinished();
+    return first && refusal(`returned with a ${first.kind} in flight`);
+  }
+
+  #hasOnlyOvertakenReads(): boolean {
+    const unfinished = this.#unfinished();
+    const isOvertaken = ({ kind, readsBefore }: InFlight): boolean =>
+      kind === "read" && readsBefore < this.#settledReads;
+    return unfinished.length > 0 && unfinished.every(isOvertaken);
+  }
+
+  #unfinished(): InFlight[] {
+    const unfinished: InFlight[] = [];
+    for (const [{ isAwaited }, each] of this.#inFlight) {
       // No write can follow from a read that nobody waits for, such as an unused prefetch.
-      if (kind === "write" || isAwaited) return refusal(`returned with a ${kind} in flight`);
+      if (each.kind === "write" || isAwaited) unfinished.push(each);
     }
-    return undefined;
+    return unfinished;
   }
 }
 

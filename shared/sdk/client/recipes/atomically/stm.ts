@@ -201,6 +201,7 @@ export class StmRun<Value> {
       }
       const write = { ...operation, view: viewOf(this.#view, operation) };
       const { host } = this.#state;
+      workOf(this.#state).countWrite();
       const isBuffered = proceeds(host.meter, () => this.#state.write(write, withIncrement));
       if (!isBuffered) host.onDroppedWrite?.();
     }
