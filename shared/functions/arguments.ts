@@ -1,15 +1,14 @@
-/** A call's arguments: their limits, which are checked before anything is decoded, and their decoding. */
+/** A call's arguments: their size, which is measured before anything is decoded, and their decoding. */
 import type { Bytes } from "../base/bytes.ts";
 import { invalid } from "../sdk/client/arguments.ts";
 import type { FunctionDefinition } from "../sdk/client/functions/definitions.ts";
 import { argumentError } from "../sdk/client/functions/outcome.ts";
+import type { RunMeter } from "../sdk/client/recipes/atomically/run-host.ts";
 import { json } from "../sdk/client/values.ts";
 import type { LinkRequestOf } from "../wire/link.ts";
 
 /** The arguments of a call, and the result of a read-only one. */
 export const VALUE_BYTES_MAX = 1024 * 1024;
-/** A schema that rejects each value builds an issue of about 400 bytes for each. */
-const ARGUMENT_VALUES_MAX = 50_000;
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -23,20 +22,13 @@ export interface ArgumentSize {
   readonly values: number;
 }
 
-/** Throws `RpcError` if the arguments exceed a limit. */
+/** Throws `RpcError` if the arguments exceed their limit. */
 export function measureArguments(args: Bytes): ArgumentSize {
   const bytes = args.length;
   if (bytes > VALUE_BYTES_MAX) {
     throw invalid(`a call's arguments have at most ${VALUE_BYTES_MAX} bytes, these ${bytes}`);
   }
-  const values = countValues(args);
-  if (values > ARGUMENT_VALUES_MAX) {
-    const remedy = "split the call, or pack a long list into one string";
-    throw invalid(
-      `a call's arguments have at most ${ARGUMENT_VALUES_MAX} values, these ${values}: ${remedy}`,
-    );
-  }
-  return { bytes, values };
+  return { bytes, values: countValues(args) };
 }
 
 /** In JSON, each value follows a comma or an opening bracket. An empty array or object counts twice. */
@@ -52,10 +44,25 @@ function countValues(text: Bytes): number {
   return values;
 }
 
+/** Counts like `ArgumentSize.values` in a decoded value. It stops at `countMax`, so a cycle ends too. */
+export function countDecodedValues(root: unknown, countMax: number): number {
+  const unvisited = [root];
+  let count = 0;
+  while (unvisited.length > 0 && count < countMax) {
+    const value = unvisited.pop();
+    if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) continue;
+    const parts: unknown[] = Object.values(value);
+    count += Math.max(1, parts.length);
+    for (const part of parts) unvisited.push(part);
+  }
+  return Math.min(count, countMax);
+}
+
 /** Decodes and validates a call's arguments. */
 export async function argumentsOf(
   { name, args }: LinkRequestOf<"run">,
   { args: schemas }: FunctionDefinition<never, unknown>,
+  meter: RunMeter,
 ): Promise<unknown[]> {
   let given: unknown;
   try {
@@ -70,6 +77,7 @@ export async function argumentsOf(
   }
   const values: unknown[] = [];
   for (const [position, schema] of schemas.entries()) {
+    meter.chargeValidation(given[position]);
     const result = await schema["~standard"].validate(given[position]);
     if (result.issues !== undefined) throw argumentError(name, position + 1, result.issues);
     values.push(result.value);

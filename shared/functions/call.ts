@@ -284,7 +284,7 @@ export class Call {
   ): Promise<void> {
     assert(this.#receipt === undefined, "no run follows a commit");
     this.#accesses = 0;
-    this.#memory.beginRun();
+    this.#memory.beginRun(definition.timeoutMilliseconds ?? RUN_MILLISECONDS);
     const { timers, counts } = this.#options;
     const beganAt = timers.now();
     let value: unknown;
@@ -345,7 +345,7 @@ export class Call {
       },
     });
     // Each run decodes its own arguments, since an earlier one may have changed its objects.
-    const args = await argumentsOf(this.#request, definition);
+    const args = await argumentsOf(this.#request, definition, this.#memory);
     const value = await definition.run(tx, ...(args as never[]));
     if (part === undefined) return value;
     if (value !== HANDED_OVER) throw misusedShare();
@@ -393,9 +393,10 @@ export class Call {
       signal,
       as: (codec, ...given) => {
         // A missing value, such as the tenant of a caller who has none, must not select the whole store.
-        const namespace = given.length === 0 ? "" : given[0];
-        if (namespace === undefined)
+        if (given.length > 0 && given[0] === undefined && isRestricted(this.#request)) {
           throw invalid('the namespace is undefined: pass "" for the whole store');
+        }
+        const [namespace = ""] = given;
         return run.in(store.as(codec).namespace(namespace));
       },
       addJob: (job, value, options) => run.do(this.#queueOf(job).job(value, options)),
@@ -485,14 +486,14 @@ function misusedShare(): RpcError {
   return new RpcError("failedPrecondition", text);
 }
 
-/** A caller that may not read every key gets an accident's id in place of its message. */
-export function masksAccidents({ caller }: LinkRequestOf<"run">): boolean {
+/** Whether the caller's token is no administrator's. It gets an unexpected exception's id in place of the message. */
+export function isRestricted({ caller }: LinkRequestOf<"run">): boolean {
   return caller !== undefined && !caller.isAdmin;
 }
 
 function describeFailure(request: LinkRequestOf<"run">, error: unknown): FailedRun {
   const failed = `the function ${request.name} failed`;
-  if (!masksAccidents(request) || !isAccident(error)) {
+  if (!isRestricted(request) || !isAccident(error)) {
     return { error, summary: failed, outcome: encodeError(error) };
   }
   const id = Math.random().toString(16).slice(2, 12);

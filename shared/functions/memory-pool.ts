@@ -5,7 +5,8 @@
  * 2. Callers take turns. One that has used up its fair share is passed over.
  * 3. A caller's oldest run comes first.
  *
- * If the first run in that order doesn't fit, all wait, so that smaller runs can't starve it.
+ * If the first run in that order doesn't fit, all wait, so that smaller runs can't starve it. A run
+ * that is larger than the pool fits while it is alone there.
  */
 import { assert } from "../base/assert.ts";
 import { Tally } from "../base/fair-share.ts";
@@ -46,7 +47,7 @@ export class MemoryPool<Run extends Claim> {
 
   /** What a run may borrow without knowing that it needs it. Each further holder gets less. */
   get spareBytes(): number {
-    if (this.#isBlocked) return 0;
+    if (this.#isBlocked || this.#held.total > this.#size.bytesMax) return 0;
     return Math.floor((this.#size.bytesMax - this.#held.total) / (4 * (this.#holders + 1)));
   }
 
@@ -58,7 +59,7 @@ export class MemoryPool<Run extends Claim> {
   /** Whether a run that holds `from` bytes here may hold `to`. */
   mayGrow(caller: string, from: number, to: number): boolean {
     const { bytesMax } = this.#size;
-    const hasRoom = this.#held.total + to - from <= bytesMax;
+    const hasRoom = this.#hasRoom({ from, to }, bytesMax);
     return hasRoom && this.#isWithinShare(caller, { from, to }, bytesMax);
   }
 
@@ -73,7 +74,6 @@ export class MemoryPool<Run extends Claim> {
   }
 
   join(run: Run): void {
-    assert(run.bytes <= this.#size.startBytesMax, "a run fits the empty pool");
     const line = this.#lineOf(run);
     const runs = line.get(run.caller) ?? [];
     runs.splice(runs.findLastIndex(({ arrival }) => arrival < run.arrival) + 1, 0, run);
@@ -90,7 +90,8 @@ export class MemoryPool<Run extends Claim> {
   /** Moves the first run in line into the pool and returns it, if it fits. */
   admitNext(): Run | undefined {
     const run = this.#firstIn(this.#calls) ?? this.#firstIn(this.#liveRuns);
-    this.#isBlocked = run !== undefined && this.#held.total + run.bytes > this.#size.startBytesMax;
+    this.#isBlocked =
+      run !== undefined && !this.#hasRoom({ from: 0, to: run.bytes }, this.#size.startBytesMax);
     if (run === undefined || this.#isBlocked) return undefined;
     const line = this.#lineOf(run);
     const runs = line.get(run.caller) ?? [];
@@ -112,6 +113,11 @@ export class MemoryPool<Run extends Claim> {
 
   #lineOf({ isLive }: Run): Map<string, Run[]> {
     return isLive ? this.#liveRuns : this.#calls;
+  }
+
+  #hasRoom({ from, to }: { from: number; to: number }, bytesMax: number): boolean {
+    const othersBytes = this.#held.total - from;
+    return othersBytes === 0 || othersBytes + to <= bytesMax;
   }
 
   /** A caller's only run may fill the pool, because every run must fit by itself. */

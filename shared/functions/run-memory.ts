@@ -10,8 +10,9 @@ import { deferred } from "../base/deferred.ts";
 import type { RangeResult } from "../base/key-value.ts";
 import type { Pending, RunMeter } from "../sdk/client/recipes/atomically/run-host.ts";
 import { isResponseTooLarge } from "../sdk/client/shrink-page.ts";
+import { countDecodedValues } from "./arguments.ts";
 import type { ArgumentSize } from "./arguments.ts";
-import { RUN_BYTES_MAX } from "./scheduler.ts";
+import { LARGE_RUNS_BYTES_MAX, RUN_BYTES_MAX } from "./scheduler.ts";
 import type { Scheduler, Ticket } from "./scheduler.ts";
 
 const KIB = 1024;
@@ -21,9 +22,12 @@ const MIB = 1024 * KIB;
 const READ_BYTES_MAX = 8 * MIB;
 /**
  * The keys and values that one run encodes and decodes, counted each time. The time limit can't stop
- * that work, because it never yields to a timer. This much takes a few seconds.
+ * that work, because it never yields to a timer. So a run gets about as much as it could do within that
+ * limit, up to Cloudflare's default limit of CPU time.
  */
-const WORK_BYTES_MAX = 512 * MIB;
+const WORK = { bytesPerSecond: 256 * MIB, secondsMin: 2, secondsMax: 30 };
+/** The issues of this many values are garbage before another run can build its own, and aren't charged. */
+const UNCHARGED_VALUES_MAX = 50_000;
 /** A result with more memory than this has more than `READ_BYTES_MAX`, or too many keys for a run. */
 const RESULT_BYTES_MAX = 12 * MIB;
 /** Every read may return this much. If a result is larger, the read is repeated with the factor. */
@@ -37,6 +41,8 @@ const COSTS = {
   run: 6 * KIB,
   /** Each number, string, array and object in the arguments. */
   argumentValue: 64,
+  /** The issue that a schema builds for each value that it rejects. */
+  validatedValue: 400,
   /** Each get or page, apart from its result. */
   read: 450,
   /** Each entry that a read returns. */
@@ -72,7 +78,7 @@ export class OutgrownError extends Error {
    */
   constructor(neededBytes: number) {
     super("the function is out of memory for now, and will run again");
-    const ample = Math.max(RUN_BYTES_MAX / 2, Math.ceil(1.5 * neededBytes));
+    const ample = Math.max(LARGE_RUNS_BYTES_MAX / 2, Math.ceil(1.5 * neededBytes));
     this.restartBytes = Math.min(4 * neededBytes, ample, RUN_BYTES_MAX);
   }
 }
@@ -80,7 +86,7 @@ export class OutgrownError extends Error {
 /** Returns what a run reserves to start with these arguments. */
 export function startBytesOf(args: ArgumentSize): number {
   const decoded = args.bytes * COSTS.argumentByte + args.values * COSTS.argumentValue;
-  return COSTS.run + decoded;
+  return Math.min(COSTS.run + decoded, RUN_BYTES_MAX);
 }
 
 /** Its invariant: until it has an `error`, the ticket holds `#used + #inFlight`, or the most that a run may. */
@@ -91,25 +97,28 @@ export class RunMemory implements RunMeter {
   readonly #scheduler: Scheduler;
   readonly #ticket: Ticket;
   readonly #name: string;
-  readonly #startBytes: number;
+  readonly #args: ArgumentSize;
   #used = 0;
   /** The most that the results of the reads in flight may have. */
   #inFlight = 0;
   #readBytes = 0;
   #isOverReadLimit = false;
   #workBytes = 0;
+  #workBytesMax = 0;
+  /** The size of the largest value whose validation was charged. */
+  #validatedValues = 0;
   /** The reservation that it keeps between reads. */
   #keptBytes: number;
   /** The size to reserve for the next result, which is probably like the last one. */
   #resultBytes = RESULT_BYTES_MIN;
   #isOver = false;
 
-  /** The ticket must be running, with at least `startBytes`. `name` is the function's. */
-  constructor(scheduler: Scheduler, ticket: Ticket, name: string, startBytes: number) {
+  /** The ticket must be running, with at least `startBytesOf(args)`. `name` is the function's. */
+  constructor(scheduler: Scheduler, ticket: Ticket, name: string, args: ArgumentSize) {
     this.#scheduler = scheduler;
     this.#ticket = ticket;
     this.#name = name;
-    this.#startBytes = startBytes;
+    this.#args = args;
     this.#keptBytes = ticket.bytes;
   }
 
@@ -127,8 +136,14 @@ export class RunMemory implements RunMeter {
   }
 
   /** A run after a conflict takes over the reservation of the one before. */
-  beginRun(): void {
-    this.#used = this.#startBytes;
+  beginRun(timeoutMilliseconds: number): void {
+    const seconds = Math.min(
+      Math.max(timeoutMilliseconds / 1000, WORK.secondsMin),
+      WORK.secondsMax,
+    );
+    this.#workBytesMax = Math.ceil(seconds * WORK.bytesPerSecond);
+    this.#used = startBytesOf(this.#args);
+    this.#validatedValues = 0;
     this.#readBytes = 0;
     this.#isOverReadLimit = false;
     this.#workBytes = 0;
@@ -156,11 +171,20 @@ export class RunMemory implements RunMeter {
     this.#charge(keys * COSTS.write + bytes * COSTS.writtenByte);
   }
 
+  /** Only what a caller has sent is charged, so a call with ordinary arguments skips the count. */
+  chargeValidation(value: unknown): void {
+    if (this.#args.values <= UNCHARGED_VALUES_MAX) return;
+    const values = countDecodedValues(value, this.#args.values);
+    if (values <= Math.max(UNCHARGED_VALUES_MAX, this.#validatedValues)) return;
+    this.#charge((values - this.#validatedValues) * COSTS.validatedValue);
+    this.#validatedValues = values;
+  }
+
   chargeWork(bytes: number): void {
     this.#workBytes += bytes;
-    if (this.#workBytes <= WORK_BYTES_MAX) return;
+    if (this.#workBytes <= this.#workBytesMax) return;
     this.throwIfStopped();
-    const limit = `${WORK_BYTES_MAX} bytes of encoding and decoding`;
+    const limit = `${this.#workBytesMax} bytes of encoding and decoding`;
     const remedy = "read and write each key once, and keep its value in a variable meanwhile";
     this.#stop(limitError(this.#name, limit, remedy));
   }

@@ -11,6 +11,7 @@ import * as LIMITS from "../base/link-limits.ts";
 import type { IndexUpkeep } from "../sdk/client/functions/index-upkeep.ts";
 import type { LinkRequestOf, LinkResponseOf } from "../wire/link.ts";
 import { measureArguments } from "./arguments.ts";
+import type { ArgumentSize } from "./arguments.ts";
 import { builtInFunctions } from "./built-in.ts";
 import { Call } from "./call.ts";
 import type { CallHost, CallParts, Declared, RunPort, SharedPart } from "./call.ts";
@@ -29,6 +30,8 @@ import { RUNTIME_TIMERS, settledWithin } from "./timers.ts";
 export interface RunnerOptions extends CallHost {
   /** All runners of an isolate have the same one. */
   readonly scheduler: Scheduler;
+  /** The ID of the runner's Durable Object. An object has one runner at a time, so an earlier one was reset. */
+  readonly objectId?: string | undefined;
   /** Given if a store has several runners in an isolate, so that they share their live runs. */
   readonly scope?: ShareScope | undefined;
 }
@@ -47,7 +50,7 @@ interface Admission {
   readonly request: LinkRequestOf<"run">;
   readonly port: RunPort;
   readonly ticket: Ticket;
-  readonly startBytes: number;
+  readonly args: ArgumentSize;
   readonly waitDeadline: number;
   readonly deadline: number;
 }
@@ -82,6 +85,7 @@ export class FunctionRunner {
     this.#options = { ...options, errors, counts };
     this.#scope = options.scope ?? new ShareScope();
     this.#liveTurns = new LiveTurns(options.timers);
+    if (options.objectId !== undefined) options.scheduler.forgetObject(options.objectId);
   }
 
   isReadOnly(name: string): boolean {
@@ -127,9 +131,9 @@ export class FunctionRunner {
   }
 
   async #runPart(admission: Admission, part: NamedPart, liveAt: number): Promise<Response> {
-    const startBytes = startBytesOf(measureArguments(part.args));
+    const args = measureArguments(part.args);
     const run = async (): Promise<Response> =>
-      (await this.#runStage({ ...admission, startBytes }, { liveAt, part })).response;
+      (await this.#runStage({ ...admission, args }, { liveAt, part })).response;
     const shared = await this.#share(admission, { liveAt, stage: "part", input: part.name }, run);
     return { ...shared, sharedPart: part.name, checked: [] };
   }
@@ -143,7 +147,7 @@ export class FunctionRunner {
 
   async #runStage(admission: Admission, stage: Stage): Promise<Performed> {
     // Each try reserves more than the one before, up to the limit of a run, which ends the loop.
-    for (let bytes = admission.startBytes; ;) {
+    for (let bytes = startBytesOf(admission.args); ;) {
       const hasWaited = await this.#takeTurn(admission, bytes);
       try {
         return await this.#perform(admission, stage, hasWaited);
@@ -155,13 +159,14 @@ export class FunctionRunner {
   }
 
   #admit(request: LinkRequestOf<"run">, port: RunPort): Admission {
-    const { scheduler, timers, storeName } = this.#options;
+    const { scheduler, timers, storeName, objectId } = this.#options;
     const size = measureArguments(request.args);
     const asked = port.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
     const timeoutMilliseconds = Math.min(asked, CALL_MILLISECONDS_MAX);
     const now = timers.now();
     const ticket = scheduler.admit({
       caller: JSON.stringify([storeName, request.caller?.tenant, request.caller?.subject]),
+      objectId,
       isLive: request.liveAt !== undefined,
       argumentBytes: size.bytes + PART_COPIES * (request.sharedPart?.length ?? 0),
       arrivedAt: timers.wallClock(),
@@ -171,7 +176,7 @@ export class FunctionRunner {
       request,
       port,
       ticket,
-      startBytes: startBytesOf(size),
+      args: size,
       waitDeadline: now + WAIT_SHARE * timeoutMilliseconds,
       deadline: now + timeoutMilliseconds,
     };
@@ -196,10 +201,10 @@ export class FunctionRunner {
 
   /** Performs the call like a client's retry of it: only a commit outlasts this. */
   async #perform(admission: Admission, stage: Stage, hasWaited: boolean): Promise<Performed> {
-    const { request, port, ticket, startBytes, deadline } = admission;
+    const { request, port, ticket, args, deadline } = admission;
     const { liveAt, part, onCaller } = stage;
     const { scheduler } = this.#options;
-    const memory = new RunMemory(scheduler, ticket, request.name, startBytes);
+    const memory = new RunMemory(scheduler, ticket, request.name, args);
     const live = liveAt === undefined ? undefined : new LivePort(port, liveAt);
     let handedOver: NamedPart | undefined;
     const handOver = (offered: SharedPart): boolean => {

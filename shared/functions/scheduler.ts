@@ -14,7 +14,8 @@
  *             +------ release -----+----------+
  *
  * Cloudflare may end a request or an object at any line, without notice. So a ticket expires with its
- * call's timeout, and the scheduler touches another request only by resolving that request's promise.
+ * call's timeout, or when its object starts again. The scheduler touches another request only by
+ * resolving that request's promise.
  */
 import { RpcError } from "../api/errors.ts";
 import { assert } from "../base/assert.ts";
@@ -32,21 +33,25 @@ const ARGUMENT_BYTES_MAX = 8 * MIB;
 const LIVE_SHARE = 0.5;
 /** What live calls keep between their runs counts as arguments, up to this share. */
 const KEPT_SHARE = 0.25;
-/** The memory of one run, and of all large runs together. */
-export const RUN_BYTES_MAX = 30 * MIB;
+/** The memory that large runs share. */
+export const LARGE_RUNS_BYTES_MAX = 30 * MIB;
+/** The memory of one run. Above `LARGE_RUNS_BYTES_MAX`, no other large run is beside it. */
+export const RUN_BYTES_MAX = 60 * MIB;
 /** Runs up to this size have a pool of their own, so that they never wait for large ones. */
 const SMALL_RUN_BYTES_MAX = MIB;
 /** It can start one caller's whole share of calls, if their runs are as small as can be. */
 const SMALL_POOL = { bytesMax: 14 * MIB, startBytesMax: 12 * MIB };
-const LARGE_POOL = { bytesMax: RUN_BYTES_MAX, startBytesMax: RUN_BYTES_MAX };
+const LARGE_POOL = { bytesMax: LARGE_RUNS_BYTES_MAX, startBytesMax: LARGE_RUNS_BYTES_MAX };
 /** The memory of all runs in an isolate. */
-export const RUNS_BYTES_MAX = SMALL_POOL.bytesMax + LARGE_POOL.bytesMax;
+export const RUNS_BYTES_MAX = SMALL_POOL.bytesMax + RUN_BYTES_MAX;
 /** The search for expired tickets visits all of them, so it is repeated only this often. */
 const SWEEP_MILLISECONDS = 250;
 
 export interface CallToAdmit {
   /** Calls with equal values have one share. */
   readonly caller: string;
+  /** The Durable Object that runs it, if any. */
+  readonly objectId?: string | undefined;
   readonly isLive: boolean;
   readonly argumentBytes: number;
   /** The wall clock at its arrival, and how long it may take. */
@@ -174,15 +179,22 @@ export class Scheduler {
     this.#tickets.delete(ticket);
   }
 
-  /**
-   * Frees what calls past their timeout still hold. Their code may have been stopped in the middle
-   * of a change, so everything is counted again. A waiting call must call this now and then.
-   */
+  /** Frees what calls past their timeout still hold. A waiting call must call this now and then. */
   forgetExpired(now: number): void {
     if (Math.abs(now - this.#sweptAt) < SWEEP_MILLISECONDS) return;
     this.#sweptAt = now;
-    const isExpired = ({ arrivedAt, timeoutMilliseconds }: Ticket): boolean =>
-      Math.abs(now - arrivedAt) > timeoutMilliseconds;
+    this.#forget(
+      ({ arrivedAt, timeoutMilliseconds }) => Math.abs(now - arrivedAt) > timeoutMilliseconds,
+    );
+  }
+
+  /** Frees what the calls of a Durable Object held when it was reset. */
+  forgetObject(objectId: string): void {
+    this.#forget((ticket) => ticket.objectId === objectId);
+  }
+
+  /** The calls' code may have been stopped in the middle of a change, so everything is counted again. */
+  #forget(isExpired: (ticket: Ticket) => boolean): void {
     const expired = [...this.#tickets].filter(isExpired);
     if (expired.length === 0) return;
     for (const ticket of expired) ticket.standing = IDLE;
@@ -214,6 +226,7 @@ export class Scheduler {
   }
 
   #poolFor(bytes: number): Pool {
+    assert(bytes <= RUN_BYTES_MAX, "a run stays within its limit");
     return bytes <= SMALL_RUN_BYTES_MAX ? this.#small : this.#large;
   }
 

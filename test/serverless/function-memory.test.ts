@@ -9,8 +9,8 @@ import { freshSeed } from "../support/fresh-seed.ts";
 import { SIX_MEGABYTES } from "../support/greedy-functions.ts";
 import { Inspector } from "../support/processes/inspector.ts";
 
-const CALL_BYTES_MAX = 32 * 1024 * 1024;
-const MEMORY_LIMIT = /at most 31457280 bytes of memory/;
+const CALL_BYTES_MAX = 62 * 1024 * 1024;
+const MEMORY_LIMIT = /at most 62914560 bytes of memory/;
 const REPEATS_MAX = 4;
 const RUN = { seed: freshSeed(), endOnFailure: true };
 
@@ -85,15 +85,17 @@ describe("a call that can't fit is refused with the name of its limit", () => {
     ["4000 tags", ["saveTask", task({ tags: names(4000) })], /4001 index keys.*4194304 bytes/],
     ["40 000 unique keys", ["saveTask", task({ codes: names(40_000) })], /over 4194304 bytes/],
     ["a long index key", ["saveTask", task({ slug: " ".repeat(1e6) })], /65536 characters/],
-    ["many values", ["saveTask", task({ tags: Array(400_000).fill(1) })], /50000 values/],
-    ["many wrong values", ["saveTask", task({ tags: Array(49_000).fill(1) })], /expected string/],
+    ["many values", ["saveTask", task({ tags: Array(400_000).fill(1) })], MEMORY_LIMIT],
+    ["many wrong values", ["saveTask", task({ tags: Array(130_000).fill(1) })], /expected string/],
+    ["many wrong arguments", ["validate", Array(130_000).fill(1)], /expected string/],
+    ["too many arguments", ["validate", Array(400_000).fill(1)], MEMORY_LIMIT],
     ["many gets", ["getAll", names(49_000)], MEMORY_LIMIT],
-    ["many gets of one key", ["getAll", Array(49_000).fill("tiny/1")], MEMORY_LIMIT],
-    ["many wrong keys", ["getAll", Array(49_000).fill(1)], MEMORY_LIMIT],
+    ["many gets of one key", ["getAll", Array(98_000).fill("tiny/1")], MEMORY_LIMIT],
+    ["many wrong keys", ["getAll", Array(98_000).fill(1)], MEMORY_LIMIT],
     ["many puts", ["putAll", names(49_000), ""], MEMORY_LIMIT],
     ["many copies of a value", ["putAll", names(100), "x".repeat(1e6)], /over 4194304 bytes/],
-    ["many overwrites", ["putAll", Array(49_000).fill(1), "x".repeat(5e5)], /bytes of encoding/],
-    ["many entries", ["listAll", ["tiny/", "tiny"]], MEMORY_LIMIT],
+    ["many overwrites", ["overwrite", 49_000, "x".repeat(5e5)], /bytes of encoding/],
+    ["many entries", ["listAll", ["tiny/", "tiny", "tin", "ti"]], MEMORY_LIMIT],
     ["large values", ["listAll", ["huge/"]], /8388608 bytes read/],
   ])("%s", async ([, call, limit]) => {
     const { outcomes, bytes } = await measure([call]);
@@ -108,6 +110,8 @@ describe("the documented sizes fit", () => {
     ["16 000 gets at once", ["getAll", tinyKeys(16_000)], 16_000],
     ["16 000 gets of one key", ["getAll", Array(16_000).fill("tiny/1")], 16_000],
     ["16 000 puts", ["putAll", names(16_000), "x".repeat(100)], "committed {}"],
+    ["16 000 keys that are read and written", ["copyAll", tinyKeys(16_000)], "committed {}"],
+    ["90 000 listed entries", ["listAll", ["tiny/", "tiny", "tin"]], 90_000],
     ["8 MB of reads", ["listAll", [...SIX_MEGABYTES, "huge/2", "huge/3"]], 1502],
     ["a key of a megabyte", ["getAll", ["k".repeat(1e6)]], 1],
   ])("%s", async ([, call, outcome]) => {
@@ -139,7 +143,7 @@ const anyCall: fc.Arbitrary<Call> = fc.oneof(
   fc.tuple(fc.constant("listAll"), fc.subarray([...SIX_MEGABYTES, "huge/", "tiny/1", "tiny/"])),
 );
 
-test("no generated call takes more than 32 MiB", async () => {
+test("no generated call takes more than 62 MiB", async () => {
   const property = fc.asyncProperty(anyCall, async (call) => {
     expect((await measure([call])).bytes).toBeLessThan(CALL_BYTES_MAX);
   });

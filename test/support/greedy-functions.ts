@@ -46,6 +46,13 @@ export const greedy = defineFunctions({
       for (const key of keys) tx.put(`written/${key}`, value);
     },
   }),
+  /** A run's budget of encoding follows its time limit, so this one has a short limit. */
+  overwrite: defineFunction({
+    timeoutMilliseconds: 2000,
+    run(tx, times: number, value: string) {
+      for (let time = 0; time < times; time += 1) tx.put("written/1", value);
+    },
+  }),
   copyAll: defineFunction({
     ...PATIENT,
     async run(tx, keys: string[]) {

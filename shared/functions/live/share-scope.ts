@@ -8,7 +8,7 @@
 import { concatBytes, toBinaryString, utf8 } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { LinkRequestOf } from "../../wire/link.ts";
-import { masksAccidents } from "../call.ts";
+import { isRestricted } from "../call.ts";
 import type { SharedPart } from "../call.ts";
 
 const HANDLE_BYTES = 20;
@@ -38,7 +38,7 @@ export class ShareScope {
 
   /** This alone decides who may share a run: its key has all that the run sees, except `tx.caller`. */
   keyOf(request: LinkRequestOf<"run">, what: SharedStage, credentials?: unknown): string {
-    const who = [this.#id, credentials, masksAccidents(request)];
+    const who = [this.#id, credentials, isRestricted(request)];
     const prefix = JSON.stringify([...who, request.name, what.liveAt, what.stage]);
     return prefix + toBinaryString(what.input);
   }

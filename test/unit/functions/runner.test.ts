@@ -5,7 +5,12 @@ import type { RunPort } from "../../../shared/functions/call.ts";
 import { RUN_BYTES_MAX, Scheduler } from "../../../shared/functions/scheduler.ts";
 import { RUNTIME_TIMERS } from "../../../shared/functions/timers.ts";
 import { decodeOutcome } from "../../../shared/sdk/client/functions/outcome.ts";
-import { atomically, collection, defineFunctions } from "../../../shared/sdk/client/index.ts";
+import {
+  atomically,
+  collection,
+  defineFunction,
+  defineFunctions,
+} from "../../../shared/sdk/client/index.ts";
 import { RateLimiter, bytes, json } from "../../../shared/sdk/client/index.ts";
 import type { FunctionTx } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
@@ -22,7 +27,9 @@ async function hostOf(body: (tx: FunctionTx) => unknown, timers = RUNTIME_TIMERS
   await store.put("large/1", LARGE);
   const scheduler = new Scheduler();
   const run = vi.fn(body);
-  const runner = defineFunctions({ run }).serve({ scheduler, timers });
+  // The budget of encoding follows the time limit, and the least one is reached soonest.
+  const definition = defineFunction({ run, timeoutMilliseconds: timers === STILL ? 2000 : 5000 });
+  const runner = defineFunctions({ run: definition }).serve({ scheduler, timers });
   /** The bytes of each response, or "refused". */
   const responses: (number | "refused")[] = [];
   const send = async (request: LinkRequest): Promise<LinkResponse> => {
@@ -275,9 +282,9 @@ test("a run after a conflict may encode as much as the first", async () => {
 
 test("records that wait for their turn count as memory", async () => {
   const { call } = await hostOf((tx) =>
-    Promise.all(Array.from({ length: 40 }, () => blobs.in(tx).put("1", MEBIBYTE))),
+    Promise.all(Array.from({ length: 70 }, () => blobs.in(tx).put("1", MEBIBYTE))),
   );
-  await expect(call()).rejects.toThrow("31457280 bytes of memory");
+  await expect(call()).rejects.toThrow("62914560 bytes of memory");
 });
 
 test("an endless loop of writes ends, although its stopped run drops them", async () => {
@@ -285,7 +292,7 @@ test("an endless loop of writes ends, although its stopped run drops them", asyn
   const { call } = await hostOf((tx) => {
     for (; writes < 200_000; writes += 1) tx.put(`written/${writes}`, "");
   });
-  await expect(call()).rejects.toThrow("31457280 bytes of memory");
+  await expect(call()).rejects.toThrow("62914560 bytes of memory");
   expect(writes).toBeLessThanOrEqual(100_000);
 });
 
@@ -302,7 +309,7 @@ test("a call that gets no memory in time has had no effect, and may be retried",
   const { call, occupy, scheduler } = await hostOf((tx) => tx.put("written", LARGE));
   const free = occupy();
   await expect(call(200)).rejects.toMatchObject({
-    message: expect.stringContaining("share 46137344 bytes of memory"),
+    message: expect.stringContaining("share 77594624 bytes of memory"),
     code: "requestTooManyRequests",
     outcome: "none",
   });

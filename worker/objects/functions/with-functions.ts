@@ -65,6 +65,7 @@ function voterApp(
   const storedErrors = new StoredErrors(context.storage.kv, report);
   const runner = functions.serve({
     scheduler: FUNCTION_RUNS,
+    objectId: context.id.toString(),
     timers: room.timers,
     errors: new ErrorLog(storedErrors),
     storeName: parseStoreCluster(cluster)?.name,

@@ -174,12 +174,12 @@ test("a namespace among the keys of a declared collection is refused", async () 
 
 test("a missing tenant as the namespace doesn't select the whole store", async () => {
   const functions = defineFunctions({
-    ofTenant: (tx) => tx.as(json(), tx.caller?.tenant).get("key"),
+    ofTenant: (tx, tenant?: string) => tx.as(json(), tenant).get("key"),
     ofStore: (tx) => tx.as(json()).get("key"),
   });
-  const { store } = await start(functions);
-  await store.put("key", "1");
-  const api = functionsOf<typeof functions>(store);
+  await using cluster = await startTestCluster({ functions });
+  await cluster.connect().put("key", "1");
+  const api = functionsOf<typeof functions>(cluster.connect({ caller: { subject: "ada" } }));
   await expect(api.ofTenant()).rejects.toThrow("the namespace is undefined");
   expect(await api.ofStore()).toBe(1);
 });

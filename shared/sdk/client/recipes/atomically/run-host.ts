@@ -41,6 +41,8 @@ export interface RunMeter {
   chargeRead(keyBytes: number): void;
   /** Charges a buffered write, by the keys and the bytes that it adds. */
   chargeWrite(added: { readonly keys: number; readonly bytes: number }): void;
+  /** Charges the issues that a schema may build for a value, before the schema runs. */
+  chargeValidation(value: unknown): void;
   /** Charges the bytes that the run encodes or decodes, each time, whether or not it keeps them. */
   chargeWork(bytes: number): void;
 }

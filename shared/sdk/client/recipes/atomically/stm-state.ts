@@ -24,6 +24,7 @@ import type {
   View,
 } from "../../operations.ts";
 import { bytes, encodeValue, keyValueOf } from "../../values.ts";
+import type { Codec } from "../../values.ts";
 import type { RunHost } from "./run-host.ts";
 import { Snapshot } from "./stm-snapshot.ts";
 
@@ -91,6 +92,12 @@ export class RunState {
     });
   }
 
+  /** Encodes a value that the app writes. */
+  encode<Value>(codec: Codec<Value>, value: Value): Bytes {
+    if (codec.schema !== undefined) this.host.meter?.chargeValidation(value);
+    return encodeValue(codec, value);
+  }
+
   /** Buffers a write. It replaces an earlier one of its key, unless `combine` makes one of both. */
   write(write: Write, combine?: typeof withIncrement): void {
     const key = write.kind === "put" ? write.key : write.selector;
@@ -99,7 +106,7 @@ export class RunState {
     const earlier = this.written.get(name);
     let buffered: Buffered = remove(whole);
     if (write.kind === "put") {
-      const value = encodeValue(write.view.codec, write.value);
+      const value = this.encode(write.view.codec, write.value);
       checkOptions(write.options, PUT_OPTIONS);
       buffered = put(whole, value, { ...write.options });
       buffered = combine?.(earlier, buffered) ?? buffered;

@@ -8,7 +8,7 @@ import type { Bytes } from "../../../../base/bytes.ts";
 import { checkOptions, kindOf, refuse } from "../../arguments.ts";
 import { KeySpace } from "../../keys.ts";
 import type { ExpiryOptions } from "../../operations.ts";
-import { Entry, encodeValue } from "../../values.ts";
+import { Entry } from "../../values.ts";
 import { ConflictError } from "../one-key.ts";
 import { StmRun } from "../atomically/stm.ts";
 import type { ListOptions } from "../atomically/stm.ts";
@@ -66,7 +66,7 @@ export class TxRecords<
 
   /** Writes a record. Without `ttl` or `lease` it never expires. */
   put(id: string, record: Value, options: ExpiryOptions = {}): Promise<void> {
-    return this.putEncoded(id, () => encodeValue(this.#declared.codec, record), options);
+    return this.putEncoded(id, () => this.#run.state.encode(this.#declared.codec, record), options);
   }
 
   /** @internal `put` for a caller that may have encoded the record before this run. */
@@ -84,7 +84,11 @@ export class TxRecords<
    * @throws {ConflictError} If the record exists.
    */
   create(id: string, record: Value, options: ExpiryOptions = {}): Promise<void> {
-    return this.createEncoded(id, () => encodeValue(this.#declared.codec, record), options);
+    return this.createEncoded(
+      id,
+      () => this.#run.state.encode(this.#declared.codec, record),
+      options,
+    );
   }
 
   /** @internal The same for `create`. */
@@ -126,7 +130,7 @@ export class TxRecords<
         // `change` may have modified its argument.
         if (record === undefined) return this.#get(id);
         if (kindOf(record) === "Promise") refuse("the result of change", "the record", record);
-        const stored = encodeValue(this.#declared.codec, record);
+        const stored = this.#run.state.encode(this.#declared.codec, record);
         const setsExpiry = (options.ttl ?? options.lease) !== undefined;
         const keepsExpiry = before !== undefined && !setsExpiry;
         await this.#writer.put(id, stored, keepsExpiry ? "keep" : options);
