@@ -58,7 +58,8 @@ function Channel({ id, title, guests }: { id: string; title: string; guests: str
 /** Each page is a live function. Its end is fixed before an older one is added, so no message falls between them. */
 function Page({ id, cursor }: { id: string; cursor?: string }) {
   const [endCursor, setEndCursor] = useState<string | undefined>(undefined);
-  const { value, error } = useQuery(useApi().history, id, { cursor, endCursor });
+  const history = { query: useApi().history, keepPreviousValue: true };
+  const { value, error } = useQuery(history, id, { cursor, endCursor });
   return (
     <>
       {value?.messages.map(messageView)}
@@ -72,7 +73,8 @@ function Page({ id, cursor }: { id: string; cursor?: string }) {
 }
 
 function Results({ id, words }: { id: string; words: string }) {
-  const { value, error } = useQuery(useApi().search, id, words);
+  const search = { query: useApi().search, keepPreviousValue: true };
+  const { value, error } = useQuery(search, id, words);
   return (
     <>
       {value?.map(messageView)}

@@ -154,12 +154,23 @@ export function useLiveValue<Value>(
 /** The result of `useQuery`. */
 export interface QueryResult<Value> extends Loading {
   /**
-   * What the function has returned. The last value stays while other arguments load and while the
-   * store is busy. It is undefined after any other error, after a change of the user, and with `skip`.
+   * What the function has returned. It stays while the store is busy. It is undefined while it loads,
+   * after any other error, after a change of the user, and with `skip`.
    */
   readonly value: Value | undefined;
   /** What the function has thrown, as a `FunctionError`, or why it can't be followed. */
   readonly error: RpcError | undefined;
+}
+
+/** A function to follow, with options. `useQuery` takes it in place of the method. */
+export interface QueryWithOptions<Args extends unknown[], Value> {
+  /** A method of `functionsOf`. */
+  readonly query: (...args: Args) => Promise<Value>;
+  /**
+   * While other arguments load, `value` is the result of the previous ones, and `isLoading` is true.
+   * That suits the pages of a list. It doesn't suit a form, which could save one record into another.
+   */
+  readonly keepPreviousValue?: boolean | undefined;
 }
 
 /** In place of an argument of `useQuery`, this means "not yet": the function doesn't run. */
@@ -173,16 +184,22 @@ export const skip: unique symbol = Symbol("skip");
  * ```ts
  * const api = functionsOf<typeof functions>(useStore());
  * const { value: board, error } = useQuery(api.board, boardId ?? skip);
+ * const { value: rows } = useQuery({ query: api.rows, keepPreviousValue: true }, page);
  * ```
  */
 export function useQuery<Args extends unknown[], Value>(
-  method: (...args: Args) => Promise<Value>,
+  method: ((...args: Args) => Promise<Value>) | QueryWithOptions<Args, Value>,
   ...args: NoInfer<{ [Position in keyof Args]: Args[Position] | typeof skip }>
 ): QueryResult<Value> {
-  const query = args.includes(skip) ? undefined : queryOfCall(method, args);
+  const options = (kindOf(method) === "Object" ? method : { query: method }) as QueryWithOptions<
+    Args,
+    Value
+  >;
+  checkOptions(options, ["query", "keepPreviousValue"], []);
+  const query = args.includes(skip) ? undefined : queryOfCall(options.query, args);
   const range = query && {
     name: query.name,
-    family: `function ${targetOf(method).name}`,
+    family: options.keepPreviousValue ? `function ${targetOf(options.query).name}` : query.name,
     limit: undefined,
     open: () => new LiveRange(query),
   };
@@ -207,7 +224,7 @@ export function useQuery<Args extends unknown[], Value>(
 /** These errors say nothing about the caller's access, and pass by themselves. */
 const BUSY: readonly string[] = ["unavailable", "deadlineExceeded", "resourceExhausted"];
 
-/** What `useQuery` shows, and for which client, user and function. */
+/** What `useQuery` shows, and for which client, user and call. */
 interface LastValue<Value> extends Pick<History, "client" | "family"> {
   readonly value: Value | undefined;
 }

@@ -78,7 +78,7 @@ function render<Shown>(...hooks: readonly (() => Shown)[]): {
   return { shown, renders, unmount };
 }
 
-test("useQuery skips, shares a call, and shows nothing after an error", async () => {
+test.for([undefined, true])("useQuery skips, shares and clears (keep: %s)", async (keep) => {
   await using clubs = await startTestCluster({ functions: club });
   const page = clubs.connect({ caller: { subject: "ada" } });
   await page.put("chess/members/ada", "");
@@ -88,7 +88,8 @@ test("useQuery skips, shares a call, and shows nothing after an error", async ()
     () => {
       const [name, setName] = useState("");
       choose = setName;
-      return useQuery(functionsOf<typeof club>(page).clubNotes, name || skip);
+      const query = functionsOf<typeof club>(page).clubNotes;
+      return useQuery(keep ? { query, keepPreviousValue: true } : query, name || skip);
     },
     () => useQuery(functionsOf<typeof club>(page).clubNotes, "chess"),
   );
@@ -97,7 +98,7 @@ test("useQuery skips, shares a call, and shows nothing after an error", async ()
   flushSync(() => choose("chess"));
   expect(shown[0]?.value).toBe(shown[1]?.value);
   flushSync(() => choose("golf"));
-  expect(shown[0]).toEqual({ value: ["one"], isLoading: true });
+  expect(shown[0]).toEqual({ value: keep && ["one"], isLoading: true });
   const denied = { value: undefined, isLoading: false, error: { message: "not a member" } };
   await expect.poll(() => shown[0], { timeout: 10_000 }).toMatchObject(denied);
   flushSync(() => choose("go"));
