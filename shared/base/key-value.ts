@@ -42,6 +42,11 @@ export interface RangeQuery extends KeyRange {
    */
   readonly limitBytes?: number | undefined;
   /**
+   * Whether the caller reads on while there is `more`, so that an edge may lower `limitBytes` for a slow
+   * line. Clients before 0.5.0 don't say.
+   */
+  readonly isPage?: boolean | undefined;
+  /**
    * The caller doesn't use the count, so the read may end with its last key. If there is `more`,
    * `count` is then only a lower bound. The log doesn't carry it.
    */

@@ -5,7 +5,8 @@
  *   key-value  [key, value, createRevision, modRevision, version, lease]
  *   range      [0, key, rangeEnd, revision, limit, flags, minMod, maxMod, minCreate, maxCreate, limitBytes?]
  *              flags: 1 keysOnly, 2 countOnly, then 4 * sortOrder (0 to 2), then 16 * sortTarget (0 to 4)
- *              Flag 256 asks for the keys' expiries. A member that doesn't know it or limitBytes ignores them.
+ *              Flag 256 asks for the keys' expiries. Flag 512 says that the range is a page, and 1024 that it isn't.
+ *              A member that doesn't know these or limitBytes ignores them.
  *   put        [1, key, value, lease, flags, expiresAt?]   flags: 1 previousKv, 2 ignoreValue, 4 ignoreLease,
  *              8 the lease is a time to live in seconds, always with 4, 16 the value is added, always with 2,
  *              32 it is merged, always with 2: members that don't know these flags reject such a put
@@ -110,10 +111,14 @@ export function encodeOp(op: Op): unknown[] {
 
 /** Members before 0.2.0 ignore this flag, and count. */
 const RANGE_SKIPS_COUNT = 128;
+const RANGE_IS_PAGE = 512;
+const RANGE_IS_NO_PAGE = 1024;
 
 function encodeRange(op: RangeOp): unknown[] {
   const flags =
     (op.withExpiries ? RANGE_WITH_EXPIRIES : 0) |
+    (op.isPage === true ? RANGE_IS_PAGE : 0) |
+    (op.isPage === false ? RANGE_IS_NO_PAGE : 0) |
     bitsOf(op.keysOnly, op.countOnly) |
     (SORT_ORDERS.indexOf(op.sortOrder) * 4) |
     (SORT_TARGETS.indexOf(op.sortTarget) * 16) |
@@ -194,11 +199,14 @@ function rangeOf(fields: Fields): RangeOp {
   };
 }
 
-/** A range outside a transaction has two more options. */
+/** A range outside a transaction has more options. */
 function loneRangeOf(fields: Fields): RangeOp {
   let op = rangeOf(fields);
   if (fields[10] !== undefined) op = { ...op, limitBytes: countOf(fields[10], "limitBytes") };
-  return (countOf(fields[5]) & RANGE_WITH_EXPIRIES) === 0 ? op : { ...op, withExpiries: true };
+  const flags = countOf(fields[5]);
+  if (flags & (RANGE_IS_PAGE | RANGE_IS_NO_PAGE))
+    op = { ...op, isPage: (flags & RANGE_IS_PAGE) !== 0 };
+  return (flags & RANGE_WITH_EXPIRIES) === 0 ? op : { ...op, withExpiries: true };
 }
 
 function txnOf(fields: Fields, depth: number): TxnOp {

@@ -70,7 +70,7 @@ async function* pagesOf(query: RangeQuery, read: ReadPage): AsyncGenerator<Range
     return;
   }
   let keysLeft = query.limit > 0 ? query.limit : Infinity;
-  let rest: RangeQuery = { ...query, limitBytes: LIMITS.clientPageBytes };
+  let rest: RangeQuery = { ...query, limitBytes: LIMITS.clientPageBytes, isPage: true };
   let first: Pick<RangeResponse, "header" | "count"> | undefined;
   for (;;) {
     const limit = Math.min(keysLeft, PAGE_KEYS_MAX);

@@ -20,10 +20,11 @@ import type { Codec, Entry } from "./values.ts";
 export interface ReadOptions extends CallOptions, RangeOptions {
   /**
    * Ends the result with the entry that brings its keys and values to this many bytes. `more` then
-   * says that entries follow. Members before 0.2.0 ignore it. Exactly 4 MiB, the size of the client's own pages,
-   * lets an edge end the result earlier on a slow line.
+   * says that entries follow. Members before 0.2.0 ignore it.
    */
   readonly limitBytes?: number | undefined;
+  /** @internal The caller reads on while there is `more`, so an edge may lower `limitBytes`. */
+  readonly isPage?: boolean | undefined;
   /** @internal The caller doesn't use `count`, so the store needn't work it out. */
   readonly skipsCount?: boolean | undefined;
   /** How fresh the result must be; linearizable by default. */

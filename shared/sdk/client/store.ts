@@ -1,4 +1,5 @@
 /** The `Store` that apps use: keys and values, transactions, watches and leases. */
+import { RpcError } from "../../api/errors.ts";
 import { keyAfter } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import * as LIMITS from "../../base/link-limits.ts";
@@ -198,12 +199,11 @@ export class Store<Value> implements AsyncDisposable {
    * ```ts
    * const { entries, revision } = await store.list({ prefix: "users/" });
    * ```
-   * @throws {RpcError} `compacted` or `futureRev` if `options.revision` is not available; `compacted`
-   *   also if the revision is compacted between two requests.
+   * @throws {RpcError} `compacted` or `futureRev` if `options.revision` is not available. A listing
+   *   that a compaction interrupts starts again, and fails as `compacted` the fifth time.
    */
   async list(selector: Selector, options: ReadOptions = {}): Promise<Listing<Value>> {
-    const pages: Listing<Value>[] = [];
-    for await (const page of this.pages(selector, options)) pages.push(page);
+    const pages = await this.#allPages(selector, options);
     const first = pages[0] as Listing<Value>;
     const entries = pages.length === 1 ? first.entries : pages.flatMap((page) => page.entries);
     const count = Math.max(first.count, entries.length);
@@ -614,11 +614,12 @@ export class Store<Value> implements AsyncDisposable {
     fixed?: RangeOptions,
   ): Promise<Listing<Value>> {
     checkObject(options);
-    const { limitBytes, skipsCount, ...shape } = options;
+    const { limitBytes, isPage = false, skipsCount, ...shape } = options;
     if (limitBytes !== undefined && !(Number.isSafeInteger(limitBytes) && limitBytes > 0)) {
       refuse("limitBytes", "a positive integer", limitBytes);
     }
-    const op = { ...rangeOp(this.#view, selector, shape, fixed), limitBytes, skipsCount };
+    const size = limitBytes === undefined ? undefined : { limitBytes, isPage };
+    const op = { ...rangeOp(this.#view, selector, shape, fixed), ...size, skipsCount };
     return this.#listing(await this.#read(op, options));
   }
 
@@ -677,7 +678,7 @@ export class Store<Value> implements AsyncDisposable {
     for (;;) {
       const limit = Math.min(keysLeft, wanted || sort ? SHAPED_PAGE_KEYS : pageKeys(previous));
       const response = await fitting(limit, (keys) =>
-        this.#read({ ...op, limit: keys, limitBytes }, how),
+        this.#read({ ...op, limit: keys, limitBytes, isPage: true }, how),
       );
       first ??= response.header.revision;
       yield { ...this.#listing(response), revision: first };
@@ -692,6 +693,19 @@ export class Store<Value> implements AsyncDisposable {
     }
   }
 
+  async #allPages(selector: Selector, options: ReadOptions): Promise<Listing<Value>[]> {
+    for (let attempt = 1; ; attempt += 1) {
+      const pages: Listing<Value>[] = [];
+      try {
+        for await (const page of this.pages(selector, options)) pages.push(page);
+        return pages;
+      } catch (error) {
+        const isCompacted = error instanceof RpcError && error.code === "compacted";
+        if (!isCompacted || options.revision || attempt === LIST_ATTEMPTS_MAX) throw error;
+      }
+    }
+  }
+
   #listing({ kvs, count, more, header }: LinkResponseOf<"range">): Listing<Value> {
     return { entries: kvs.map((kv) => this.#entry(kv)), count, more, revision: header.revision };
   }
@@ -700,6 +714,9 @@ export class Store<Value> implements AsyncDisposable {
     return new Entry(kv, this.#view.space, this.#view.codec);
   }
 }
+
+/** A listing that takes longer than the store keeps its history would start again for ever. */
+const LIST_ATTEMPTS_MAX = 5;
 
 /** A page's keys in a listing with a limit or an order. Most such listings thus take one request. */
 const SHAPED_PAGE_KEYS = 10_000;

@@ -28,13 +28,16 @@ const CANCELED = new RpcError("canceled", "the call was cancelled");
 
 export type PageFrame = CallFrame & { readonly request: LinkRequestOf<"range"> };
 
-/**
- * Clients since 0.2.0 and their proxies ask for this size only if they go on while there is `more`. So do
- * those that ask for less in a later page without a count, as `listPage` does near its bound.
- */
 export function isPage(frame: CallFrame): frame is PageFrame {
   const { request } = frame;
-  if (request.method !== "range") return false;
+  return request.method === "range" && (request.op.isPage ?? isPageOfOlderClient(request));
+}
+
+/**
+ * Clients of 0.2.0 to 0.4.0 don't mark their pages. They ask for the client's page size, or for less in a
+ * later page without a count, as `listPage` does near its bound.
+ */
+function isPageOfOlderClient(request: PageFrame["request"]): boolean {
   const { limitBytes = 0, skipsCount } = request.op;
   if (limitBytes === LIMITS.clientPageBytes) return true;
   const isSmaller = limitBytes > 0 && limitBytes < LIMITS.clientPageBytes;

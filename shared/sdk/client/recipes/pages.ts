@@ -68,6 +68,7 @@ export async function readPage<Value>(
     ...how,
     skipsCount: knownCount !== undefined || skipsCount,
     limitBytes: LIMITS.clientPageBytes,
+    isPage: true,
     revision: begun?.revision,
     sort: reverse ? ({ by: "key", order: "descend" } as const) : undefined,
     // Another member may serve this page, and it must have reached the cursor's revision.
