@@ -48,21 +48,21 @@ export class Barrier {
   /**
    * Resolves once the barrier is open, or immediately if it is.
    *
-   * @throws {RpcError} `unavailable` if an outage outlasts the client's timeout.
+   * @throws {RpcError} `unavailable` if an outage outlasts the client's timeout, unless the wait has
+   *   its own `timeoutMilliseconds`.
    */
   wait(options: WaitOptions = {}): Promise<void> {
-    return boundedWait(options, (signal) =>
-      this.#untilOpen({ signal, traceparent: options.traceparent }),
-    );
+    return boundedWait(options, (signal) => this.#untilOpen({ ...options, signal }));
   }
 
-  async #untilOpen({ signal, traceparent }: WaitOptions): Promise<void> {
+  async #untilOpen({ signal, traceparent, timeoutMilliseconds }: WaitOptions): Promise<void> {
+    const isUnbounded = timeoutMilliseconds === undefined;
     const store = this.#store.withDefaults({ traceparent });
     for (;;) {
       throwIfAborted(signal);
       const { entries, revision } = await store.list(this.#key, { limit: 1, signal });
       if (entries.length === 0) return;
-      await untilDeleted(store, this.#key, { from: revision + 1, signal, hasNoLease: true });
+      await untilDeleted(store, this.#key, { from: revision + 1, signal, isUnbounded });
     }
   }
 }
@@ -165,10 +165,12 @@ export class DoubleBarrier {
    * @throws {RpcError} `failedPrecondition` if this object has not entered.
    */
   leave(options: WaitOptions = {}): Promise<void> {
-    return this.#waiters.bounded(options, (wait) => this.#leave(wait));
+    return this.#waiters.bounded(options, (wait) =>
+      this.#leave(wait, options.timeoutMilliseconds === undefined),
+    );
   }
 
-  async #leave(options: WaitOptions): Promise<void> {
+  async #leave(options: WaitOptions, isUnbounded: boolean): Promise<void> {
     const { signal, traceparent } = options;
     const inside = this.#inside;
     if (inside === undefined)
@@ -176,7 +178,7 @@ export class DoubleBarrier {
     this.#inside = undefined;
     await inside.release();
     // Wait only for this group: others may already have entered the next round.
-    const line = { prefix: this.#waiters.prefix, revision: this.#since, signal, hasNoLease: true };
+    const line = { prefix: this.#waiters.prefix, revision: this.#since, signal, isUnbounded };
     await untilNoneBefore(this.#store.withDefaults({ traceparent }), line);
     await this.#clear(options);
   }

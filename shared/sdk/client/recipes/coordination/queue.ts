@@ -33,20 +33,20 @@ abstract class Items<Value> {
   /**
    * Removes and returns the next item, waiting for one if the queue is empty.
    *
-   * @throws {RpcError} `unavailable` if an outage outlasts the client's timeout.
+   * @throws {RpcError} `unavailable` if an outage outlasts the client's timeout, unless the wait has
+   *   its own `timeoutMilliseconds`.
    */
   dequeue(options: WaitOptions = {}): Promise<QueueItem<Value>> {
-    return boundedWait(options, (signal) => this.#untilItem(this.#traced(options), signal));
+    return boundedWait(options, (signal) => this.#untilItem({ ...options, signal }));
   }
 
   #traced({ traceparent }: WaitOptions): Store<Value> {
     return this.store.withDefaults({ traceparent });
   }
 
-  async #untilItem(
-    store: Store<Value>,
-    signal: AbortSignal | undefined,
-  ): Promise<QueueItem<Value>> {
+  async #untilItem(options: WaitOptions): Promise<QueueItem<Value>> {
+    const { signal, timeoutMilliseconds } = options;
+    const store = this.#traced(options);
     for (;;) {
       const { item, revision } = await this.#take(store, signal);
       if (item !== undefined) return item;
@@ -54,7 +54,7 @@ abstract class Items<Value> {
       await untilChanged(
         store,
         { prefix },
-        { from: revision + 1, only: "put", signal, hasNoLease: true },
+        { from: revision + 1, only: "put", signal, isUnbounded: timeoutMilliseconds === undefined },
       );
     }
   }

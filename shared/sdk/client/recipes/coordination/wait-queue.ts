@@ -408,10 +408,10 @@ export async function runHolding<Held extends Holding, Result>(
 interface Patience {
   readonly signal: AbortSignal | undefined;
   /**
-   * Whether the waiter has no lease whose loss would abort the signal. An outage that outlasts the
-   * client's timeout then fails the wait.
+   * Whether the waiter has neither a timeout of its own, nor a lease whose loss would abort the signal.
+   * An outage that outlasts the client's timeout then fails the wait.
    */
-  readonly hasNoLease?: boolean | undefined;
+  readonly isUnbounded?: boolean | undefined;
 }
 
 /** Resolves once `list` finds no key under `prefix` that was created before `revision`. */
@@ -420,7 +420,7 @@ export async function untilNoneBefore(
   line: Patience & { prefix: string; revision: number },
   list: typeof readWaiters = (from, prefix, read) => from.list({ prefix }, read),
 ): Promise<void> {
-  const { prefix, revision, signal, hasNoLease } = line;
+  const { prefix, revision, signal, isUnbounded } = line;
   const before = {
     created: { to: revision - 1 },
     sort: { by: "create", order: "descend" },
@@ -432,7 +432,7 @@ export async function untilNoneBefore(
     const listing = await list(store, prefix, before);
     const last = listing.entries[0];
     if (last === undefined) return;
-    await untilDeleted(store, last.key, { from: listing.revision + 1, signal, hasNoLease });
+    await untilDeleted(store, last.key, { from: listing.revision + 1, signal, isUnbounded });
   }
 }
 
@@ -454,7 +454,7 @@ export async function untilChanged<Value>(
   const { from, only, signal } = options;
   const { closings } = store;
   const { timeoutMilliseconds = LIMITS.clientTimeoutMilliseconds } = store.scope.client;
-  const outageMillisecondsMax = options.hasNoLease ? timeoutMilliseconds : undefined;
+  const outageMillisecondsMax = options.isUnbounded ? timeoutMilliseconds : undefined;
   try {
     const watch = store.watch(selector, {
       fromRevision: from,
