@@ -132,12 +132,33 @@ export function idempotencySuite(edgeOf: () => Edge): void {
 
   test("etcd's gateway and Deno KV can't deduplicate, so their writes refuse a key", async () => {
     const body = JSON.stringify({ key: btoa("once/gateway") });
-    await problemOf(await withKey()("POST /v3/kv/put", body), 400);
+    await problemOf(await withKey()("POST /v3/kv/compaction", '{"revision":1}'), 400);
     expect(await jsonOf(await withKey()("POST /v3/kv/range", body))).not.toHaveProperty("kvs");
     const write = await withKey()("POST /deno-kv/default/atomic_write", "");
     expect([write.status, await write.text()]).toEqual([
       400,
       expect.stringContaining("Idempotency-Key"),
     ]);
+  });
+
+  test("a write of the JSON gateway with an Idempotency-Key applies once", async () => {
+    const twice = async (path: string, message: object) => {
+      const send = withKey();
+      const first = await jsonOf<{ header: object; ID?: string }>(
+        await send(`POST /v3/${path}`, JSON.stringify(message)),
+      );
+      const second = await jsonOf(await send(`POST /v3/${path}`, JSON.stringify(message)));
+      expect(second).toEqual({ ...first, header: expect.anything() });
+      return first;
+    };
+    const key = btoa("once/keyed-gateway");
+    const { ID } = await twice("lease/grant", { TTL: 60 });
+    await twice("kv/put", { key, lease: ID, prev_kv: true });
+    await twice("kv/txn", { success: [{ request_put: { key, lease: ID } }] });
+    expect(await twice("kv/deleterange", { key, prev_kv: true })).toMatchObject({
+      deleted: "1",
+      prev_kvs: [{ version: "2", lease: ID }],
+    });
+    await twice("lease/revoke", { ID });
   });
 }

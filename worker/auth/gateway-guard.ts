@@ -34,18 +34,24 @@ function guard<Schema extends DescMessage>(
   schema: Schema,
   check: (gate: Gate, message: MessageShape<Schema>) => MessageShape<Schema>,
 ): Guard {
-  return (gate, text, limit) => {
-    checkItems(schema, text, limit);
-    let message: MessageShape<Schema>;
-    try {
-      // Unknown fields are dropped: a newer member might act on them, and they can't be checked.
-      message = messageFromJson(schema, text);
-    } catch (error) {
-      const reason = messageOf(error);
-      throw new HttpError(400, `the body is not a valid JSON message for this call: ${reason}`);
-    }
-    return toJsonString(schema, check(gate, message));
-  };
+  return (gate, text, limit) =>
+    toJsonString(schema, check(gate, parseMessage(schema, text, limit)));
+}
+
+/** Parses a call's body as a member would. Throws 400. */
+export function parseMessage<Schema extends DescMessage>(
+  schema: Schema,
+  text: string,
+  limit: ItemLimit,
+): MessageShape<Schema> {
+  checkItems(schema, text, limit);
+  try {
+    // Unknown fields are dropped: a newer member might act on them, and they can't be checked.
+    return messageFromJson(schema, text);
+  } catch (error) {
+    const reason = messageOf(error);
+    throw new HttpError(400, `the body is not a valid JSON message for this call: ${reason}`);
+  }
 }
 
 /** Makes a guard that authorizes a message as a link request, and forwards it unchanged. */

@@ -55,6 +55,13 @@ export function presentedAuthorization(request: Request): string | undefined {
   return request.headers.get("authorization") ?? undefined;
 }
 
+/** Whether the request has no credentials of one of etcd's users. */
+export function actsAsEdgeUser(call: Call): boolean {
+  if (call.grant?.signIn !== undefined || call.request.headers.has("grpc-metadata-token"))
+    return false;
+  return authorizationOf(call) === edgeUser(call.config.settings);
+}
+
 /** A caller acts as the edge's user, unless it has the credentials of another of etcd's users. */
 function authorizationOf({ request, config, grant }: Call): string | undefined {
   if (grant?.signIn?.kind === "user") return grant.signIn.authorization;

@@ -2,15 +2,16 @@
 import { strictText, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { WAITING_CALLS } from "../../../shared/peer/gateway/heartbeat.ts";
-import { forwardedHeaders, isMonitored } from "./forwarded-headers.ts";
+import { actsAsEdgeUser, forwardedHeaders, isMonitored } from "./forwarded-headers.ts";
 import { configForMember } from "./one-member.ts";
 import { Gate } from "../../auth/gate.ts";
 import { authorizeGateway } from "../../auth/gateway-guard.ts";
 import type { Exchange } from "../exchange.ts";
 import { LIMIT_ADVICE, readBody } from "../../http/body.ts";
-import { refuseIdempotencyKey } from "../../http/idempotency-key.ts";
+import { IDEMPOTENCY_KEY, refuseIdempotencyKey } from "../../http/idempotency-key.ts";
 import { HttpError } from "../../http/problem.ts";
 import { passOn, requestPeer } from "../../upstream/peer-request.ts";
+import { keyedWriteAt } from "./keyed-writes.ts";
 import { listsEdge, withEdgeUrl } from "./member-list.ts";
 import { MEMBER_LIST_PATH, STREAMS, gatewayPath } from "./paths.ts";
 import { StreamMonitor } from "./stream-monitor.ts";
@@ -49,7 +50,12 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
   const { jsonBytesMax, itemLimit } = exchange.config.settings;
   const received = await readBody(request, jsonBytesMax, LIMIT_ADVICE);
   const write = !READS.test(pathname);
-  if (write) refuseIdempotencyKey(request);
+  if (write && request.headers.has(IDEMPOTENCY_KEY)) {
+    // The link acts as the edge's user, whose permissions another of etcd's users must not get.
+    const keyedWrite = actsAsEdgeUser(exchange) ? keyedWriteAt(pathname) : undefined;
+    if (keyedWrite !== undefined) return keyedWrite(exchange, jsonText(received));
+    refuseIdempotencyKey(request);
+  }
   const grant = gate.validGrant();
   // A restricted caller's body is authorized and serialized again.
   const body = grant.admin
