@@ -20,7 +20,8 @@ RUN chmod 755 /opt/quorate/node-runner/bin/quorate.js \
 # Kubernetes can verify only a numeric user as non-root. This one is the base image's `node`.
 USER 1000:1000
 # Nothing else is written to, except for an optional code cache in /tmp.
-# It isn't declared as a VOLUME, which would give every edge and command an anonymous one.
+# As a volume, it keeps a member's data when Compose recreates a container that mounts none.
+VOLUME /var/lib/quorate
 WORKDIR /var/lib/quorate
 EXPOSE 2379 2380 8787
 HEALTHCHECK --interval=10s --timeout=8s --start-period=60s \
