@@ -10,7 +10,10 @@
  *     count of [b, k)     scans b and c, then d to k: two scans within known blocks
  *     count of [a, p)     3 + 4, and a scan from m to p, which divides [m..p) into blocks
  *     put e (new)         [d..m) has 5 keys, too many, so it is unknown until it is counted again
- *     delete d, f, g, h   [d..m) has 1 key, so it is merged with its neighbour
+ *     delete d, f, g, h   [d..m) has 1 key, so the next pruning merges it with its neighbour
+ *
+ * Each count of a new range adds blocks at its bounds, which may never hold a key, as with a lock for
+ * each order. So small blocks are forgotten from time to time, and memory follows the number of keys.
  *
  * Blocks count the newest revision, but a `CountWork` may scan an earlier one. So the latest
  * changes are kept. They are added to a scan's result before it becomes a block, and subtracted
@@ -32,6 +35,10 @@ export const BLOCK_KEYS = 128;
 const UNKNOWN = -1;
 /** The most blocks in a chunk. Chunks keep both searches and insertions short. */
 const CHUNK_BLOCKS_MAX = 512;
+/** Blocks are pruned once their `#churn` reaches this many bytes, plus some for each key. */
+const CHURN = { bytesMin: 256 * 1024, bytesPerKey: 8 };
+/** The memory of a block, apart from the bytes of its start. */
+const BLOCK_BYTES = 200;
 
 /** Consecutive blocks. Block i holds the keys from `starts[i]` to the next block's start. */
 interface Chunk {
@@ -59,7 +66,9 @@ interface Block {
 }
 
 export class KeyCounts {
-  readonly #chunks: Chunk[] = [blank()];
+  #chunks: Chunk[] = [blank()];
+  /** The memory of the blocks that were added, or may have been emptied, since the last pruning. */
+  #churn = 0;
   #all: number;
   /** Undefined until the first count. */
   #changes: RecentChanges | undefined;
@@ -77,6 +86,10 @@ export class KeyCounts {
     return this.#all;
   }
 
+  get blockCount(): number {
+    return this.#chunks.reduce((sum, { starts }) => sum + starts.length, 0);
+  }
+
   /** Must be called at once for each key that is created or deleted, in revision order. */
   changed(key: Bytes, revision: number, difference: 1 | -1): void {
     this.#all += difference;
@@ -84,6 +97,7 @@ export class KeyCounts {
     if (this.#changes === undefined) return;
     this.#changes.add(key, revision, difference);
     this.#adjust(key, difference);
+    if (difference < 0) this.#addChurn(CHURN.bytesPerKey);
   }
 
   /**
@@ -124,7 +138,9 @@ export class KeyCounts {
     if (span.end !== undefined && isBefore(span.end, end)) {
       parts.push({ start: span.end, count: UNKNOWN });
     }
-    chunk.starts.splice(place.block, 1, ...parts.map((part) => part.start));
+    // A range's bound is a view of its request, and would keep that whole message in memory.
+    const added = parts.slice(1).map((part) => new Uint8Array(part.start));
+    chunk.starts.splice(place.block + 1, 0, ...added);
     chunk.counts.splice(place.block, 1, ...parts.map((part) => part.count));
     chunk.unknown += parts.filter(({ count }) => count === UNKNOWN).length - 1;
     for (const { count } of blocks) chunk.known += count;
@@ -132,6 +148,7 @@ export class KeyCounts {
     for (const { key, difference } of this.#changesSince(revision, span)) {
       this.#adjust(key, difference);
     }
+    this.#addChurn(added.reduce((sum, { length }) => sum + BLOCK_BYTES + length, 0));
   }
 
   /** Adds up the known blocks that lie within the span, and lists the gaps that must be scanned. */
@@ -197,52 +214,20 @@ export class KeyCounts {
       chunk.known -= count + difference;
       chunk.unknown += 1;
       chunk.counts[place.block] = UNKNOWN;
-    } else if (difference < 0 && count <= BLOCK_KEYS / 4) this.#merge(place);
-  }
-
-  /**
-   * Merges a block that has lost most of its keys with a neighbour, so that the number of blocks
-   * follows the number of keys.
-   */
-  #merge({ chunk: position, block }: Place): void {
-    const { starts, counts } = this.#chunkAt(position);
-    for (const first of [block, block - 1]) {
-      const [left = UNKNOWN, right = UNKNOWN] = [counts[first], counts[first + 1]];
-      if (left === UNKNOWN || right === UNKNOWN || left + right > BLOCK_KEYS) continue;
-      counts.splice(first, 2, left + right);
-      starts.splice(first + 1, 1);
-      break;
     }
-    for (const first of [position, position - 1]) this.#mergeChunks(first);
   }
 
-  #mergeChunks(position: number): void {
-    const chunk = this.#chunks[position];
-    const next = this.#chunks[position + 1];
-    if (chunk === undefined || next === undefined) return;
-    if (chunk.starts.length + next.starts.length > CHUNK_BLOCKS_MAX / 2) return;
-    chunk.starts.push(...next.starts);
-    chunk.counts.push(...next.counts);
-    chunk.known += next.known;
-    chunk.unknown += next.unknown;
-    this.#chunks.splice(position + 1, 1);
+  #addChurn(bytes: number): void {
+    this.#churn += bytes;
+    if (this.#churn < CHURN.bytesMin + CHURN.bytesPerKey * this.#all) return;
+    this.#churn = 0;
+    this.#chunks = chunksOf(pruned(this.#chunks.flatMap(blocksOf)));
   }
 
   #divide(position: number): void {
-    const { starts, counts } = this.#chunkAt(position);
-    if (starts.length <= CHUNK_BLOCKS_MAX) return;
-    const parts: Chunk[] = [];
-    for (let from = 0; from < starts.length; from += CHUNK_BLOCKS_MAX / 2) {
-      const part = counts.slice(from, from + CHUNK_BLOCKS_MAX / 2);
-      const known = part.filter((count) => count !== UNKNOWN);
-      parts.push({
-        starts: starts.slice(from, from + CHUNK_BLOCKS_MAX / 2),
-        counts: part,
-        known: known.reduce((sum, count) => sum + count, 0),
-        unknown: part.length - known.length,
-      });
-    }
-    this.#chunks.splice(position, 1, ...parts);
+    const chunk = this.#chunkAt(position);
+    if (chunk.starts.length <= CHUNK_BLOCKS_MAX) return;
+    this.#chunks.splice(position, 1, ...chunksOf(blocksOf(chunk)));
   }
 
   /** Finds the block that holds the key. */
@@ -342,6 +327,48 @@ export class CountWork {
 
 function blank(): Chunk {
   return { starts: [EMPTY], counts: [UNKNOWN], known: 0, unknown: 1 };
+}
+
+function blocksOf({ starts, counts }: Chunk): Block[] {
+  return starts.map((start, position) => ({ start, count: counts[position] as number }));
+}
+
+/** Returns chunks that are half full. */
+function chunksOf(blocks: readonly Block[]): Chunk[] {
+  const chunks: Chunk[] = [];
+  for (let from = 0; from < blocks.length; from += CHUNK_BLOCKS_MAX / 2) {
+    const part = blocks.slice(from, from + CHUNK_BLOCKS_MAX / 2);
+    const known = part.filter(({ count }) => count !== UNKNOWN);
+    chunks.push({
+      starts: part.map(({ start }) => start),
+      counts: part.map(({ count }) => count),
+      known: known.reduce((sum, { count }) => sum + count, 0),
+      unknown: part.length - known.length,
+    });
+  }
+  return chunks;
+}
+
+/** Merges small neighbours, forgets a small block between unknown ones, and merges unknown neighbours. */
+function pruned(blocks: readonly Block[]): Block[] {
+  const kept: Block[] = [];
+  for (const block of blocks) {
+    const last = kept.at(-1);
+    if (block.count === UNKNOWN) {
+      const isLastAlone = kept.at(-2)?.count === UNKNOWN;
+      if (last !== undefined && isLastAlone && last.count < BLOCK_KEYS / 2) kept.pop();
+      else if (last?.count !== UNKNOWN) kept.push(block);
+    } else if (
+      last !== undefined &&
+      last.count !== UNKNOWN &&
+      last.count + block.count <= BLOCK_KEYS
+    ) {
+      kept[kept.length - 1] = { start: last.start, count: last.count + block.count };
+    } else {
+      kept.push(block);
+    }
+  }
+  return kept;
 }
 
 /** Compares range ends, where undefined sorts after every key. */

@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { Prng } from "../../../shared/base/prng.ts";
-import { BLOCK_KEYS } from "../../../shared/mvcc/key-counts.ts";
+import { BLOCK_KEYS, KeyCounts } from "../../../shared/mvcc/key-counts.ts";
 import {
   deleteAll,
   rangeIn,
@@ -171,4 +171,33 @@ describe("random keys that come and go", () => {
     }
     expect(store.store.keysAlive).toBe(alive.size);
   });
+});
+
+test("ever new ranges leave a bounded number of blocks", () => {
+  const counts = new KeyCounts(0);
+  const backend = new CountedBackend();
+  for (let order = 0; order < 10_000; order += 1) {
+    const range = { key: utf8(`locks/${order}/`), rangeEnd: utf8(`locks/${order}0`) };
+    const work = counts.open(backend, range, { revision: 1, newest: 1 });
+    expect(work?.advance({ rows: 1000, bytes: 1e6 })).toBe(true);
+  }
+  expect(counts.blockCount).toBeLessThan(1500);
+});
+
+test("counts stay right while their blocks are pruned", () => {
+  const { store } = filled(3000);
+  const countOf = (from: string, to: string) =>
+    asResult(store.store.range(query(from, to, { countOnly: true }))).count;
+  // Long bounds cause a pruning every few counts.
+  const after = (number: number): string => nameOf(number) + "x".repeat(20_000);
+  const deleted = new Set<number>();
+  for (let turn = 0; turn < 300; turn += 1) {
+    const from = (turn * 997) % 2800;
+    const to = from + 1 + (turn % 10 === 0 ? 190 : turn % 5);
+    const missing = [...deleted].filter((number) => number > from && number <= to).length;
+    expect(countOf(after(from), after(to))).toBe(to - from - missing);
+    store.delete(nameOf(to));
+    deleted.add(to);
+  }
+  expect(countOf("k/", "k0")).toBe(3000 - deleted.size);
 });
