@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import { MemoryStore, rateLimiter } from "hono-rate-limiter";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { type LinkRequest, isLinkWrite } from "../../../shared/wire/link.ts";
 import { rateLimits } from "../../../shared/sdk/adapters/hono-rate-limiter.ts";
 import { RpcError } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
