@@ -21,6 +21,7 @@ import { LogLostError } from "../../shared/raft/log-lost-error.ts";
 import { onParentGone } from "../system/parent-pipe.ts";
 import { SystemdNotifier } from "../system/systemd.ts";
 import { QUORATE_VERSION, VERSION_TEXT } from "../system/version.ts";
+import { UnrepairableError } from "../../shared/peer/repair/repair-record.ts";
 
 /** Resolves once the member serves or has exited. `onRunning` is called before it reports readiness. */
 export async function runMember(args: readonly string[], onRunning?: () => void): Promise<void> {
@@ -76,7 +77,13 @@ async function run(config: Config, logger: Logger, onRunning?: () => void): Prom
           return;
         }
         // These errors say what to do, which must be the last line of the log.
-        const advising = [DataDirectoryError, DataLostError, LogLostError, TwinError];
+        const advising = [
+          DataDirectoryError,
+          DataLostError,
+          LogLostError,
+          TwinError,
+          UnrepairableError,
+        ];
         if (advising.some((each) => error instanceof each)) {
           logger.reportEnd(error.message, {});
         } else logger.reportEnd("the member has failed", { error, stack: error.stack });

@@ -26,7 +26,7 @@ import { engineQuotaMax } from "../storage/data-dir/engine.ts";
 import type { DirectoryIdentity } from "../storage/data-dir/identity.ts";
 import { identityOf, openStorage, retire } from "../storage/data-dir/storage.ts";
 import type { Storage, StorageOptions } from "../storage/data-dir/storage.ts";
-import { forcesCluster, noteForced } from "../storage/data-dir/forced-cluster.ts";
+import { forcesCluster, noteForced, wasForced } from "../storage/data-dir/forced-cluster.ts";
 import { NodeFiles } from "../system/files/node-files.ts";
 import { differencesFromData } from "./discovery/first-start-flags.ts";
 import { Origin } from "./discovery/origin.ts";
@@ -66,26 +66,32 @@ import { WsPeerTransport } from "./peer-transport/ws-peer-transport.ts";
 import { TlsIdentity } from "../network/tls/tls-identity.ts";
 import type { TlsSettings } from "../network/tls/tls-settings.ts";
 import { PEER_VERSION } from "../../shared/wire/versions.ts";
+import { findDamage } from "../../shared/base/storage-damage.ts";
+import { isUnderRepair } from "../../shared/peer/repair/repair-record.ts";
+import {
+  RestartingMember,
+  type MemberEvents,
+  type Open,
+  type OpenMember,
+} from "./restarting-member.ts";
 
 /** JS heap per key that a write reads: about twice what it takes. Its value is outside the heap. */
 const READ_KEY_HEAP_BYTES = 768;
 /** JS heap per watch that a member admits. One takes up to 1.5 KiB. */
 const WATCH_HEAP_BYTES = 4 * 1024;
 
-export interface MemberOptions {
+export interface MemberOptions extends MemberEvents {
   readonly config: Config;
   readonly logger: Logger;
-  /** Called when the member has failed and must stop serving. */
-  readonly onFatal: (error: Error) => void;
   /** Speaks this protocol version to other members; for upgrade tests. */
   readonly peerVersion?: number | undefined;
   /** Overrides the log's file system and segment size. */
   readonly disk?: Pick<StorageOptions, "files" | "walSegmentBytes">;
   /** Wraps the host before the member starts. */
   readonly around?: (host: Host) => Host;
-  /** Called once the member runs and can be stopped, though it may not be ready yet. */
-  readonly onRunning?: (member: RunningMember) => void;
 }
+
+type StartOptions = MemberOptions & Parameters<Open>[0] & { readonly passwords: PasswordThreads };
 
 const REMOVED =
   "this member's data directory was removed while in use: it keeps running, but loses everything when it exits. Save " +
@@ -105,6 +111,14 @@ const FORCED_BEFORE =
  * ready.
  */
 export async function startMember(options: MemberOptions): Promise<RunningMember> {
+  const passwords = new PasswordThreads();
+  const open: Open = (start) => openOrCleanUp({ ...options, ...start, passwords });
+  const member = new RestartingMember(open, options, options.logger);
+  await member.start();
+  return member;
+}
+
+async function openOrCleanUp(options: StartOptions): Promise<OpenMember> {
   const opened = new CleanupStack();
   try {
     return await openMember(options, opened);
@@ -115,7 +129,7 @@ export async function startMember(options: MemberOptions): Promise<RunningMember
 }
 
 /** `opened` collects what to close, in reverse order, if the start fails. */
-async function openMember(options: MemberOptions, opened: CleanupStack): Promise<RunningMember> {
+async function openMember(options: StartOptions, opened: CleanupStack): Promise<OpenMember> {
   const { config, logger } = options;
   const signIn = signInConfig(config, logger);
   const tracer = config.tracing && new OpenTelemetryTracer(config.tracing);
@@ -136,31 +150,42 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
   bound ??= await bind();
   const earlyAuditor = auditLogAwaitsDataDir(config) ? undefined : auditorOf(config);
   const metrics = new Registry();
+  const files = new NodeFiles();
+  const isForceAsked = config.forceNewCluster || memberSet?.recoverFrom === identity.memberId;
+  // Until the member runs, damage is left to the next read, which throws it.
+  let onStorageFault = (fault: Error): void => {
+    if (findDamage(fault) === undefined) options.onFatal(fault);
+  };
   const storage = await openStorage({
     dataDir: config.dataDir,
     walDir: config.walDir,
     identity,
-    onFault: options.onFatal,
+    onFault: (fault) => onStorageFault(fault),
+    report: (level, message, fields) => logger.report(level, message, fields),
+    isAttended: options.isAttended,
+    forcesCluster: isForceAsked && !wasForced(files, config.dataDir),
     onRemoval: (directory) => logger.report("error", REMOVED, { directory }),
     appliedTerm: appliedTermOf,
     times: diskMetrics(metrics),
     ...options.disk,
   });
   opened.defer(() => storage.close());
-  const known = new MemberTable(storage.backend);
-  const members = known.members.length === 0 ? await origin.firstMembers(identity) : {};
+  const known = await storage.checked(() => new MemberTable(storage.backend));
+  const isRefilling = isUnderRepair(storage.record);
+  const members =
+    known.members.length === 0 && !isRefilling ? await origin.firstMembers(identity) : {};
   for (const each of differencesFromData(config, known, identity)) logger.report("warn", each);
-  const files = new NodeFiles();
-  const isForceAsked = config.forceNewCluster || memberSet?.recoverFrom === identity.memberId;
   const forceNewCluster = forcesCluster(files, config.dataDir, isForceAsked);
   if (isForceAsked && !forceNewCluster) logger.report("warn", FORCED_BEFORE);
-  await defragmentAtStart(storage.backend, config.defragmentFromBytes, logger);
+  await storage.checked(() =>
+    defragmentAtStart(storage.backend, config.defragmentFromBytes, logger),
+  );
   const peerListeners: Listener[] = [];
   opened.defer(() => closeListeners(peerListeners, 0));
   const transport = openLinks(options, { identity, peerTls, metrics });
   // The transport closes before the peer listeners, as in `stopInOrder`.
   opened.defer(() => transport.close());
-  const passwords = new PasswordThreads();
+  const { passwords } = options;
   let setKeeper: SetKeeper | undefined;
   const onFatal = (error: Error): void => {
     if (error instanceof MemberRemovedError) retire(config.dataDir);
@@ -191,6 +216,7 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
     version: options.peerVersion,
   });
   opened.defer(() => peer.stop());
+  onStorageFault = (fault) => peer.storageFailed(fault);
   if (setOrigin !== undefined) {
     const { backend } = storage;
     setKeeper = setOrigin.keeper({ identity, peer, transport, backend, forceNewCluster, onFatal });
@@ -246,7 +272,7 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
     methods: tracer === undefined ? methods : tracedMethods(methods, tracer),
     tls: clientTls,
     bound,
-    ...greeting(peer.ready(), { joins: members.joinThrough !== undefined, config }),
+    ...greeting(peer.ready(), { joins: isRefilling || members.joinThrough !== undefined, config }),
   });
   let stopped: Promise<void> | undefined;
   const parts = {
@@ -269,15 +295,16 @@ async function openMember(options: MemberOptions, opened: CleanupStack): Promise
   };
   // Everything is open; from here on, `stop` closes it.
   opened.clear();
-  options.onRunning?.(member);
-  await peer.ready();
-  if (forceNewCluster) noteForced(files, config.dataDir);
-  if (isExposed()) logger.report("warn", UNENFORCED_SECRET);
-  logger.report("info", "ready to serve client requests", { member: identity.memberId });
-  // Node writes its compile cache only on a clean exit. Without this flush, a member that is always
-  // killed would take twice as long for every start.
-  (nodeModule as Partial<typeof nodeModule>).flushCompileCache?.();
-  return member;
+  const announceReady = async (): Promise<void> => {
+    await peer.ready();
+    if (forceNewCluster) noteForced(files, config.dataDir);
+    if (isExposed()) logger.report("warn", UNENFORCED_SECRET);
+    logger.report("info", "ready to serve client requests", { member: identity.memberId });
+    // Node writes its compile cache only on a clean exit. Without this flush, a member that is always
+    // killed would take twice as long for every start.
+    (nodeModule as Partial<typeof nodeModule>).flushCompileCache?.();
+  };
+  return { ...member, ready: announceReady() };
 }
 
 /** Opens the transport to the other members. */
@@ -352,7 +379,10 @@ async function stopInOrder({ config, peer, transport, ...parts }: MemberParts): 
   // Close the listeners first, so that a client whose watch ends opens the next one elsewhere.
   const left = parts.listeners.map((listener) => listener.close(grace));
   let isOver = false;
-  const canRespond = (): boolean => !isOver && isConnectedToLeader(peer.raftStatus(), transport);
+  const canRespond = (): boolean =>
+    !isOver &&
+    peer.services.storage?.state.kind !== "damaged" &&
+    isConnectedToLeader(peer.raftStatus(), transport);
   const late = inFlightTimeout(config, canRespond);
   await Promise.race([Promise.all([...left, peer.leave()]), late]);
   isOver = true;

@@ -196,6 +196,8 @@ export interface Backend extends BackendReader {
   readonly congested: boolean;
   /** Asks that everything visible become durable soon; `durableIndex` tells when. */
   flush(): void;
+  /** A number that identifies the disk write in flight, if any. An engine provides it if its disk can hang. */
+  readonly writeInFlight?: number | undefined;
   pin(): PinnedReader;
   /**
    * Provided by an engine whose pins keep overwritten and deleted rows in memory. While it is true,

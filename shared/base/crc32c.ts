@@ -79,3 +79,16 @@ function ofWords(before: number, view: DataView): number {
   }
   return crc;
 }
+
+/**
+ * Takes the XOR of an expected and a computed checksum. If one flipped bit in the last `bytesMax` bytes
+ * explains it, returns that byte's distance from the end, which is 1 for the last byte.
+ */
+export function flippedByteFromEnd(difference: number, bytesMax: number): number | undefined {
+  let effect = 1;
+  for (let bits = 1; bits <= 8 * bytesMax; bits += 1) {
+    effect = effect & 1 ? (effect >>> 1) ^ POLYNOMIAL : effect >>> 1;
+    if (effect === (difference | 0)) return Math.ceil(bits / 8);
+  }
+  return undefined;
+}

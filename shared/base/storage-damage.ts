@@ -7,7 +7,7 @@
 
 /** Stored bytes are damaged. The message says which, and never contains a value. */
 export class StorageDamage extends Error {
-  override readonly name = "StorageDamage";
+  override readonly name: string = "StorageDamage";
 }
 
 /** No layer wraps an error more often than this, and the bound also ends a cycle of causes. */

@@ -159,6 +159,26 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
     "Proposals that failed.",
     ({ proposalsFailed }) => proposalsFailed,
   ),
+  gauge(
+    "quorate_storage_refilling",
+    "1 while this member refills its damaged storage from the others.",
+    ({ storage }) => Number(storage.kind === "refilling"),
+  ),
+  gauge(
+    "quorate_storage_unrepairable",
+    "1 if this member has found damage, and has too few others to repair it.",
+    ({ storage }) => Number(storage.kind === "unrepairable"),
+  ),
+  gauge(
+    "quorate_storage_stalled_seconds",
+    "The age of a disk write that has missed its deadline, or 0.",
+    ({ storage }) => (storage.kind === "stalled" ? storage.milliseconds / 1000 : 0),
+  ),
+  counter(
+    "quorate_storage_repairs_total",
+    "Repairs that have begun on this member's disk, across restarts.",
+    ({ repairs }) => repairs,
+  ),
 ];
 
 /** Returns the metrics of continuous backup, which a member without one doesn't export. */

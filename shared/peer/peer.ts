@@ -14,6 +14,7 @@ import type { FunctionService, NameAndPassword, Services } from "./services.ts";
 import type { RaftStatus } from "../raft/types.ts";
 import type { RevisionEvents } from "../mvcc/types.ts";
 import type { Author } from "../wire/command.ts";
+import type { StorageState } from "./repair/storage-state.ts";
 
 export interface PeerMember {
   readonly id: bigint;
@@ -205,6 +206,9 @@ export interface PeerCounts {
   readonly promotionsRefused: ReadonlyMap<string, number>;
   /** The age of the oldest write that the backup lacks; undefined if there is no backup. */
   readonly backupLagSeconds: number | undefined;
+  readonly storage: StorageState;
+  /** The repairs that have begun on this disk, also before this start. */
+  readonly repairs: number;
 }
 
 export interface SettingNames {
@@ -296,6 +300,10 @@ export interface Peer {
   ready(): Promise<void>;
   /** Makes a sleeping member find a leader, catch up and do what is due. Otherwise it does nothing. */
   wake(): void;
+  /** Takes a fault of the storage's background work. The member reports its end to `Host.fatal`. */
+  storageFailed(fault: Error): void;
+  /** Resolves once the member is not refilling its storage. */
+  refilled(): Promise<void>;
   /** Raises the cluster version beyond `baseVersion`. Resolves to whether it has reached this one. */
   raiseVersion(version: number): Promise<boolean>;
   /**

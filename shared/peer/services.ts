@@ -30,6 +30,7 @@ import type {
   WatchCreate,
   LinkWatchResponse,
 } from "../wire/link.ts";
+import type { StorageState } from "./repair/storage-state.ts";
 
 // Types shared with the link protocol.
 export type { WatchedEvent, Member, OpResult, WatchCreate } from "../wire/link.ts";
@@ -483,6 +484,8 @@ export interface Services {
   readonly cluster: ClusterService;
   readonly maintenance: MaintenanceService;
   readonly auth: AuthService;
+  /** What a member thinks of its storage, and its error for requests while it serves none. */
+  readonly storage?: { readonly state: StorageState; refusal(): RpcError | undefined } | undefined;
   /** Absent unless the app's functions run beside this member. */
   readonly functions?: FunctionService | undefined;
   /** Absent at a replica, which takes no writes. */

@@ -47,8 +47,17 @@ import { sleepTraits } from "./sleep-traits.ts";
 import { Sleeper } from "./sleeper.ts";
 import { StateMachine } from "./state/state-machine.ts";
 import { StorageGuard } from "./repair/storage-guard.ts";
+import { guardCalls, guardServices } from "./repair/guarded-services.ts";
+import { explainFailedStart, resumeRepair } from "./repair/repair-start.ts";
 
-export const startPeer: StartPeer = (host, config) => new RunningPeer(host, config);
+/** Throws `RestartForRepair` or `UnrepairableError` if the storage is damaged. */
+export const startPeer: StartPeer = (host, config) => {
+  try {
+    return new RunningPeer(host, config);
+  } catch (error) {
+    throw explainFailedStart(host, config, error);
+  }
+};
 
 class RunningPeer implements Peer {
   readonly services: Services;
@@ -69,16 +78,21 @@ class RunningPeer implements Peer {
   readonly #cluster: ClusterMembers;
   #leaving: Promise<void> | undefined;
   readonly #admission: Admission;
+  readonly #storage: StorageGuard;
   #stopping: Promise<void> | undefined;
   /** Undefined unless the host lets the member sleep. */
   readonly #sleeper: Sleeper | undefined;
   readonly #backup: ContinuousBackup | undefined;
   readonly #duties: readonly Duty[];
 
-  constructor(unguarded: Host, config: PeerConfig) {
+  constructor(unguarded: Host, given: PeerConfig) {
+    this.#admission = this.#openAdmission(unguarded, given);
+    const { record } = this.#admission;
+    const config = resumeRepair(unguarded, given, record);
     this.#config = config;
-    this.#admission = this.#openAdmission(unguarded);
-    const host = guardHost(unguarded, this.#admission, config.tickMilliseconds);
+    const host = guardHost(unguarded, this.#admission, config.tickMilliseconds, (error) =>
+      this.#storage.fail(error),
+    );
     this.#host = host;
     const signIn = config.signIn ?? DEFAULT_SIGN_IN;
     const tokens = new SimpleTokens(host, signIn.tokenMilliseconds);
@@ -88,6 +102,15 @@ class RunningPeer implements Peer {
     openMembership(host, config, state);
     const consensus = this.#openConsensus(host, state);
     this.#consensus = consensus;
+    this.#storage = new StorageGuard({
+      host,
+      config,
+      state,
+      consensus,
+      record,
+      endStreams: (error) => this.#watches.endAll(error),
+      fatal: (error) => unguarded.fatal(error),
+    });
     const passwords = new Passwords(host, state, signIn);
     const context = new ServiceContext({
       host,
@@ -96,10 +119,7 @@ class RunningPeer implements Peer {
       consensus,
       access: new Access(state, { tokens, signed: signIn.signedTokens, passwords }),
       passwords,
-      storage: new StorageGuard((damage) => {
-        consensus.stop();
-        host.fatal(damage);
-      }),
+      storage: this.#storage,
     });
     const upkeep = config.upkeep ?? DEFAULT_UPKEEP;
     const compactor = new Compactor(host, state, upkeep);
@@ -127,7 +147,7 @@ class RunningPeer implements Peer {
       replacing: () => compactor.pause(),
       replaced: () => this.#stateReplaced(),
     });
-    this.services = {
+    const services: Services = {
       get appliedIndex() {
         return state.appliedIndex;
       },
@@ -146,11 +166,13 @@ class RunningPeer implements Peer {
         isReadOnlyFunction: (name) => config.app?.functions?.isReadOnly(name) === true,
       },
     };
+    this.services = guardServices(services, this.#storage);
     this.#backup =
       config.backup && new ContinuousBackup(context, config.backup, () => this.#sleeper?.guard());
     // Every event goes to the duties in this order.
     this.#duties = [
       this.#admission,
+      this.#storage,
       {
         start: () => host.backend.startBackground?.(host),
         stop: () => host.backend.stopBackground?.(),
@@ -181,13 +203,13 @@ class RunningPeer implements Peer {
         context,
         host: host.sleep,
         duties: this.#duties,
-        isEstablished: () => this.#publisher.isEstablished,
+        isEstablished: () => this.#publisher.isEstablished && record.repair === undefined,
         hasWatchers: () => this.#watches.streamCount > 0,
       });
     this.#start();
   }
 
-  #openAdmission(host: Host): Admission {
+  #openAdmission(host: Host, config: PeerConfig): Admission {
     const { backend, log, transport } = host;
     // This is checked before anything is written. A member's first promise is always in its log.
     const hasData = log.hardState !== undefined || backend.visibleIndex > 0 || log.lastIndex > 0;
@@ -195,7 +217,7 @@ class RunningPeer implements Peer {
       {
         host,
         transport,
-        config: this.#config,
+        config,
         members: () => this.#state.members,
         hasLeader: () => this.#consensus.leadership.leader !== undefined,
         isRaftBusy: (now) => this.#consensus.activity(now) === "busy",
@@ -233,6 +255,7 @@ class RunningPeer implements Peer {
     const { raft, hardState, sequenceOffset } = openRaft(host, config, {
       state,
       seed: numberOf(host.randomBytes(4)),
+      kept: this.#admission.record.repair,
       snapshot: () => (this.#outgoing.canSend ? state.mark : undefined),
     });
     return new Consensus({
@@ -287,6 +310,8 @@ class RunningPeer implements Peer {
       promotions: this.#cluster.promotions,
       promotionsRefused: this.#cluster.promotionsRefused,
       backupLagSeconds: this.#backup?.lagSeconds,
+      storage: this.#storage.state,
+      repairs: this.#storage.repairCount,
       ...this.#consensus.counts,
     };
   }
@@ -294,7 +319,15 @@ class RunningPeer implements Peer {
   ready(): Promise<void> {
     const ready = this.#publisher.awaitReady();
     this.wake();
-    return ready;
+    return this.#storage.state.kind === "refilling" ? ready.then(() => this.refilled()) : ready;
+  }
+
+  refilled(): Promise<void> {
+    return this.#storage.refilled();
+  }
+
+  storageFailed(fault: Error): void {
+    this.#storage.fail(fault);
   }
 
   wake(): void {
@@ -306,11 +339,14 @@ class RunningPeer implements Peer {
   }
 
   checkInitially(): Promise<void> {
-    return this.#corruption.checkInitially();
+    if (this.#storage.state.kind === "refilling") return Promise.resolve();
+    return guardCalls(this.#storage, "none")(() => this.#corruption.checkInitially())();
   }
 
   leave(): Promise<void> {
     for (const duty of this.#duties) duty.leave?.();
+    // The consensus of a damaged member has stopped, so it can't hand over any more.
+    if (this.#storage.state.kind === "damaged") return Promise.resolve();
     this.#leaving ??= handOver(this.#consensus, this.#host, this.#config).then(
       () => this.#leaseClock.handover.sent,
     );
@@ -347,7 +383,8 @@ class RunningPeer implements Peer {
     if (call.kind === "members") {
       return Promise.resolve({ kind: "members", members: this.#state.members.members });
     }
-    return call.kind === "hashKv" ? this.#corruption.respond(call) : this.#leases.respond(call);
+    if (call.kind !== "hashKv") return this.#leases.respond(call);
+    return guardCalls(this.#storage, "none")(() => this.#corruption.respond(call))();
   }
 
   #inbox(): PeerInbox {
@@ -367,8 +404,9 @@ class RunningPeer implements Peer {
 
   /** A member that is stopping declines a leadership transfer, so that the leader asks another. */
   #accepted(messages: readonly Message[]): readonly Message[] {
-    if (this.#leaving === undefined) return messages;
-    return messages.filter(({ type }) => type !== "timeoutNow");
+    const admitted = messages.filter((message) => this.#storage.admits(message));
+    if (this.#leaving === undefined) return admitted;
+    return admitted.filter(({ type }) => type !== "timeoutNow");
   }
 
   #ticked(now: number): void {

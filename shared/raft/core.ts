@@ -70,6 +70,9 @@ export class Core {
   /** Leader: appends may be due; they are put together when the next `Ready` is taken. */
   replicationDue = false;
 
+  /** The node may have forgotten entries that it acknowledged, so it neither votes nor campaigns. */
+  isAbstaining = false;
+
   /** Pre-candidate: a majority isn't enough, because the missing voter may be a sleeping leader. */
   awaitsEveryPreVote = false;
   /** Leader: the voter that was the first to confirm the latest read round. */
@@ -106,9 +109,9 @@ export class Core {
     this.#drawTimeout();
   }
 
-  /** True if the node may campaign: it is a voter, and no snapshot is pending. */
+  /** True if the node may campaign: it is a voter that doesn't abstain, and no snapshot is pending. */
   get promotable(): boolean {
-    return this.tracker.isVoter(this.id) && !this.log.snapshotPending;
+    return this.tracker.isVoter(this.id) && !this.log.snapshotPending && !this.isAbstaining;
   }
 
   /** Leader: it has committed an entry of its own term, so its commit index is up to date. */

@@ -75,6 +75,7 @@ function requestVotes(
  * request proves that another member already counts this one as a voter.
  */
 export function respondToVoteRequest(core: Core, request: VoteRequest): void {
+  if (core.isAbstaining) return replyToVote(core, request, { term: core.term, reject: true });
   const asksAhead = request.type === "preVote" && request.term > core.term;
   const free = core.vote === undefined && core.leader === undefined;
   const promised = core.lease.refusesVotes && !request.transfer;

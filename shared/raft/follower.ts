@@ -4,7 +4,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { Core } from "./core.ts";
-import { followerLostLog } from "./log-lost-error.ts";
+import { followerLostLog, leaderLostEntry } from "./log-lost-error.ts";
 import type { Message } from "./types.ts";
 
 type Append = Extract<Message, { type: "append" }>;
@@ -17,6 +17,7 @@ export function takeAppend(core: Core, append: Append): void {
     rejectAll(core, append);
     return;
   }
+  checkCommitted(core, append);
   if (append.previousIndex < log.commit) {
     // The append is stale: the logs certainly match up to the commit index.
     acknowledge(core, append, log.commit);
@@ -67,6 +68,16 @@ export function takeSnapshot(core: Core, message: Snapshot): void {
     }
   }
   acknowledge(core, message, log.commit);
+}
+
+/** Every leader has all committed entries, unless a voter has forgotten one without noticing. */
+function checkCommitted({ log }: Core, append: Append): void {
+  const { previousIndex, previousTerm, entries } = append;
+  if (previousIndex > log.commit) return;
+  const index = Math.min(log.commit, previousIndex + entries.length);
+  const term = index === previousIndex ? previousTerm : entries[index - previousIndex - 1]?.term;
+  const own = log.termOf(index);
+  if (own !== undefined && own !== term) throw leaderLostEntry(append.from, index);
 }
 
 function acknowledge(core: Core, message: Message, index: number): void {

@@ -30,6 +30,15 @@ export function votersLostLog(by: NodeId, known: number, last: number): LogLostE
   );
 }
 
+/** The error for a follower whose leader has another entry in the place of a committed one. */
+export function leaderLostEntry(leader: NodeId, index: number): LogLostError {
+  return new LogLostError(
+    `the log of leader ${hexOf(leader)} conflicts with entry ${index}, which this member has committed: the leader, or a ` +
+      `member that voted for it, has lost a part of its data. ${CAUSE} Keep this data directory, because it may hold the ` +
+      "only copy of acknowledged writes. To read them, start a copy of it with --force-new-cluster",
+  );
+}
+
 /** Formats an id as etcdctl does. */
 function hexOf(id: NodeId): string {
   return BigInt(id).toString(16);

@@ -35,6 +35,8 @@ export interface LogStore extends Omit<LogReader, "snapshot"> {
    * first `append`.
    */
   onDurable: (sequence: number) => void;
+  /** A number that identifies the disk write in flight, if any. A store provides it if its disk can hang. */
+  readonly writeInFlight?: number | undefined;
   /**
    * Entries up to `index` are no longer needed: the caller guarantees that their effects are
    * durable elsewhere. A store may keep some of them, such as those that aren't durable yet.

@@ -71,7 +71,7 @@ export function probeSilentLeader(core: Core): void {
  * A probe is a pre-vote with an empty log, which its sender doesn't count. A leader responds with a
  * heartbeat, and a voter without one starts an election.
  */
-function probe(core: Core, to: NodeId): void {
+export function probe(core: Core, to: NodeId): void {
   const request = { type: "preVote", from: core.id, term: core.term + 1, transfer: false } as const;
   core.outbox.send({ ...request, to, lastIndex: 0, lastTerm: 0 });
 }

@@ -19,6 +19,7 @@ import { takeAppend, takeHeartbeat, takeSnapshot } from "./follower.ts";
 import { changeMembership } from "./membership.ts";
 import { leaveJointWhenApplied, propose, proposeAsLeader } from "./proposals.ts";
 import {
+  probe,
   probeSilentLeader,
   reactWhileQuiescent,
   resumeLeadership,
@@ -151,6 +152,15 @@ class Raft implements RaftNode {
 
   forgetLeader(): void {
     if (this.#core.role !== "leader") this.#core.becomeFollower(this.#core.term);
+  }
+
+  setAbstaining(isAbstaining: boolean): void {
+    assert(!isAbstaining || this.#core.role === "follower", "only a follower abstains");
+    this.#core.isAbstaining = isAbstaining;
+  }
+
+  probe(to: NodeId): void {
+    probe(this.#core, to);
   }
 
   propose(entries: readonly ProposedEntry[], isUrgent = false): Refusal | undefined {
@@ -332,6 +342,8 @@ class Raft implements RaftNode {
     const core = this.#core;
     core.electionElapsed += 1;
     probeSilentLeader(core);
+    // Other voters forget a silent leader when they campaign.
+    if (core.isAbstaining && core.electionElapsed >= core.electionTimeout) core.leader = undefined;
     if (core.electionElapsed < core.electionTimeout || !core.promotable) return;
     core.electionElapsed = 0;
     startElection(core, "timeout");

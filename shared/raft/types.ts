@@ -328,6 +328,10 @@ export interface RaftNode {
    * nor vote changes, and a leader is unaffected.
    */
   forgetLeader(): void;
+  /** A node that abstains replicates as usual, but it neither votes nor campaigns. */
+  setAbstaining(isAbstaining: boolean): void;
+  /** With `quiesces`: makes `to` show itself if it leads, or seek a leader if it knows none. */
+  probe(to: NodeId): void;
   /**
    * Appends (leader) or forwards (follower). An accepted proposal enters the log in this term or
    * never: once an entry of a later term is committed, no more of this term can follow. A leader accepts

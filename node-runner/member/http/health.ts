@@ -11,6 +11,7 @@ import { observed } from "../../../shared/peer/observer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { CallContext, Services } from "../../../shared/peer/services.ts";
 import { addGetRoute } from "./get-route.ts";
+import { describeStorage } from "../../../shared/peer/repair/storage-state.ts";
 
 /** The deadline of a check's read. A probe must not hang when the cluster does. */
 const CHECK_MILLISECONDS = 5000;
@@ -21,6 +22,8 @@ export interface HealthStatus {
   readonly alarms: readonly ("nospace" | "corrupt")[];
   readonly hasLeader: boolean;
   readonly isLearner: boolean;
+  /** Describes the damage to the member's own storage, if it has any. */
+  readonly damage?: string | undefined;
 }
 
 /** What the checks examine: a member, or the store behind the gRPC proxy. Both calls reject with the reason. */
@@ -76,6 +79,7 @@ async function healthProblem(
     if (!(error instanceof RpcError)) throw error;
     return `STATUS ERROR:${error.message}`;
   }
+  if (status.damage !== undefined) return status.damage;
   for (const alarm of status.alarms) {
     const name = alarm.toUpperCase();
     if (!options.excluded.has(name)) return `ALARM ${name}`;
@@ -147,7 +151,8 @@ function dataCorruption(source: HealthSource): Check {
   return {
     name: "data_corruption",
     run: async () => {
-      const { alarms } = await source.status();
+      const { alarms, damage } = await source.status();
+      if (damage !== undefined) throw new Error(damage);
       if (alarms.includes("corrupt")) throw new Error("alarm activated: CORRUPT");
     },
   };
@@ -167,7 +172,14 @@ export function memberHealth(services: Services): HealthSource {
   return {
     async status() {
       const { alarms, leader, isLearner } = await services.maintenance.status(CALL);
-      return { alarms: alarms.map(({ alarm }) => alarm), hasLeader: leader !== 0n, isLearner };
+      const state = services.storage?.state ?? { kind: "healthy" };
+      const damage = state.kind === "stalled" ? undefined : describeStorage(state);
+      return {
+        alarms: alarms.map(({ alarm }) => alarm),
+        hasLeader: leader !== 0n,
+        isLearner,
+        damage,
+      };
     },
     read: (serializable) => readNothing(services, serializable),
   };
@@ -178,6 +190,8 @@ export function memberHealth(services: Services): HealthSource {
  * apply that at the same time, and a load balancer that drops them all would stop lease renewals.
  */
 async function readNothing(services: Services, serializable: boolean): Promise<void> {
+  // A member that refills is alive. If /livez failed, a restart would interrupt each snapshot.
+  if (serializable && services.storage?.state.kind === "refilling") return;
   await services.kv.range(
     { ...wholeRange(FIRST_KEY, EMPTY), limit: 1, keysOnly: true },
     { serializable, passesLargeWrite: !serializable },

@@ -8,9 +8,13 @@ import { memberPath } from "./identity.ts";
 
 const pathOf = (dataDir: string): string => `${memberPath(dataDir)}/forced`;
 
+export function wasForced(files: Files, dataDir: string): boolean {
+  return files.exists(pathOf(dataDir));
+}
+
 /** Returns whether this start forces a new cluster. `isAsked` says whether the flag is set. */
 export function forcesCluster(files: Files, dataDir: string, isAsked: boolean): boolean {
-  const isDone = files.exists(pathOf(dataDir));
+  const isDone = wasForced(files, dataDir);
   if (isAsked || !isDone) return isAsked && !isDone;
   files.remove(pathOf(dataDir));
   files.syncDirectory(memberPath(dataDir));

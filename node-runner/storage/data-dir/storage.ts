@@ -8,6 +8,8 @@
  *       forced                     marker: --force-new-cluster has run
  *       disk.json                  this disk's id, and the known disk ids of other members
  *       db/<number>/               LMDB and the batch file; db/CURRENT names the live environment
+ *       receipt                    how far the log was durable; in --wal-dir if that is set
+ *       damaged/                   what repairs have set aside (`damaged-files.ts`)
  *       wal/                       the log's segments, unless --wal-dir is set
  */
 import { randomInt } from "node:crypto";
@@ -35,6 +37,23 @@ import {
 import { DirectoryLock } from "./lock.ts";
 import { recordFile, recordPath } from "./record-file.ts";
 import { watchForRemoval } from "./removal.ts";
+import { findDamage, StorageDamage } from "../../../shared/base/storage-damage.ts";
+import type { Host } from "../../../shared/peer/host.ts";
+import {
+  condemnAtStart,
+  isUnderRepair,
+  REMEDIES,
+  setAsideCondemned,
+  UnrepairableError,
+  withoutMajority,
+} from "../../../shared/peer/repair/repair-record.ts";
+import { readReceipt, type Receipt } from "../wal/receipt.ts";
+import { LostTailError, type DroppedTail } from "../wal/recovery.ts";
+import { WalDamageError } from "../wal/replay.ts";
+import { keepTail, setDatabaseAside, setLogAside, type LogPlace } from "./damaged-files.ts";
+
+const DROPPED_TAIL = "dropped a torn write at the end of the write-ahead log";
+const LOST_TAIL_REMEDY = `${REMEDIES.members}. To go on without the last writes instead, start this member once with --force-new-cluster`;
 
 export interface StorageOptions {
   readonly dataDir: string;
@@ -53,6 +72,11 @@ export interface StorageOptions {
   readonly files?: Files | undefined;
   /** Receives the durations of log syncs and database commits. */
   readonly times?: DiskTimes | undefined;
+  readonly report?: Host["report"] | undefined;
+  /** False if the member restarts by itself, which the limit of repairs applies to. */
+  readonly isAttended?: boolean | undefined;
+  /** The member will be a cluster of its own. So nobody can repair it, and it accepts a shorter log. */
+  readonly forcesCluster?: boolean | undefined;
 }
 
 export interface Storage {
@@ -61,6 +85,8 @@ export interface Storage {
   readonly record: RecordStore;
   /** True if the directory was empty. */
   readonly created: boolean;
+  /** Reads the storage before its member runs. For damage, it throws what `openStorage` would. */
+  checked<Result>(read: () => Result | Promise<Result>): Promise<Result>;
   /** Flushes pending writes, closes the files and releases the lock. */
   close(): Promise<void>;
 }
@@ -98,8 +124,8 @@ export function retire(dataDir: string): void {
 }
 
 /**
- * Throws `DirectoryLockedError`, `DataDirectoryError`, `WalDamageError`, `WalMismatchError` or
- * `BackendError`.
+ * Throws `DirectoryLockedError`, `DataDirectoryError`, `WalMismatchError` or `BackendError`. For damage,
+ * it throws `RestartForRepair` or `UnrepairableError`.
  */
 export async function openStorage(options: StorageOptions): Promise<Storage> {
   const files = options.files ?? new NodeFiles();
@@ -111,7 +137,11 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
   };
   // Check before creating anything: the directory may be etcd's.
   readIdentity(files, options.dataDir);
-  checkLogIsThere(files, options);
+  const record = recordFile(files, options.dataDir);
+  const isRefilling = isUnderRepair(record);
+  if (!isRefilling) checkLogIsThere(files, options);
+  let log: WriteAheadLog | undefined;
+  let receipt: Receipt | undefined;
   try {
     for (const directory of lockedDirectories(options)) {
       files.makeDirectory(directory);
@@ -120,16 +150,91 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
       parts.push({ close: async () => end() });
     }
     const created = claim(files, options);
+    setDamagedAside(files, record, options);
+    receipt = readReceipt(files, logPlace(options).receiptPath);
     const isLogNew = !hasSegments(files, logDirectory(options));
-    const log = openLog(files, options);
+    log = openLog(files, options);
     parts.push(log);
     const backend = openBackend(files, options, log);
     parts.push(backend);
-    join(log, backend, { ...options, isLogNew });
-    return { log, backend, record: recordFile(files, options.dataDir), created, close };
+    join(log, backend, { ...options, isLogNew, isRefilling });
+    const checked: Storage["checked"] = async (read) => {
+      try {
+        return await read();
+      } catch (cause) {
+        throw explainDamage(cause, { record, log, receipt }, options);
+      }
+    };
+    return { log, backend, record, checked, created, close };
   } catch (cause) {
-    await close();
-    throw cause;
+    try {
+      throw explainDamage(cause, { record, log, receipt }, options);
+    } finally {
+      await close();
+    }
+  }
+}
+
+function setDamagedAside(files: Files, record: RecordStore, options: StorageOptions): void {
+  const { isAttended = true } = options;
+  const member = memberPath(options.dataDir);
+  setAsideCondemned(record, { wallClock: Date.now(), isAttended }, (order) => {
+    const place = logPlace(options);
+    setLogAside(files, place, order);
+    if (order.lost === "all") setDatabaseAside(files, member, order);
+    options.report?.("warn", "set the damaged files aside", {
+      log: place.damagedFolder,
+      ...(order.lost === "all" && { database: `${member}/damaged` }),
+    });
+  });
+}
+
+/** Begins a repair if damage has caused `error`. Returns the error for the caller. */
+function explainDamage(
+  error: unknown,
+  found: { record: RecordStore; log: WriteAheadLog | undefined; receipt: Receipt | undefined },
+  options: StorageOptions,
+): unknown {
+  const damage = findDamage(error);
+  if (damage === undefined) return error;
+  if (options.forcesCluster === true) return withoutMajority(damage.message, REMEDIES.members);
+  const { record, log, receipt } = found;
+  if (!(damage instanceof WalDamageError)) {
+    return condemnAtStart(
+      record,
+      { damage, lost: "all", hardState: log?.hardState },
+      REMEDIES.members,
+    );
+  }
+  // If the log has opened, the receipt has missed its loss, and may be an older copy too.
+  if (receipt === undefined || log !== undefined) {
+    return new UnrepairableError(
+      `${damage.message}; the member's vote may be lost with it: restore the member from a backup, or remove it from the ` +
+        "cluster and add it again with an empty data directory",
+    );
+  }
+  const remedy = damage instanceof LostTailError ? LOST_TAIL_REMEDY : REMEDIES.members;
+  return condemnAtStart(record, { damage, lost: "log", hardState: receipt }, remedy);
+}
+
+/** The receipt and the damaged segments stay on the log's disk. */
+function logPlace(options: StorageOptions): LogPlace {
+  const home = lockedDirectories(options).at(-1) as string;
+  return {
+    directory: logDirectory(options),
+    receiptPath: `${home}/receipt`,
+    damagedFolder: `${home}/damaged`,
+  };
+}
+
+/** A full disk may be what tore the write, so a copy that fails doesn't stop the start. */
+function reportDroppedTail(files: Files, options: StorageOptions, tail: DroppedTail): void {
+  const fields = { file: tail.path, offset: tail.offset, bytes: tail.remains.length };
+  try {
+    const copy = keepTail(files, logPlace(options).damagedFolder, tail.remains);
+    options.report?.("warn", DROPPED_TAIL, { ...fields, copy });
+  } catch (error) {
+    options.report?.("warn", `${DROPPED_TAIL}, and could not keep a copy`, { ...fields, error });
   }
 }
 
@@ -193,6 +298,9 @@ function openLog(files: Files, options: StorageOptions): WriteAheadLog {
       files: times === undefined ? files : timedFiles(files, (seconds) => times.logged(seconds)),
       directory,
       identity: options.identity,
+      receiptPath: logPlace(options).receiptPath,
+      acceptsLoss: options.forcesCluster,
+      onDroppedTail: (tail) => reportDroppedTail(files, options, tail),
       salt: randomInt(2 ** 32),
       onFault: options.onFault,
       ...(options.walSegmentBytes !== undefined && { segmentBytes: options.walSegmentBytes }),
@@ -223,28 +331,28 @@ function openBackend(files: Files, options: StorageOptions, log: WriteAheadLog):
 function join(
   log: WriteAheadLog,
   backend: Engine,
-  options: StorageOptions & { readonly isLogNew: boolean },
+  options: StorageOptions & { readonly isLogNew: boolean; readonly isRefilling: boolean },
 ): void {
   const applied = backend.visibleIndex;
   const { firstIndex, lastIndex } = log;
   if (applied < firstIndex - 1) {
-    throw new DataDirectoryError(
+    throw new StorageDamage(
       `${options.dataDir}: the database ends with entry ${applied}, the log begins with ${firstIndex}: the entries ` +
-        "between are missing; add the member again with an empty data directory",
+        "between are missing",
     );
   }
   if (applied <= lastIndex) return;
+  // The loss of these entries is known, and `openRaft` restarts the log after the database.
+  if (options.isRefilling || options.forcesCluster === true) return;
   const term = backend.installedIndex === applied ? options.appliedTerm?.(backend) : undefined;
   if (term === undefined) {
     // A directory without `disk.json` passes `checkLogIsThere` even if its log is gone.
     if (options.isLogNew) {
       throw new DataDirectoryError(missingLog(logDirectory(options), options.dataDir));
     }
-    const { path, offset } = log.end;
-    throw new DataDirectoryError(
-      `${options.dataDir}: the database ends with entry ${applied}, the log already with ${lastIndex} (file ${path}, ` +
-        `offset ${offset}): entries that were durable are gone from the log; add the member again with an empty data ` +
-        "directory",
+    throw new LostTailError(
+      `the database ends with entry ${applied}, the log already with ${lastIndex}: entries that were durable are gone from the log`,
+      log.end,
     );
   }
   log.restartBehind({ index: applied, term });

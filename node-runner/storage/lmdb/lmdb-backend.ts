@@ -88,6 +88,9 @@ export class LmdbBackend implements Backend {
   #defragmentation: { readonly work: Defragmentation; readonly done: Promise<void> } | undefined;
   /** True while a defragmentation keeps new batches from starting. */
   #batchesPaused = false;
+  /** The batch that is being committed, and the number of transactions that have ended. */
+  #committing: Batch | undefined;
+  #transactions = 0;
 
   /** Opens or makes the database. Throws `BackendError` with the reason. */
   static open(options: LmdbBackendOptions): LmdbBackend {
@@ -134,6 +137,10 @@ export class LmdbBackend implements Backend {
   get installedIndex(): number | undefined {
     this.#assertUsable();
     return this.#base.environment.installedIndex;
+  }
+
+  get writeInFlight(): number | undefined {
+    return this.#committing === undefined ? undefined : this.#transactions;
   }
 
   get congested(): boolean {
@@ -346,15 +353,19 @@ export class LmdbBackend implements Backend {
     // A snapshot may replace the environment meanwhile, and delete its files.
     const isWanted = (): boolean => this.#frozen === frozen;
     const committed = (seconds: number): void => {
+      this.#transactions += 1;
       this.#durableIndex = frozen.index;
       this.#options.onCommit?.(seconds);
     };
+    this.#committing = frozen;
     try {
       await frozen.commitTo(this.#base.environment, { isWanted, committed });
     } catch (cause) {
       if (!isWanted()) return;
       this.#faultOf(cause);
       return this.#becomeIdle();
+    } finally {
+      if (this.#committing === frozen) this.#committing = undefined;
     }
     if (isWanted()) this.#endBatch(frozen);
   }

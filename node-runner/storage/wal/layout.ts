@@ -45,12 +45,12 @@
  * and its ordinal and preceding checksum must match. A record is written only after the previous
  * one is durable. So where no matching record is found:
  * - If a record with a higher ordinal exists anywhere later (each can be checked on its own), the
- *   missing one was durable: the log is damaged, and the member must not start.
+ *   missing one was durable: the log is damaged.
  * - Otherwise the log ends here. The remains of a torn record were never acknowledged, and are
  *   truncated.
  *
- * Corruption of the very last record looks like a torn write. So the remaining entries must reach
- * the hard state's commit index and the backend's applied index, or the member must not start.
+ * Damage to the last records can look like a torn write, and `tail.ts` tells them apart. The remaining
+ * entries must also reach the hard state's commit index and the backend's applied index.
  */
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";

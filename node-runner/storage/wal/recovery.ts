@@ -11,6 +11,9 @@ import type { Files } from "../../system/files/files.ts";
 import type { Item, LogIdentity, LogPosition } from "./layout.ts";
 import { WalDamageError, replay } from "./replay.ts";
 import type { FoundSegment, LogEnd } from "./replay.ts";
+import type { Bytes } from "../../../shared/base/bytes.ts";
+import { readReceipt } from "./receipt.ts";
+import { proofOfLoss, tornRemains } from "./tail.ts";
 
 export interface Segment {
   readonly path: string;
@@ -27,21 +30,52 @@ export interface RecoveredLog {
   readonly end: LogEnd;
 }
 
-/** Throws `WalDamageError`, `WalMismatchError` or the disk's errors. Removes segments that were never finished. */
-export function recoverLog(options: {
+export interface RecoveryOptions {
   readonly files: Files;
   readonly directory: string;
   readonly identity: LogIdentity;
-}): RecoveredLog {
+  /** Where the receipt is kept (`receipt.ts`). Without one, any bad last record counts as torn. */
+  readonly receiptPath?: string | undefined;
+  /** Drops damaged records at the end as if they were torn. */
+  readonly acceptsLoss?: boolean | undefined;
+  /** Called before the remains of a record are erased. */
+  readonly onDroppedTail?: (tail: DroppedTail) => void;
+}
+
+/** The log is intact but for its last records, so it opens with `acceptsLoss`. */
+export class LostTailError extends WalDamageError {}
+
+export interface DroppedTail {
+  readonly path: string;
+  readonly offset: number;
+  readonly remains: Bytes;
+}
+
+/** Throws `WalDamageError`, `WalMismatchError` or the disk's errors. Removes segments that were never finished. */
+export function recoverLog(options: RecoveryOptions): RecoveredLog {
   const { files, directory } = options;
   files.makeDirectory(directory);
   const found = new Recovery();
   const end = replay(options, (item, segment) => found.take(item, segment));
+  found.finish(end.position);
+  examineTail(options, end);
   for (const path of end.unfinished) files.remove(path);
   if (end.unfinished.length > 0) files.syncDirectory(directory);
-  found.finish(end.position);
   const { entries, hardState, segments } = found;
   return { entries, hardState, segments, end };
+}
+
+function examineTail(options: RecoveryOptions, end: LogEnd): void {
+  const { files, receiptPath } = options;
+  const path = end.segments.at(-1)?.path ?? end.unfinished[0];
+  if (path === undefined) return;
+  const place = { path, offset: end.position };
+  if (receiptPath !== undefined && options.acceptsLoss !== true) {
+    const proof = proofOfLoss(end, readReceipt(files, receiptPath));
+    if (proof !== undefined) throw new LostTailError(proof, place);
+  }
+  const remains = tornRemains(end);
+  if (remains !== undefined) options.onDroppedTail?.({ ...place, remains });
 }
 
 /** Marks the segments whose base is affected when entries from `index` on are replaced. */

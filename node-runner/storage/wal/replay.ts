@@ -2,7 +2,7 @@
  * Reads a log directory at startup, as `layout.ts` specifies: visits every item of every durable
  * record in order, finds the end, and distinguishes damage from a torn tail. It never writes.
  */
-import type { Bytes } from "../../../shared/base/bytes.ts";
+import { EMPTY, type Bytes } from "../../../shared/base/bytes.ts";
 import type { Files } from "../../system/files/files.ts";
 import { readFile } from "../../system/files/read-file.ts";
 import type { Item, LogIdentity, SegmentStart } from "./layout.ts";
@@ -16,19 +16,16 @@ import {
 } from "./layout.ts";
 import type { RecordHead } from "./record-reader.ts";
 import { UnknownItemError, nextMarker, readItems, recordAt, nextRecord } from "./record-reader.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 
-/** The log can't be read up to its last durable record, so the member must not start. */
-export class WalDamageError extends Error {
+/** The log can't be read up to its last durable record. */
+export class WalDamageError extends StorageDamage {
   override readonly name = "WalDamageError";
   readonly path: string;
   readonly offset: number;
 
   constructor(what: string, place: { path: string; offset: number }, options?: ErrorOptions) {
-    super(
-      `write-ahead log damaged: ${what} (file ${place.path}, offset ${place.offset}); restore the member from a ` +
-        "backup, or remove it from the cluster and add it again with an empty data directory",
-      options,
-    );
+    super(`write-ahead log damaged: ${what} (file ${place.path}, offset ${place.offset})`, options);
     this.path = place.path;
     this.offset = place.offset;
   }
@@ -54,6 +51,8 @@ export interface LogEnd {
   readonly position: number;
   readonly previous: number;
   readonly ordinal: number;
+  /** The last segment's bytes from `position` on. */
+  readonly tail: Bytes;
   /** Segments whose first record was never finished: to be removed. */
   readonly unfinished: readonly string[];
 }
@@ -225,6 +224,7 @@ class SegmentReader {
       position: this.#position,
       previous: this.#previous,
       ordinal: this.#ordinal,
+      tail: this.#last?.bytes.subarray(this.#position) ?? EMPTY,
       unfinished: rest,
     };
   }

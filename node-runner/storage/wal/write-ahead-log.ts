@@ -27,12 +27,13 @@ import { concatBytes } from "../../../shared/base/bytes.ts";
 import type { LogStore, LogWrite } from "../../../shared/raft/log-store.ts";
 import type { MemoryLog } from "../../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../../shared/raft/types.ts";
-import type { Files, OpenFile } from "../../system/files/files.ts";
-import type { LogIdentity, LogPosition } from "./layout.ts";
+import type { OpenFile } from "../../system/files/files.ts";
+import type { LogPosition } from "./layout.ts";
 import { SPARE_NAME, encodeSegmentHeader, segmentName } from "./layout.ts";
 import { RecordWriter } from "./record-writer.ts";
 import { noteRewritten, recoverLog } from "./recovery.ts";
-import type { RecoveredLog, Segment } from "./recovery.ts";
+import type { RecoveredLog, RecoveryOptions, Segment } from "./recovery.ts";
+import { ReceiptWriter } from "./receipt.ts";
 
 /**
  * The size of a write-ahead log segment. Compaction removes whole segments, and a restart reads
@@ -40,10 +41,7 @@ import type { RecoveredLog, Segment } from "./recovery.ts";
  */
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
-export interface WalOptions {
-  readonly files: Files;
-  readonly directory: string;
-  readonly identity: LogIdentity;
+export interface WalOptions extends RecoveryOptions {
   /** A random unsigned 32-bit number, used when the log is made. */
   readonly salt: number;
   /** Called at the first disk fault; the member must stop. */
@@ -68,6 +66,17 @@ export interface WalFacts {
 /** Bytes of writes that needed no flush, past which they are flushed all the same. */
 const UNFLUSHED_BYTES_MAX = 64 * 1024;
 
+type WriteDone = (fault: Error | undefined) => void;
+
+/** Returns the callback for two writes. It calls `done` after the second, with the first fault. */
+function afterBoth(done: WriteDone): WriteDone {
+  const faults: (Error | undefined)[] = [];
+  return (fault) => {
+    faults.push(fault);
+    if (faults.length === 2) done(faults[0] ?? faults[1]);
+  };
+}
+
 export class WriteAheadLog implements LogStore {
   onDurable: (sequence: number) => void = () => {};
 
@@ -77,6 +86,7 @@ export class WriteAheadLog implements LogStore {
   readonly #entries: MemoryLog;
   #hardState: HardState | undefined;
   readonly #salt: number;
+  readonly #receipt: ReceiptWriter | undefined;
 
   readonly #segments: Segment[];
   #file: OpenFile | undefined;
@@ -134,6 +144,14 @@ export class WriteAheadLog implements LogStore {
     const last = segments.at(-1);
     if (last === undefined) this.#beginSegment();
     else this.#continueSegment(last.path, end.position);
+    if (options.receiptPath === undefined) return;
+    const { term = 0, vote } = hardState ?? {};
+    const receipt = { salt: this.#salt, ordinal: this.#ordinal, term, vote };
+    this.#receipt = new ReceiptWriter(options.files, options.receiptPath, receipt);
+  }
+
+  get writeInFlight(): number | undefined {
+    return this.#writing ? this.#ordinal : undefined;
   }
 
   get hardState(): HardState | undefined {
@@ -220,6 +238,7 @@ export class WriteAheadLog implements LogStore {
     assert(this.#finished === undefined, "closed once");
     return new Promise((resolve) => {
       this.#finished = () => {
+        if (this.#file !== undefined) this.#receipt?.close();
         this.#file?.close();
         this.#file = undefined;
         resolve();
@@ -278,7 +297,12 @@ export class WriteAheadLog implements LogStore {
     this.#writing = true;
     const position = this.#position;
     this.#position += sealed.length;
-    file.writeDurable(position, sealed, (fault) => this.#endGroup(fault));
+    let done: WriteDone = (fault) => this.#endGroup(fault);
+    if (this.#hardState !== undefined && this.#receipt?.holdsVote(this.#hardState) === false) {
+      done = afterBoth(done);
+      this.#receipt.storeVote(this.#hardState, done);
+    }
+    file.writeDurable(position, sealed, done);
   }
 
   #endGroup(fault: Error | undefined): void {
@@ -286,6 +310,8 @@ export class WriteAheadLog implements LogStore {
     this.#writing = false;
     this.#closed.clear();
     if (fault !== undefined) return this.#fail(fault);
+    this.#guard(() => this.#receipt?.noteDurable(this.#ordinal));
+    if (this.#faulted) return this.#finish();
     this.#durableIndex = this.#inFlightIndex;
     this.#report(this.#inFlight);
     // The callback may have appended, and what came meanwhile starts at once.

@@ -143,6 +143,10 @@ export class Admission implements Duty {
     host.defer(() => this.#introduce(host.now()));
   }
 
+  get record(): DiskRecord {
+    return this.#record;
+  }
+
   get takesPart(): boolean {
     return this.#record.takesPart;
   }

@@ -5,7 +5,7 @@
  *
  *   { "format": 1, "disk": 123, "takesPart": true, "known": [["8e9e05c52164694d", 456, "took"], ...] }
  *
- * Every change is durable when its method returns.
+ * It also holds the repairs of the disk (`repair/repair-record.ts`). Every change is durable when its method returns.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { textOf, utf8 } from "../../base/bytes.ts";
@@ -24,7 +24,37 @@ export interface KnownDisk {
   readonly as: Acquaintance;
 }
 
-interface RecordFile {
+/** A repair that has not ended. */
+export interface Repair {
+  /** `condemned`: the damaged data are still in place. */
+  readonly stage: "condemned" | "refilling";
+  readonly reason: string;
+  /** What is set aside. A log is of no use without the database that it continues. */
+  readonly lost: "log" | "all";
+  /** The member's term and vote when it stopped. */
+  readonly term: number;
+  readonly vote: string | undefined;
+  /** The members at that time, if they were readable. */
+  readonly members?:
+    | readonly { readonly id: string; readonly peerUrls: readonly string[] }[]
+    | undefined;
+  /** The repair's number, or that of the first one if more damage has interrupted it. */
+  readonly firstNumber: number;
+}
+
+export interface RepairHistory {
+  /** The repairs that have begun, which is also the latest one's number. */
+  readonly count: number;
+  /** The wall-clock times of the recent ones. */
+  readonly times: readonly number[];
+}
+
+interface Repairs {
+  readonly repair?: Repair | undefined;
+  readonly history?: RepairHistory | undefined;
+}
+
+interface RecordFile extends Repairs {
   readonly format: number;
   readonly disk: number;
   readonly takesPart: boolean;
@@ -32,6 +62,8 @@ interface RecordFile {
 }
 
 const FORMAT = 1;
+/** The format during a repair. Releases up to 0.4.0 refuse it, as they must, because they would vote. */
+const REPAIR_FORMAT = 2;
 
 export class DiskRecord {
   readonly disk: number;
@@ -39,9 +71,11 @@ export class DiskRecord {
   /** The state as it is on disk, since only what is durable was promised. */
   #takesPart: boolean;
   #known: ReadonlyMap<bigint, KnownDisk>;
+  #repairs: Repairs;
 
   private constructor(store: RecordStore, file: RecordFile) {
     this.#store = store;
+    this.#repairs = { repair: file.repair, history: file.history };
     this.disk = file.disk;
     this.#takesPart = file.takesPart;
     this.#known = new Map(file.known.map(([id, disk, as]) => [BigInt(`0x${id}`), { disk, as }]));
@@ -52,13 +86,31 @@ export class DiskRecord {
     store: RecordStore,
     fresh: { readonly disk: () => number; readonly takesPart: boolean },
   ): DiskRecord {
-    const bytes = store.read();
-    if (bytes !== undefined) return new DiskRecord(store, parse(bytes));
+    const stored = DiskRecord.stored(store);
+    if (stored !== undefined) return stored;
     const { takesPart } = fresh;
     const file = { format: FORMAT, disk: fresh.disk(), takesPart, known: [] };
     const record = new DiskRecord(store, file);
     record.#write(takesPart, new Map());
     return record;
+  }
+
+  /** Returns undefined for a disk that has no record yet. */
+  static stored(store: RecordStore): DiskRecord | undefined {
+    const bytes = store.read();
+    return bytes && new DiskRecord(store, parse(bytes));
+  }
+
+  get repair(): Repair | undefined {
+    return this.#repairs.repair;
+  }
+
+  get history(): RepairHistory {
+    return this.#repairs.history ?? { count: 0, times: [] };
+  }
+
+  setRepair(repair: Repair | undefined, history: RepairHistory): void {
+    this.#write(this.#takesPart, this.#known, { repair, history });
   }
 
   get takesPart(): boolean {
@@ -120,16 +172,22 @@ export class DiskRecord {
     this.#write(this.#takesPart, new Map([...this.#known, ...changes]));
   }
 
-  #write(takesPart: boolean, known: ReadonlyMap<bigint, KnownDisk>): void {
+  #write(
+    takesPart: boolean,
+    known: ReadonlyMap<bigint, KnownDisk>,
+    repairs: Repairs = this.#repairs,
+  ): void {
     const file: RecordFile = {
-      format: FORMAT,
+      format: repairs.repair === undefined ? FORMAT : REPAIR_FORMAT,
       disk: this.disk,
       takesPart,
       known: [...known].map(([id, { disk, as }]) => [id.toString(16), disk, as]),
+      ...repairs,
     };
     this.#store.write(utf8(`${JSON.stringify(file)}\n`));
     this.#takesPart = takesPart;
     this.#known = known;
+    this.#repairs = repairs;
   }
 }
 
@@ -141,7 +199,11 @@ function parse(bytes: Bytes): RecordFile {
     throw new Error("the record of the member's disk is damaged", { cause });
   }
   const { format, disk, takesPart, known } = file;
-  if (typeof format === "number" && format !== FORMAT) {
+  if (
+    typeof format === "number" &&
+    format !== FORMAT &&
+    !(format === REPAIR_FORMAT && "repair" in file)
+  ) {
     throw new Error(
       `the record of the member's disk has format ${format}: a newer version wrote it`,
     );

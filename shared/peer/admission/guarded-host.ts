@@ -16,12 +16,23 @@ import type { Admission } from "./admission.ts";
 /** Batches of messages that wait for one member's introduction. */
 const WAITING_MAX = 16;
 
-/** The result's type makes the compiler demand every optional field of `Host` here. */
+/**
+ * `fail` receives the member's fatal errors, and whatever its timers throw. The result's type makes the
+ * compiler demand every optional field of `Host` here.
+ */
 export function guardHost(
   host: Host,
   admission: Admission,
   waitMilliseconds: number,
+  fail: (error: Error) => void,
 ): Required<Host> {
+  const guarded = (callback: () => void) => (): void => {
+    try {
+      callback();
+    } catch (error) {
+      fail(error instanceof Error ? error : new Error(String(error)));
+    }
+  };
   return {
     log: host.log,
     backend: host.backend,
@@ -33,14 +44,14 @@ export function guardHost(
     sleep: host.sleep,
     now: () => host.now(),
     wallClock: () => host.wallClock(),
-    schedule: (milliseconds, callback) => host.schedule(milliseconds, callback),
-    defer: (callback) => host.defer(callback),
+    schedule: (milliseconds, callback) => host.schedule(milliseconds, guarded(callback)),
+    defer: (callback) => host.defer(guarded(callback)),
     endOfEvent: host.endOfEvent,
     randomBytes: (count) => host.randomBytes(count),
     sha256: () => host.sha256(),
     passwords: host.passwords,
     report: (level, message, fields) => host.report(level, message, fields),
-    fatal: (error) => host.fatal(error),
+    fatal: fail,
   };
 }
 

@@ -252,6 +252,11 @@ export class Consensus {
     return this.#applier.isBehindLargeWrite(this.#host.now());
   }
 
+  /** True while committed entries wait for a large one, or for the disk. Lease renewals pass them. */
+  get isApplyHeldUp(): boolean {
+    return this.#state.isMidEntry || this.#applier.congested;
+  }
+
   get raft(): RaftNode {
     return this.#raft;
   }
@@ -591,7 +596,7 @@ export class Consensus {
         this.#applier.run();
       }
       this.#applier.run();
-      if (this.#state.isMidEntry) this.#confirmEarly();
+      if (this.isApplyHeldUp) this.#confirmEarly();
     });
     this.#applier.endTurn();
     this.#inTurn = false;
@@ -601,7 +606,7 @@ export class Consensus {
     if (this.#hasWork()) this.#turnSoon();
   }
 
-  /** Serves those that needn't wait for the large entry that is being applied. */
+  /** Serves those that needn't wait for the entries that are held up. */
   #confirmEarly(): void {
     if (this.#held !== undefined)
       this.#confirmations.exemptEarly(this.#readIndex, this.#host.now());

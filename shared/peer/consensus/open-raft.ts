@@ -14,6 +14,8 @@ import { forcedLog } from "./force-new-cluster.ts";
 import { clusterIdOf } from "../state/member-table.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 
+type TermAndVote = Pick<HardState, "term" | "vote">;
+
 export interface OpenedRaft {
   readonly raft: RaftNode;
   readonly hardState: HardState;
@@ -58,12 +60,14 @@ export function openRaft(
   options: {
     readonly state: StateMachine;
     readonly seed: number;
+    /** The term and vote from before a repair, which a new log lacks. */
+    readonly kept?: TermAndVote | undefined;
     snapshot(): SnapshotMark | undefined;
   },
 ): OpenedRaft {
   const { log } = host;
   const { state } = options;
-  const { hardState, writes } = joinLogAndState(host, config, state);
+  const { hardState, writes } = joinLogAndState(host, config, state, options.kept);
   const reader: LogReader = {
     get firstIndex() {
       return log.firstIndex;
@@ -109,10 +113,14 @@ function joinLogAndState(
   host: Host,
   config: PeerConfig,
   state: StateMachine,
+  kept: TermAndVote | undefined,
 ): { readonly hardState: HardState; readonly writes: number } {
   const { log } = host;
   const applied = state.appliedIndex;
   let hardState = lastHardState(log, state);
+  if (kept !== undefined && kept.term >= hardState.term) {
+    hardState = { ...hardState, term: kept.term, vote: kept.vote };
+  }
   let writes = 0;
   const logged = log.termOf(applied);
   if (log.lastIndex < applied || (logged !== undefined && logged !== state.appliedTerm)) {

@@ -17,6 +17,7 @@ import type { StateMachine } from "../state/state-machine.ts";
 import type { Consensus } from "./consensus.ts";
 import { ResumableChunks } from "./resumable-chunks.ts";
 import { whenWhole } from "../whole-state.ts";
+import { findDamage } from "../../base/storage-damage.ts";
 
 /** A snapshot stream's rate. Building a chunk takes the sender about 3 ms of every 8. */
 const SNAPSHOT_BYTES_PER_SECOND = 32 * 1024 * 1024;
@@ -53,8 +54,9 @@ export class OutgoingSnapshots implements Duty {
     this.#parts = parts;
   }
 
-  /** False while the limit of concurrent streams is reached. */
+  /** False before the first entry is applied, and while the limit of concurrent streams is reached. */
   get canSend(): boolean {
+    if (this.#parts.state.appliedIndex === 0) return false;
     return this.#sending.size < LIMITS.snapshotStreamsMax;
   }
 
@@ -115,8 +117,19 @@ export class OutgoingSnapshots implements Duty {
     // The current state is sent, which is at Raft's mark or later.
     const header: SnapshotHeader = { clusterId, leaderTerm, mark: state.mark };
     const view = state.backend.pin();
-    const source = chunksOf(view, header, host, SNAPSHOT_BYTES_PER_SECOND);
+    const source = this.#reportingDamage(chunksOf(view, header, host, SNAPSHOT_BYTES_PER_SECOND));
     return { header, view, chunks: new ResumableChunks(source), cancelExpiry: undefined };
+  }
+
+  /** A transport may replace the error of a stream that it sends, so damage is reported at the source. */
+  async *#reportingDamage(chunks: AsyncIterable<Bytes>): AsyncGenerator<Bytes, void, undefined> {
+    try {
+      yield* chunks;
+    } catch (error) {
+      const damage = findDamage(error);
+      if (damage !== undefined) this.#parts.host.fatal(damage);
+      throw error;
+    }
   }
 
   #takeBroken(to: NodeId): Outgoing | undefined {

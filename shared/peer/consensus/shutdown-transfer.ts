@@ -52,7 +52,7 @@ export async function handOver(
 }
 
 /** A member that sleeps keeps no connection, and any message wakes it. */
-function mayRespond(host: Host, id: NodeId): boolean {
+export function mayRespond(host: Host, id: NodeId): boolean {
   return host.sleep !== undefined || host.transport.idleMilliseconds(id) !== undefined;
 }
 

@@ -12,6 +12,8 @@
  *      | refilling | <------------------------ | damaged |
  *      +-----------+ ------------------------> +---------+
  *                        `StorageDamage`
+ *
+ * One of fewer than three voters can't be refilled. Damage that a request meets makes it `unrepairable`.
  */
 
 export type StorageState =
@@ -20,6 +22,8 @@ export type StorageState =
   | { readonly kind: "stalled"; readonly milliseconds: number }
   /** The member has stopped. Its host sets the damaged data aside, and starts it again. */
   | { readonly kind: "damaged"; readonly reason: string }
+  /** The member's data may be the last copy. It keeps them, and refuses the requests that meet damage. */
+  | { readonly kind: "unrepairable"; readonly reason: string }
   /** The member replicates, but it neither serves, votes nor leads. */
   | { readonly kind: "refilling"; readonly reason: string; readonly step: RefillStep };
 
@@ -35,6 +39,7 @@ export function describeStorage(state: StorageState): string | undefined {
     const seconds = (state.milliseconds / 1000).toFixed(1);
     return `${STORAGE_PROBLEM}stalled: a disk write has been pending for ${seconds} s`;
   }
+  if (state.kind === "unrepairable") return `${STORAGE_PROBLEM}${state.reason}`;
   if (state.kind === "damaged") return `${STORAGE_PROBLEM}damaged: ${state.reason}`;
   return `${STORAGE_PROBLEM}refilling from the other members (${state.step}): ${state.reason}`;
 }

@@ -2,7 +2,7 @@
  * The Lease service. Grants and revocations go through the log. The leader serves keepalives and
  * TTL queries, after a leadership confirmation that began after they arrived. Followers forward the
  * keepalives of one event-loop iteration in one call. A renewal doesn't wait for a large write
- * that is being applied, or the lease could expire meanwhile.
+ * that is being applied, nor for a stalled disk, or the lease could expire meanwhile.
  */
 import { rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
@@ -221,8 +221,9 @@ export class ReplicatedLeases implements LeaseService, Duty {
 
   /** Serves another member's request, if this one is the leader and can confirm it. */
   async respond(call: LeaseCall): Promise<PeerReply> {
-    const { consensus, state } = this.#context;
-    const isEarly = call.kind === "leaseRenew" && consensus.leadership.leads && state.isMidEntry;
+    const { consensus } = this.#context;
+    const isEarly =
+      call.kind === "leaseRenew" && consensus.leadership.leads && consensus.isApplyHeldUp;
     if (!this.#clock.active && !isEarly) return { kind: "refused", reason: "notLeader" };
     try {
       return await new Promise((resolve, failed) => {

@@ -87,6 +87,11 @@ export class WatchStreams implements WatchService, StreamOwner, Duty {
     return new MergingSink(sink as RowSink, this.context.host, this.#holders);
   }
 
+  /** Ends all streams, so that their clients open them at another member. */
+  endAll(error: RpcError): void {
+    for (const stream of this.#streams.keys()) stream.end(error);
+  }
+
   closed(stream: PeerWatchStream): void {
     this.#streams.get(stream)?.over();
     this.#streams.delete(stream);

@@ -1,0 +1,120 @@
+/**
+ * The durable steps of a repair, which the disk record holds (`admission/disk-record.ts`):
+ *
+ * 1. `condemn` records the damage, with the member's term and vote. The member stops.
+ * 2. At the next start, `setAsideCondemned` has the host move the damaged data out of the way.
+ * 3. The member refills (`refill.ts`), and removes the repair from the record.
+ *
+ * A crash at any point repeats the current step, so a member never forgets that it has forgotten.
+ */
+import type { StorageDamage } from "../../base/storage-damage.ts";
+import type { HardState } from "../../raft/types.ts";
+import { DiskRecord, type RecordStore, type Repair } from "../admission/disk-record.ts";
+
+/** A disk that is damaged more often than this is failing, and each repair burdens the leader. */
+export const REPAIRS_PER_HOUR_MAX = 10;
+const HOUR_MILLISECONDS = 3_600_000;
+
+/** The ways out of damage that no majority can repair, for each kind of deployment. */
+export const REMEDIES = {
+  members:
+    'If another member is intact, start it with --force-new-cluster. Otherwise run "quorate backup restore" or ' +
+    '"quorate snapshot restore" into a new data directory',
+  serverless: 'Run "quorate backup restore" or "quorate snapshot restore" into a new store',
+} as const;
+
+/** The member has stopped, and its host must start it again, which begins the repair. */
+export class RestartForRepair extends Error {
+  override readonly name = "RestartForRepair";
+
+  constructor(reason: string) {
+    super(`this member's storage is damaged, so it restarts to refill from the others: ${reason}`);
+  }
+}
+
+/** The member can't repair itself. The message says what the operator must do. */
+export class UnrepairableError extends Error {
+  override readonly name = "UnrepairableError";
+}
+
+export function withoutMajority(reason: string, remedy: string): UnrepairableError {
+  return new UnrepairableError(
+    `the storage is damaged, and no majority of healthy members can repair it: ${reason}. ${remedy}`,
+  );
+}
+
+export interface Finding extends Pick<Repair, "lost" | "members"> {
+  readonly damage: StorageDamage;
+  /** The member has neither voted nor acknowledged anything in a later term than this. */
+  readonly hardState: Pick<HardState, "term" | "vote"> | undefined;
+}
+
+export function condemn(record: DiskRecord, finding: Finding): void {
+  const { repair: unfinished, history } = record;
+  const { hardState = { term: 0, vote: undefined } } = finding;
+  const latest =
+    unfinished !== undefined && unfinished.term > hardState.term ? unfinished : hardState;
+  const number = history.count + 1;
+  const repair: Repair = {
+    stage: "condemned",
+    reason: finding.damage.message,
+    lost: finding.lost,
+    term: latest.term,
+    vote: latest.vote,
+    members: finding.members ?? unfinished?.members,
+    firstNumber: unfinished?.firstNumber ?? number,
+  };
+  record.setRepair(repair, { ...history, count: number });
+}
+
+/**
+ * Handles damage that keeps a member from starting, and returns the error to throw. The membership may be
+ * unreadable, so the members that the record knows decide whether the others can be a majority.
+ */
+export function condemnAtStart(store: RecordStore, finding: Finding, remedy: string): Error {
+  const record = DiskRecord.stored(store);
+  const reason = finding.damage.message;
+  if (record === undefined || record.took.length < 2) return withoutMajority(reason, remedy);
+  condemn(record, finding);
+  return new RestartForRepair(reason);
+}
+
+/** What a host must set aside. It keeps the data under `number`, and may be asked again after a crash. */
+export interface SetAside {
+  readonly lost: Repair["lost"];
+  readonly number: number;
+  /** The data under any other numbers are superseded, and must be deleted. */
+  readonly keptNumbers: readonly number[];
+}
+
+/**
+ * A host calls this before it opens the log and the backend. Throws `UnrepairableError` after too many
+ * repairs, unless `isAttended` says that an operator or a supervisor has started the member.
+ */
+export function setAsideCondemned(
+  store: RecordStore,
+  start: { readonly wallClock: number; readonly isAttended: boolean },
+  setAside: (order: SetAside) => void,
+): void {
+  const record = DiskRecord.stored(store);
+  if (record?.repair?.stage !== "condemned") return;
+  const { repair, history } = record;
+  const isRecent = (time: number): boolean => Math.abs(start.wallClock - time) < HOUR_MILLISECONDS;
+  const recent = start.isAttended ? [] : history.times.filter(isRecent);
+  if (recent.length >= REPAIRS_PER_HOUR_MAX) {
+    throw new UnrepairableError(
+      `the storage is damaged again, after ${recent.length} repairs within an hour: ${repair.reason}. ` +
+        "Replace this member, because its disk or its memory is failing",
+    );
+  }
+  const number = history.count;
+  // Until a repair ends, the data that it began with may be the last copy of something.
+  setAside({ lost: repair.lost, number, keptNumbers: [repair.firstNumber, number] });
+  const times = [...recent, start.wallClock];
+  record.setRepair({ ...repair, stage: "refilling" }, { ...history, times });
+}
+
+/** Returns whether the member of this record is under repair. */
+export function isUnderRepair(store: RecordStore): boolean {
+  return DiskRecord.stored(store)?.repair !== undefined;
+}
