@@ -16,6 +16,8 @@ import type { Membership } from "./set-protocol.ts";
 import { readSetSize } from "./set-size.ts";
 import { openWaitingListeners } from "./waiting-listeners.ts";
 import type { SetParts } from "./waiting-listeners.ts";
+import { guardAgainstAborts } from "../../storage/data-dir/abort-guard.ts";
+import { findDamage } from "../../../shared/base/storage-damage.ts";
 
 export function createSetHost(set: MemberSetConfig, parts: SetParts): SetHost {
   const { config, logger, peerTls } = parts;
@@ -53,14 +55,22 @@ async function readMembership(dataDir: string): Promise<Membership> {
   const directory = `${memberPath(dataDir)}/db`;
   if (!existsSync(directory)) return { members: [], removed: [] };
   const lock = DirectoryLock.take(memberPath(dataDir));
+  const files = new NodeFiles();
+  let noteCleanEnd: (() => void) | undefined;
   try {
-    const backend = openEngine({ files: new NodeFiles(), directory });
+    noteCleanEnd = guardAgainstAborts(files, memberPath(dataDir));
+    const backend = openEngine({ files, directory });
     try {
       return membershipOf(new MemberTable(backend));
     } finally {
       await backend.close();
     }
+  } catch (error) {
+    if (findDamage(error) === undefined) throw error;
+    // The start meets the same damage, and begins the repair.
+    return { members: [], removed: [] };
   } finally {
+    noteCleanEnd?.();
     lock.release();
   }
 }

@@ -3,10 +3,13 @@
  * start and a snapshot restore both call it. An engine keeps the contract in
  * `shared/backend/backend.ts`, and honours `commitLimit`.
  */
+import { statSync } from "node:fs";
 import type { Backend, BackendError } from "../../../shared/backend/backend.ts";
 import type { Files } from "../../system/files/files.ts";
 import { addressSpace } from "../lmdb/address-space.ts";
 import { LmdbBackend } from "../lmdb/lmdb-backend.ts";
+import { EnvironmentFolders } from "../lmdb/environment-folders.ts";
+import { checkPages } from "../lmdb/page-check.ts";
 
 export interface Engine extends Backend {
   /**
@@ -33,6 +36,18 @@ export interface EngineOptions {
 /** Returns the highest quota that the engine can keep in this process; usually Infinity. */
 export function engineQuotaMax(): number {
   return addressSpace().quotaBytesMax;
+}
+
+/**
+ * Checks the files of a closed engine for damage that would abort the process, and throws `StorageDamage`.
+ * Returns false without a check if they are larger than `bytesMax`.
+ */
+export function checkEngineFiles(files: Files, directory: string, bytesMax: number): boolean {
+  const path = `${EnvironmentFolders.open(files, directory).currentPath}/data.mdb`;
+  const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+  if (size > bytesMax) return false;
+  if (size > 0) checkPages(path);
+  return true;
 }
 
 /** Throws `BackendError` if the directory's database can't be opened. */

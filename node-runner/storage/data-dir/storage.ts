@@ -9,6 +9,7 @@
  *       disk.json                  this disk's id, and the known disk ids of other members
  *       db/<number>/               LMDB and the batch file; db/CURRENT names the live environment
  *       receipt                    how far the log was durable; in --wal-dir if that is set
+ *       crashes                    counts unclean exits (`abort-guard.ts`)
  *       damaged/                   what repairs have set aside (`damaged-files.ts`)
  *       wal/                       the log's segments, unless --wal-dir is set
  */
@@ -51,8 +52,9 @@ import { readReceipt, type Receipt } from "../wal/receipt.ts";
 import { LostTailError, type DroppedTail } from "../wal/recovery.ts";
 import { WalDamageError } from "../wal/replay.ts";
 import { keepTail, setDatabaseAside, setLogAside, type LogPlace } from "./damaged-files.ts";
+import { guardAgainstAborts } from "./abort-guard.ts";
 
-const DROPPED_TAIL = "dropped a torn write at the end of the write-ahead log";
+const DROPPED_TAIL = "dropped an incomplete record at the end of the write-ahead log";
 const LOST_TAIL_REMEDY = `${REMEDIES.members}. To go on without the last writes instead, start this member once with --force-new-cluster`;
 
 export interface StorageOptions {
@@ -131,8 +133,10 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
   const files = options.files ?? new NodeFiles();
   const locks: DirectoryLock[] = [];
   const parts: { close(): Promise<void> }[] = [];
+  let noteCleanEnd: (() => void) | undefined;
   const close = async (): Promise<void> => {
     for (const part of parts) await part.close();
+    noteCleanEnd?.();
     for (const lock of locks) lock.release();
   };
   // Check before creating anything: the directory may be etcd's.
@@ -155,6 +159,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
     const isLogNew = !hasSegments(files, logDirectory(options));
     log = openLog(files, options);
     parts.push(log);
+    noteCleanEnd = guardAgainstAborts(files, memberPath(options.dataDir));
     const backend = openBackend(files, options, log);
     parts.push(backend);
     join(log, backend, { ...options, isLogNew, isRefilling });

@@ -1,0 +1,103 @@
+/** Damages the files of real members, which must repair themselves or refuse. */
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { textOf, utf8 } from "../../../shared/base/bytes.ts";
+import { REPAIRED } from "../../../shared/peer/repair/storage-guard.ts";
+import { EtcdClient } from "../../support/clients/etcd-client.ts";
+import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
+import { startQuorate, type Member } from "../../support/processes/cluster.ts";
+
+const KEY = utf8("order");
+const PAID = "paid-in-full";
+const PAGE_BYTES = 4096;
+const FAST = ["--heartbeat-interval=50", "--election-timeout=500"];
+
+async function start(members: number): Promise<[Member, Member, Member]> {
+  const cluster = await startQuorate({ members, flags: FAST });
+  onTestFinished(() => cluster.stop());
+  return cluster.members as [Member, Member, Member];
+}
+
+function clientOf({ address }: Member): EtcdClient {
+  const client = new EtcdClient(new GrpcChannel(address));
+  onTestFinished(() => client.close());
+  return client;
+}
+
+async function read(member: Member): Promise<string | undefined> {
+  const { kvs } = await clientOf(member).range({ key: KEY });
+  return kvs[0] && textOf(kvs[0].value);
+}
+
+/** Changes a file at the last place that holds `PAID`. */
+function damage(path: string, change: (bytes: Buffer, place: number) => void): void {
+  const bytes = readFileSync(path);
+  expect(bytes.includes(PAID)).toBe(true);
+  change(bytes, bytes.lastIndexOf(PAID));
+  writeFileSync(path, bytes, { flag: "r+" });
+}
+
+function flipBit(bytes: Buffer, place: number): void {
+  bytes.writeUInt8(bytes.readUInt8(place) ^ 1, place);
+}
+
+function logOf({ dataDir }: Member): string {
+  return `${dataDir}/member/wal/${readdirSync(`${dataDir}/member/wal`)[0]}`;
+}
+
+function databaseOf({ dataDir }: Member): string {
+  const current = readFileSync(`${dataDir}/member/db/CURRENT`, "utf8").trim();
+  return `${dataDir}/member/db/${current}/data.mdb`;
+}
+
+test("a member with a damaged last record waits for the one that has the write", async () => {
+  const [a, b, c] = await start(3);
+  await c.stop();
+  await clientOf(a).put({ key: KEY, value: utf8(PAID) });
+  await Promise.all([a.kill(), b.kill()]);
+  damage(logOf(b), flipBit);
+  await Promise.all([b.launch(), c.launch()]);
+  await b.child.logged("--force-new-cluster", 60_000);
+  const get = (path: string): Promise<Response> => fetch(`http://${b.address}${path}`);
+  expect((await get("/livez")).status).toBe(200);
+  expect(await (await get("/readyz")).text()).toContain("waiting for a leader");
+  expect(await (await get("/metrics")).text()).toContain("quorate_storage_refilling 1");
+  await Promise.all([a.start(), b.ready(), c.ready()]);
+  expect([await read(b), await read(c)]).toEqual([PAID, PAID]);
+});
+
+test("a member refills after a page on which LMDB would abort, and keeps one damaged copy", async () => {
+  const [a, b] = await start(3);
+  await clientOf(b).put({ key: KEY, value: utf8(PAID) });
+  for (const number of [1, 2]) {
+    await b.stop();
+    damage(databaseOf(b), (bytes) => {
+      for (let place = bytes.indexOf(PAID); place >= 0; place = bytes.indexOf(PAID)) {
+        const page = place - (place % PAGE_BYTES);
+        bytes.fill(0, page, page + PAGE_BYTES);
+      }
+    });
+    await b.start();
+    expect(b.child.log).toContain(REPAIRED);
+    const kept = readdirSync(`${b.dataDir}/member/damaged`);
+    expect(kept).toEqual([expect.stringMatching(`^${number}-.*wal$`), `${number}-db`]);
+  }
+  // The next leader needs its vote.
+  await a.stop();
+  await expect.poll(() => read(b), { timeout: 30_000 }).toBe(PAID);
+});
+
+test("a single member refuses a damaged last record, until its operator accepts the loss", async () => {
+  const [member] = await start(1);
+  await clientOf(member).put({ key: KEY, value: utf8("unpaid") });
+  await clientOf(member).put({ key: utf8("last"), value: utf8(PAID) });
+  await member.kill();
+  damage(logOf(member), flipBit);
+  const { code, log } = await member.startAndEnd();
+  expect(code).toBe(1);
+  expect(log).toMatch(/was durable.*snapshot restore.*once with --force-new-cluster/);
+  await member.launch({}, ["--force-new-cluster"]);
+  await member.ready();
+  expect(member.child.log).toMatch(/dropped an incomplete record.*damaged.tail-/);
+  expect(await read(member)).toBe("unpaid");
+});

@@ -1,0 +1,59 @@
+/**
+ * A Durable Object's part in a repair (`shared/peer/repair/repair-record.ts`). It sets damaged tables aside
+ * by renaming them to `damaged<number>_<name>`, which copies nothing. They count against the quota, so they
+ * are dropped once the member has refilled.
+ */
+import { findDamage } from "../../shared/base/storage-damage.ts";
+import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
+import type { Peer } from "../../shared/peer/peer.ts";
+import { condemnAtStart, REMEDIES, setAsideCondemned } from "../../shared/peer/repair/repair-record.ts";
+import type { Finding, SetAside } from "../../shared/peer/repair/repair-record.ts";
+import { consume, type Sql } from "./sql.ts";
+import { tableNames } from "./table-set.ts";
+
+const DATA_TABLES = /^(log|log_more|log_state|backend|g\d+_\w+)$/;
+
+/** Calls `open` without the condemned tables. Damage that it meets begins a repair at the next start. */
+export function openUndamaged<Storage>(
+  { sql, record, wallClock }: { sql: Sql; record: RecordStore; wallClock: number },
+  open: () => Storage,
+): Storage {
+  setAsideCondemned(record, { wallClock, isAttended: false }, (order) => setAside(sql, order));
+  try {
+    return open();
+  } catch (error) {
+    const damage = findDamage(error);
+    const hardState = damage && storedVote(sql);
+    if (damage === undefined || hardState === undefined) throw error;
+    throw condemnAtStart(record, { damage, lost: "all", hardState }, REMEDIES.serverless);
+  }
+}
+
+/** Drops the damaged tables as soon as they can't be the last copy of anything. */
+export async function dropDamagedAfterRefill(sql: Sql, peer: Peer): Promise<void> {
+  if (peer.services.storage?.state.kind !== "refilling") return;
+  await peer.refilled();
+  dropDamaged(sql, []);
+}
+
+function setAside(sql: Sql, { number, keptNumbers }: SetAside): void {
+  dropDamaged(sql, keptNumbers);
+  for (const name of tableNames(sql).filter((each) => DATA_TABLES.test(each))) {
+    consume(sql.exec(`ALTER TABLE ${name} RENAME TO damaged${number}_${name}`));
+  }
+}
+
+function dropDamaged(sql: Sql, keptNumbers: readonly number[]): void {
+  for (const name of tableNames(sql)) {
+    const number = Number(/^damaged(\d+)_/.exec(name)?.[1]);
+    if (number > 0 && !keptNumbers.includes(number)) consume(sql.exec(`DROP TABLE ${name}`));
+  }
+}
+
+/** Returns undefined if the term is lost too. The member must then be replaced. */
+function storedVote(sql: Sql): Finding["hardState"] {
+  const [row] = [...sql.exec("SELECT term, vote FROM log_state")];
+  const { term, vote } = row ?? {};
+  if (typeof term !== "number") return undefined;
+  return { term, vote: typeof vote === "string" ? vote : undefined };
+}
