@@ -13,6 +13,7 @@ import { openSqlRecord } from "../sql/sql-record.ts";
 import { openSqlStorage } from "../sql/sql-storage.ts";
 import type { Sql } from "../sql/sql.ts";
 import { storedTokens } from "../sql/stored-tokens.ts";
+import { openUndamaged } from "../sql/set-aside.ts";
 
 export interface DurableHostOptions {
   readonly sql: Sql;
@@ -31,11 +32,13 @@ export interface DurableHostOptions {
 export function createDurableHost(
   options: DurableHostOptions,
 ): Host & { readonly backend: SqlBackend } {
-  const { timers, capacityBytes, report } = options;
+  const { sql, timers, capacityBytes, report } = options;
   timers.correctWith(options.plainSql ?? options.sql);
+  const record = openSqlRecord(sql, "disk_record");
+  const open = () => openSqlStorage(sql, options.fence, { capacityBytes, report });
   return {
-    ...openSqlStorage(options.sql, options.fence, { capacityBytes, report }),
-    record: openSqlRecord(options.sql, "disk_record"),
+    ...openUndamaged({ sql, record, wallClock: timers.wallClock() }, open),
+    record,
     transport: options.transport,
     sleep: options.sleep,
     now: timers.now,

@@ -36,6 +36,7 @@ import { MemberSocket } from "./peer-transport/member-socket.ts";
 import type { Sql } from "../sql/sql.ts";
 import { memberStorageConfig } from "./storage-config.ts";
 import type { StorageSettings } from "./storage-config.ts";
+import { dropDamagedAfterRefill } from "../sql/set-aside.ts";
 
 export interface DurableMemberOptions {
   /** It must reach the same objects as the Node members' `--backup-url`. */
@@ -273,6 +274,7 @@ export class DurableMember {
         tickMilliseconds,
         ...this.#options.limits,
       });
+      dropDamagedAfterRefill(sql, peer).catch(this.#options.onFatal);
       this.#running = { ...identity, peer, fence: this.#fence, transport };
     } catch (error) {
       this.#ended(error as Error);

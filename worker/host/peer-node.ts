@@ -23,6 +23,7 @@ import { DEFAULT_STORAGE, type StorageSettings, voterStorageConfig } from "./sto
 import { StubTransport } from "./peer-transport/stub-transport.ts";
 import type { PeerStub } from "./peer-transport/stub-transport.ts";
 import type { Voters } from "../cluster/voter-ids.ts";
+import { dropDamagedAfterRefill } from "../sql/set-aside.ts";
 
 export interface PeerNodeOptions {
   readonly sql: Sql;
@@ -129,6 +130,7 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     tickMilliseconds: options.tickMilliseconds,
     ...options.limits,
   });
+  dropDamagedAfterRefill(sql, peer).catch(onFatal);
   return {
     clusterId: voters.clusterId,
     memberId: own.id,

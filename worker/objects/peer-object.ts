@@ -40,9 +40,12 @@ import { RelayRole } from "./relay/relay-role.ts";
 import { Role, type ObjectApp, type RoleParts } from "./role.ts";
 import { ReadOnlyRole } from "./voter/read-only-role.ts";
 import { VoterRole } from "./voter/voter-role.ts";
+import { RestartForRepair } from "../../shared/peer/repair/repair-record.ts";
 
 /** The delay before a failed start is retried. A store with one voter is unavailable meanwhile. */
 const AGAIN_MILLISECONDS = 2000;
+/** The alarm that starts a repair must reach the next instance, and not the one that sets it. */
+const REPAIR_ALARM_MILLISECONDS = 500;
 
 /** The voters of this isolate whose last instance ended because the day's rows were used up. */
 const outOfRows = new Set<string>();
@@ -154,12 +157,20 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
     } catch (error) {
       const fault = messageOf(error);
       if (fault !== NAMELESS) console.error(logLine(name, "error", `can't start: ${fault}`));
+      if (error instanceof RestartForRepair) void this.#restartForRepair(fault);
       const failed = new FailedRole(fault, this.#sleep);
       setTimeout(() => {
         if (this.#role === failed) this.ctx.abort(`starts again: ${fault}`);
       }, AGAIN_MILLISECONDS);
       return failed;
     }
+  }
+
+  /** An abort discards what isn't durable, such as the record of the damage. The alarm starts the repair. */
+  async #restartForRepair(reason: string): Promise<void> {
+    await this.ctx.storage.setAlarm(Date.now() + REPAIR_ALARM_MILLISECONDS);
+    await this.ctx.storage.sync();
+    this.ctx.abort(reason);
   }
 
   #partsFor(name: string): RoleParts {
@@ -175,10 +186,12 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
       report: (level, message, fields) => {
         if (level !== "debug") console.log(logLine(name, level, message, fields));
       },
-      onFatal: ({ message }) => {
+      onFatal: (error) => {
+        const { message } = error;
         console.error(logLine(name, "error", message));
         if (isOutOfRows(message)) outOfRows.add(name);
-        this.ctx.abort(message);
+        if (error instanceof RestartForRepair) void this.#restartForRepair(message);
+        else this.ctx.abort(message);
       },
     };
   }

@@ -17,7 +17,7 @@ export interface MemberIdentity {
 }
 
 /** The tables of the member's log and backend. All other tables outlive a member. */
-const PEER_TABLES = /^(log|log_more|log_state|backend|disk_record|g\d+_\w+)$/;
+const PEER_TABLES = /^(log|log_more|log_state|backend|disk_record|(g|damaged)\d+_\w+)$/;
 
 export class IdentityStore {
   readonly #sql: Sql;

@@ -6,7 +6,11 @@
 import { findDamage } from "../../shared/base/storage-damage.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
 import type { Peer } from "../../shared/peer/peer.ts";
-import { condemnAtStart, REMEDIES, setAsideCondemned } from "../../shared/peer/repair/repair-record.ts";
+import {
+  condemnAtStart,
+  REMEDIES,
+  setAsideCondemned,
+} from "../../shared/peer/repair/repair-record.ts";
 import type { Finding, SetAside } from "../../shared/peer/repair/repair-record.ts";
 import { consume, type Sql } from "./sql.ts";
 import { tableNames } from "./table-set.ts";

@@ -142,8 +142,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
   // Check before creating anything: the directory may be etcd's.
   readIdentity(files, options.dataDir);
   const record = recordFile(files, options.dataDir);
-  const isRefilling = isUnderRepair(record);
-  if (!isRefilling) checkLogIsThere(files, options);
+  checkLogIsThere(files, options);
   let log: WriteAheadLog | undefined;
   let receipt: Receipt | undefined;
   try {
@@ -162,7 +161,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
     noteCleanEnd = guardAgainstAborts(files, memberPath(options.dataDir));
     const backend = openBackend(files, options, log);
     parts.push(backend);
-    join(log, backend, { ...options, isLogNew, isRefilling });
+    join(log, backend, { ...options, isLogNew, isRefilling: isUnderRepair(record) });
     const checked: Storage["checked"] = async (read) => {
       try {
         return await read();
@@ -211,8 +210,7 @@ function explainDamage(
       REMEDIES.members,
     );
   }
-  // If the log has opened, the receipt has missed its loss, and may be an older copy too.
-  if (receipt === undefined || log !== undefined) {
+  if (receipt === undefined) {
     return new UnrepairableError(
       `${damage.message}; the member's vote may be lost with it: restore the member from a backup, or remove it from the ` +
         "cluster and add it again with an empty data directory",
@@ -252,6 +250,8 @@ function checkLogIsThere(files: Files, options: StorageOptions): void {
   const { dataDir } = options;
   const directory = logDirectory(options);
   if (!files.exists(recordPath(dataDir)) || hasSegments(files, directory)) return;
+  const wasSetAside = files.exists(logPlace(options).damagedFolder);
+  if (wasSetAside && isUnderRepair(recordFile(files, dataDir))) return;
   throw new DataDirectoryError(missingLog(directory, dataDir));
 }
 
@@ -355,9 +355,12 @@ function join(
     if (options.isLogNew) {
       throw new DataDirectoryError(missingLog(logDirectory(options), options.dataDir));
     }
-    throw new LostTailError(
-      `the database ends with entry ${applied}, the log already with ${lastIndex}: entries that were durable are gone from the log`,
-      log.end,
+    // The receipt has missed this loss, so its term and vote can't be trusted for a repair either.
+    const { path, offset } = log.end;
+    throw new DataDirectoryError(
+      `${options.dataDir}: the database ends with entry ${applied}, the log already with ${lastIndex} (file ${path}, ` +
+        `offset ${offset}): entries that were durable are gone from the log; add the member again with an empty data ` +
+        "directory",
     );
   }
   log.restartBehind({ index: applied, term });

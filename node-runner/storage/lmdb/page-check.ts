@@ -77,7 +77,11 @@ class PageCheck {
     const count = numberAt(this.#meta, META.lastPage) + 1;
     const isPlausible = count >= META_PAGES && count <= this.#filePages + UNWRITTEN_PAGES_MAX;
     this.#check(isPlausible, 0, "names an impossible last page");
-    this.#check(this.#meta.readUInt32LE(META.freeTree) === PAGE_BYTES, 0, "names another page size");
+    this.#check(
+      this.#meta.readUInt32LE(META.freeTree) === PAGE_BYTES,
+      0,
+      "names another page size",
+    );
     this.#pages = new Uint8Array(count);
   }
 
@@ -105,11 +109,19 @@ class PageCheck {
     const lower = page.readUInt16LE(20);
     const upper = page.readUInt16LE(22);
     const body = page.subarray(HEADER_BYTES);
-    this.#check(lower > 0 && lower % 2 === 0 && lower <= upper && upper <= body.length, number, "is malformed");
+    this.#check(
+      lower > 0 && lower % 2 === 0 && lower <= upper && upper <= body.length,
+      number,
+      "is malformed",
+    );
     let nodeBytes = 0;
     for (let place = 0; place < lower; place += 2) {
       const offset = body.readUInt16LE(place);
-      this.#check(offset >= upper && offset + NODE_HEADER_BYTES <= body.length, number, "has a stray node");
+      this.#check(
+        offset >= upper && offset + NODE_HEADER_BYTES <= body.length,
+        number,
+        "has a stray node",
+      );
       const node = body.subarray(offset);
       const keyEnd = NODE_HEADER_BYTES + node.readUInt16LE(6);
       const key = node.subarray(NODE_HEADER_BYTES, keyEnd);
@@ -126,7 +138,11 @@ class PageCheck {
     // The free tree's keys are little-endian numbers.
     const sortable = walk.kind === "free" ? Buffer.from(key).reverse() : key;
     const order = walk.lastKey?.compare(sortable) ?? -1;
-    this.#check(order < 0 || (order === 0 && walk.isAfterBranchKey), at.number, "has a key out of order");
+    this.#check(
+      order < 0 || (order === 0 && walk.isAfterBranchKey),
+      at.number,
+      "has a key out of order",
+    );
     walk.lastKey = sortable;
     walk.isAfterBranchKey = at.isBranch;
   }

@@ -134,7 +134,6 @@ export class StorageGuard implements Duty {
     } catch (cause) {
       return new Error(`damage to the storage can't be recorded: ${damage.message}`, { cause });
     }
-    host.sleep?.setAlarm(host.wallClock());
     return new RestartForRepair(damage.message);
   }
 

@@ -19,7 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "node-runner/storage/wal/write-ahead-log.ts",
-        find: "file.writeDurable(position, sealed, (fault) => this.#endGroup(fault));",
+        find: "file.writeDurable(position, sealed, done);",
         replace: "file.write(position, sealed); this.#schedule(() => this.#endGroup(undefined));",
       },
     ],
@@ -32,7 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "node-runner/storage/wal/write-ahead-log.ts",
-        find: "file.writeDurable(position, sealed, (fault) => this.#endGroup(fault));",
+        find: "file.writeDurable(position, sealed, done);",
         replace:
           "file.writeDurable(position, sealed, (fault) => fault && this.#fail(fault)); this.#schedule(() => this.#endGroup(undefined));",
       },

@@ -6,6 +6,7 @@ import { voterName, WITNESSES, type Roster, type Seat } from "../../cluster/rost
 import type { Confirmed, ControlCall, VoterStatus } from "../../cluster/voter-control.ts";
 import { peerUrlOf, seatAt, voterId } from "../../cluster/voter-ids.ts";
 import type { PeerNode } from "../../host/peer-node.ts";
+import { describeStorage } from "../../../shared/peer/repair/storage-state.ts";
 
 /** How long a voter waits for a quorum. It is shorter than the deadline of a control call. */
 const CONFIRM_MILLISECONDS = 2000;
@@ -36,7 +37,7 @@ export async function statusOf(
     raftTerm: header.raftTerm,
     alarms: [...new Set(alarms.map(({ alarm }) => alarm))],
     hasOlderLayout: backend.hasOlderLayout,
-    damage: backend.damage?.message,
+    damage: describeStorage(peer.counts().storage) ?? backend.damage?.message,
     appProblems: node.app?.problems?.(),
     migratesAtBytes: backend.migratesAtBytes,
     confirmed,

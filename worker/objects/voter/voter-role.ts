@@ -12,7 +12,7 @@ import { routeOf } from "../../cluster/object-url.ts";
 import { fullResponse, TIERS_HEADER } from "../../cluster/regional-tiers.ts";
 import { isBusyAt, levelsOf } from "../../cluster/relay-tree.ts";
 import { addressOf, type VoterAddress } from "../../cluster/roster.ts";
-import type { ControlCall, LinkResult } from "../../cluster/voter-control.ts";
+import { MISDIRECTED, type ControlCall, type LinkResult } from "../../cluster/voter-control.ts";
 import { CallDepth } from "../../host/peer-transport/call-depth.ts";
 import { serveDurableLink } from "../../host/link/durable-link.ts";
 import { GroupedRoutes } from "../../host/routes/grouped-routes.ts";
@@ -34,6 +34,7 @@ import { COMPLETING, isEmpty } from "../restore/participant.ts";
 import { Role, type RoleParts, type VoterApp } from "../role.ts";
 import type { VoterContext } from "../voter-context.ts";
 import { Voter, type VoterSeat } from "./voter.ts";
+import { describeStorage } from "../../../shared/peer/repair/storage-state.ts";
 
 export class VoterRole extends Role {
   protected readonly refusal = "the object is a voter";
@@ -99,8 +100,10 @@ export class VoterRole extends Role {
     return this.#voter?.node;
   }
 
-  override serving(): Promise<PeerNode> {
-    return this.#activeVoter.serving();
+  override async serving(): Promise<PeerNode> {
+    const node = await this.#activeVoter.serving();
+    checkStorage(node);
+    return node;
   }
 
   override async fetch(request: Request): Promise<Response> {
@@ -108,6 +111,7 @@ export class VoterRole extends Role {
     this.#depth.calledByEdge();
     const voter = this.#activeVoter;
     const node = await voter.serving();
+    checkStorage(node);
     voter.noteUse();
     return voter.annotate(await this.#serve(node, request));
   }
@@ -158,7 +162,8 @@ export class VoterRole extends Role {
   /** Returns the member for a call by RPC, or undefined if the call must be declined. */
   #nodeForCall(): PeerNode | undefined {
     const node = this.#restore.isServing ? this.#voter?.servingNode : undefined;
-    if (node !== undefined) this.#voter?.noteUse();
+    if (node === undefined || node.peer.services.storage?.refusal() !== undefined) return undefined;
+    this.#voter?.noteUse();
     return node;
   }
 
@@ -191,6 +196,15 @@ export class VoterRole extends Role {
     if (this.#voter === undefined || !this.#restore.isServing) throw new HttpError(503, COMPLETING);
     return this.#voter;
   }
+}
+
+/** Sends the edge to another voter while this one is under repair. */
+function checkStorage({ peer }: PeerNode): void {
+  const { storage } = peer.services;
+  if (storage?.refusal() === undefined) return;
+  // A repair that has found no leader sleeps between its attempts.
+  peer.wake();
+  throw new HttpError(MISDIRECTED, `a voter's ${describeStorage(storage.state)}`);
 }
 
 /** The object's context, with the name that the platform may not have told. */
