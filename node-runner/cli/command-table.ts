@@ -664,6 +664,11 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
         ),
         RAW,
         flag(
+          "stream",
+          "boolean",
+          "write keys as they arrive, without checking the whole input first",
+        ),
+        flag(
           "collection",
           "text",
           "import JSON or CSV records into the collection with this name or prefix",
@@ -675,6 +680,11 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
           "the field or column with each record's ID, if it isn't id or _id",
         ),
         flag("generate-ids", "boolean", "derive each record's ID from its content"),
+        flag(
+          "top-level",
+          "boolean",
+          "take a JSON object's own fields as the records, not those within one of them",
+        ),
         flag("column", "list", "NAME=TYPE reads a CSV column as text, number, boolean or json"),
         flag("decimal", "text", "the decimal mark of a CSV file's numbers", {
           choices: ["point", "comma"],

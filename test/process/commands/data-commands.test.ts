@@ -1,12 +1,15 @@
 /** Tests the commands that etcdctl lacks: history, restore, export, import, locks, doctor and top. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import { writeFileSync } from "node:fs";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { Child } from "../../support/processes/child.ts";
 import { MAIN, startQuorate } from "../../support/processes/cluster.ts";
 import type { Cluster, Member } from "../../support/processes/cluster.ts";
 import { runQuorate } from "../../support/processes/command.ts";
 import type { Run } from "../../support/processes/command.ts";
+import { eventually } from "../../support/processes/eventually.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
 let cluster: Cluster;
@@ -288,4 +291,37 @@ test("doctor asks all members, of which --endpoints names one, also when most ar
   } finally {
     await three.stop();
   }
+});
+
+/** Starts an import whose standard input stays open. */
+function openImport(...flags: string[]) {
+  const child = spawn(process.execPath, [MAIN, "import", endpoints(), ...flags]);
+  onTestFinished(() => void child.kill());
+  const running = { input: child.stdin, closed: once(child, "close"), err: "" };
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (running.err += text));
+  return running;
+}
+
+test("an import from an open pipe says what it waits for, and warns once of a comment", async () => {
+  const running = openImport();
+  running.input.write('{"key":"piped/a","value":"1","comment":"x"}\n'.repeat(2));
+  await eventually("the notice appears", async () => expect(running.err).toContain("--stream"));
+  expect(await said("get piped/a")).toBe("");
+  running.input.end();
+  expect(await running.closed).toEqual([0, null]);
+  expect(running.err.match(/"comment" is skipped/g)).toHaveLength(1);
+  expect(await said("get piped/a --print-value-only")).toBe("1\n");
+});
+
+test("import --stream writes keys while its pipe is open, up to a faulty line", async () => {
+  const running = openImport("--stream");
+  const values = (): Promise<string> => said("get streamed/ --prefix --print-value-only");
+  running.input.write('{"key":"streamed/a","value":"1"}\n');
+  await eventually("the key is written", async () => expect(await values()).toBe("1\n"));
+  running.input.write(
+    '{"key":"streamed/b","value":"2"}\nfault\n{"key":"streamed/c","value":"3"}\n',
+  );
+  expect(await running.closed).not.toContain(0);
+  expect(running.err).toMatch(/line 3 can't be imported.*\n2 keys were written/);
+  expect(await values()).toBe("1\n2\n");
 });

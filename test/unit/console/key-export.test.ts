@@ -16,7 +16,12 @@ test("the matches are exported with their TTLs and any bytes, as import reads th
   await store.putMany(["a/1.x", "a/2.y", "b/3.x"].map((name) => [name, Buffer.from("<b>\n")]));
   const { file, count } = await exportKeys(store, parseSearch("a/*.x"), OPTIONS);
   const { lease } = (await store.get(key)) ?? {};
-  expect((await file.text()).trimEnd().split("\n").flatMap(readRecord)).toEqual([
+  expect(
+    (await file.text())
+      .trimEnd()
+      .split("\n")
+      .flatMap((line) => readRecord(line, (field) => expect.fail(field))),
+  ).toEqual([
     { key: Buffer.from("a/1.x"), value: Buffer.from("<b>\n"), lease: 0n },
     { lease, ttlSeconds: expect.toSatisfy((ttl: bigint) => ttl > 540n && ttl <= 601n) },
     { key, value, lease },

@@ -59,6 +59,7 @@ export function typedRows(table: Table, options: CellOptions): TypedRow[] {
     };
     const stated = options.types.get(name);
     const type = stated ?? inferredType(name, cells, options.hasSchema);
+    if (stated === undefined && !options.hasSchema) noteAmbiguity(name, type, cells, options);
     const isFinal = stated !== undefined || !options.hasSchema;
     return { name, type, isFinal, isVerbatim: stated === "text", readers };
   });
@@ -134,10 +135,33 @@ function isNull({ cells, isQuoted }: Row, position: number): boolean {
   return NULL_CELLS.includes(cell) && !(cell === "NULL" && isQuoted?.[position] === true);
 }
 
+/** Tells the user of a column whose cells fit another type as well as the inferred one. */
+function noteAmbiguity(
+  name: string,
+  type: CellType,
+  cells: readonly string[],
+  { note }: Reporter,
+): void {
+  if (cells.length === 0) return;
+  const flagFor = (other: CellType): string =>
+    /^[\w.-]+$/.test(name) ? `--column ${name}=${other}` : `--column "${name}=${other}"`;
+  if (type === "boolean" && cells.every(isLetter)) {
+    note(`t and f in ${name} are read as booleans. ${flagFor("text")} keeps the letters.`);
+  }
+  const isNumber = (cell: string): boolean => readingsOf(cell).some((each) => each !== undefined);
+  if (type === "text" && cells.every(isNumber)) {
+    const choice = `${name} is read as text, because its numbers may be codes or versions`;
+    note(`${choice}. ${flagFor("number")} reads them as numbers.`);
+  }
+}
+
+function isLetter(cell: string): boolean {
+  return cell === "t" || cell === "f";
+}
+
 function inferredType(name: string, cells: readonly string[], hasSchema: boolean): CellType {
   if (cells.length === 0 || areIdentifiers(name, cells)) return "text";
   // PostgreSQL writes booleans so. One of the letters alone may mean something else.
-  const isLetter = (cell: string): boolean => cell === "t" || cell === "f";
   if (!hasSchema && cells.every(isLetter) && new Set(cells).size === 2) return "boolean";
   // Without a schema, one "n/a" would turn a column of numbers into text, and nobody would notice.
   const needed = hasSchema ? cells.length : Math.floor(cells.length / 2) + 1;

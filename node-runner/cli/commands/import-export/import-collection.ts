@@ -20,6 +20,7 @@ import {
   linkStoreOf,
 } from "../keys/collection-code.ts";
 import { printable } from "../../output/escaped-output.ts";
+import { WAITING_NOTE } from "./input-pieces.ts";
 import { RecordError } from "./json-records.ts";
 import { readInput, readRecords, recordOptionsOf } from "./record-file.ts";
 import type { FileRecord } from "./record-file.ts";
@@ -43,7 +44,9 @@ interface Destination {
 export const importCollection: Action = async (parsed, output) => {
   const options = recordOptionsOf(parsed);
   const isDryRun = parsed.boolean("dry-run");
-  const input = await readInput(parsed.positionals[0]);
+  const input = await readInput(parsed.positionals[0] ?? "-", () =>
+    output.err(`${WAITING_NOTE}\n`),
+  );
   const progress = new ProgressLine(output);
   const note = (text: string): void => {
     progress.end();

@@ -7,11 +7,13 @@
  *     consul kv export   {"key":"a","flags":0,"value":"Yg=="}
  *     Workers KV bulk    {"key":"a","value":"b","base64":false,"expiration":1900000000,"expiration_ttl":60}
  *
- * An unknown field is refused, and so is data that the store has no place for, such as Consul's flags.
+ * An unknown field, such as a comment, is skipped and reported. One that resembles a known field is refused,
+ * and so is data that the store has no place for, such as Consul's flags.
  */
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { parseExactJson } from "../../../../shared/base/exact-json.ts";
 import type { ExportedKey, ExportedLease } from "../../../../shared/api/export-lines.ts";
+import { didYouMean } from "../../../system/did-you-mean.ts";
 import { type JsonRecord, RecordError } from "./json-records.ts";
 
 export interface ImportedKey extends ExportedKey {
@@ -29,20 +31,28 @@ type Fields = Readonly<Record<string, unknown>>;
 
 const ETCD_FIELDS = ["create_revision", "mod_revision", "version"];
 const WORKERS_FIELDS = ["base64", "expiration", "expiration_ttl", "metadata"];
+const RANGE_FIELDS = ["header", "kvs", "more", "count"];
+const OWN_FIELDS = ["key", "value", "lease", "ttl"];
+const KNOWN_FIELDS = [...OWN_FIELDS, ...ETCD_FIELDS, ...RANGE_FIELDS, ...WORKERS_FIELDS, "flags"];
+/** A field with such a word may say when its key expires or how its value is encoded, so it must not be skipped. */
+const MEANINGFUL_WORD = /(?:^|[^a-z])(?:ttl|expir|lease|base_?64|encoding|meta(?![a-z]))/;
+
+/** It gets the name of each unknown field that is skipped. */
+export type OnSkipped = (field: string) => void;
 
 /** Throws `RecordError`. */
-export function readRecord(text: string): Imported[] {
-  const fields = fieldsOf(text, parseExactJson);
+export function readRecord(text: string, onSkipped: OnSkipped): Imported[] {
+  const fields = withoutUnrelated(fieldsOf(text, parseExactJson), onSkipped);
   const hasAny = (names: readonly string[]): boolean => names.some((name) => name in fields);
-  if (hasAny(["header", "kvs"])) return readEtcdRange(fields);
+  if (hasAny(["header", "kvs"])) return readEtcdRange(fields, onSkipped);
   if (hasAny(ETCD_FIELDS)) return [readEtcdKey(fields)];
   if (hasAny(["flags"])) return [readConsulKey(fields)];
   return [hasAny(WORKERS_FIELDS) ? readWorkersKey(fields) : readOwn(fields)];
 }
 
 /** Reads a record of Workers KV's bulk format with its metadata. Throws `RecordError`. */
-export function readWorkersRecord(text: string): ImportedKey {
-  const { metadata, ...fields } = fieldsOf(text, JSON.parse);
+export function readWorkersRecord(text: string, onSkipped: OnSkipped): ImportedKey {
+  const { metadata, ...fields } = withoutUnrelated(fieldsOf(text, JSON.parse), onSkipped);
   return {
     ...readWorkersKey(fields),
     ...(isSet(metadata) && { metadata: JSON.stringify(metadata) }),
@@ -51,7 +61,7 @@ export function readWorkersRecord(text: string): ImportedKey {
 
 /** Whether a valid record is from Workers KV's bulk format. Quorate's export is never an array. */
 export function isWorkersRecord({ text, isInArray }: JsonRecord): boolean {
-  const names = Object.keys(fieldsOf(text, JSON.parse));
+  const names = Object.keys(fieldsOf(text, JSON.parse)).filter(resemblesKnown);
   const others = names.filter((name) => name !== "key" && name !== "value");
   return others.length === 0 ? isInArray : others.every((name) => WORKERS_FIELDS.includes(name));
 }
@@ -64,6 +74,20 @@ function fieldsOf(text: string, parse: (text: string) => unknown): Fields {
   }
 }
 
+function resemblesKnown(name: string): boolean {
+  if (KNOWN_FIELDS.includes(name)) return true;
+  const words = name.replace(/([a-z])([A-Z])/g, "$1_$2").toLowerCase();
+  return MEANINGFUL_WORD.test(words) || didYouMean(words, KNOWN_FIELDS) !== "";
+}
+
+function withoutUnrelated(fields: Fields, onSkipped: OnSkipped): Fields {
+  const unrelated = Object.keys(fields).filter((name) => !resemblesKnown(name));
+  // An object without a known field is in another format, and its error should name its fields.
+  if (unrelated.length === 0 || !KNOWN_FIELDS.some((name) => name in fields)) return fields;
+  for (const name of unrelated) onSkipped(name);
+  return Object.fromEntries(Object.entries(fields).filter(([name]) => resemblesKnown(name)));
+}
+
 function allowOnly(fields: Fields, format: string, known: readonly string[]): void {
   const unknown = Object.keys(fields).find((name) => !known.includes(name));
   if (unknown === undefined) return;
@@ -73,7 +97,7 @@ function allowOnly(fields: Fields, format: string, known: readonly string[]): vo
 }
 
 function readOwn(fields: Fields): Imported {
-  allowOnly(fields, "Quorate's export", ["key", "value", "lease", "ttl"]);
+  allowOnly(fields, "Quorate's export", OWN_FIELDS);
   const { key, value, lease, ttl } = fields;
   if (key === undefined && value === undefined && ttl !== undefined) {
     return { lease: hexLease(lease), ttlSeconds: BigInt(seconds("ttl", ttl)) };
@@ -89,11 +113,11 @@ function readOwn(fields: Fields): Imported {
   };
 }
 
-function readEtcdRange(fields: Fields): ImportedKey[] {
-  allowOnly(fields, "the JSON of `etcdctl get`", ["header", "kvs", "more", "count"]);
+function readEtcdRange(fields: Fields, onSkipped: OnSkipped): ImportedKey[] {
+  allowOnly(fields, "the JSON of `etcdctl get`", RANGE_FIELDS);
   const { kvs = [] } = fields;
   if (Array.isArray(kvs) && kvs.every((kv) => typeof kv === "object" && kv !== null)) {
-    return (kvs as Fields[]).map(readEtcdKey);
+    return (kvs as Fields[]).map((kv) => readEtcdKey(withoutUnrelated(kv, onSkipped)));
   }
   throw new RecordError("kvs must be a list of objects");
 }

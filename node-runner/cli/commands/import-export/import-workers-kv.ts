@@ -18,7 +18,7 @@ import { storeOn } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { KeyGroup } from "./import-deno-kv.ts";
 import { readWorkersRecord } from "./import-formats.ts";
-import type { Imported, ImportedKey } from "./import-formats.ts";
+import type { Imported, ImportedKey, OnSkipped } from "./import-formats.ts";
 import { RecordError } from "./json-records.ts";
 
 /** Keys that are written at once, each in a transaction of its own. */
@@ -29,8 +29,8 @@ export const KV_NOTE =
   "Note: the keys get no prefix. For a Workers KV binding with a namespace, pass --kv-namespace.\n";
 
 /** Reads a record, and applies Workers KV's limits, or the binding couldn't read it. Throws `RecordError`. */
-export function readKvRecord(text: string): ImportedKey[] {
-  const item = readWorkersRecord(text);
+export function readKvRecord(text: string, onSkipped: OnSkipped): ImportedKey[] {
+  const item = readWorkersRecord(text, onSkipped);
   try {
     keyName("PUT", textOf(item.key));
     checkMetadata(item.metadata);

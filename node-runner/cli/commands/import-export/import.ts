@@ -1,9 +1,10 @@
 /**
  * `import`: writes keys from a file (`import-formats.ts`, `import-deno-kv.ts`, `import-workers-kv.ts`).
- * It reads its input twice, so that a fault anywhere in it is found before the first write.
+ * Without `--stream` it reads its input twice, so that a fault anywhere in it is found before the first write.
  * It writes only keys whose value or lease differs, so an import that was interrupted resumes when it is run again.
  */
 import { errorText, RpcError } from "../../../../shared/api/errors.ts";
+import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { savedPieces } from "../../../system/files/text-encoding.ts";
 import type { ClusterClient, Link, LinkPut } from "../../../network/client/cluster-client.ts";
 import type { KeyValue } from "../../../network/client/messages.ts";
@@ -19,6 +20,7 @@ import type { KeyGroup } from "./import-deno-kv.ts";
 import { isWorkersRecord, readRecord } from "./import-formats.ts";
 import type { Imported, ImportedKey } from "./import-formats.ts";
 import { KV_NOTE, readKvRecord, WorkersKvImporter } from "./import-workers-kv.ts";
+import { inputPieces, WAITING_NOTE } from "./input-pieces.ts";
 import { jsonRecords, RecordError } from "./json-records.ts";
 import { RereadableInput } from "./rereadable-input.ts";
 import { ProgressLine } from "../../output/progress.ts";
@@ -28,9 +30,19 @@ import { withClient } from "../../target/target.ts";
 /** A batch fits etcd's default limits. `TxnBatcher` splits it for a server with lower ones. */
 const BATCH_KEYS_MAX = 128;
 const BATCH_BYTES_MAX = 1024 * 1024;
+/** Each line may have other unknown fields, so the warnings stop after this many names. */
+const SKIPPED_FIELDS_MAX = 20;
 
-const RECORD_FLAGS = ["module", "id-field", "generate-ids", "column", "decimal", "encoding"];
-const KEY_FLAGS = ["kv-namespace", "deno-kv-database", "raw"];
+const RECORD_FLAGS = [
+  "module",
+  "id-field",
+  "generate-ids",
+  "column",
+  "decimal",
+  "encoding",
+  "top-level",
+];
+const KEY_FLAGS = ["kv-namespace", "deno-kv-database", "raw", "stream"];
 
 export const importKeys: Action = async (parsed, output) => {
   const [path, ...rest] = parsed.positionals;
@@ -55,21 +67,13 @@ export const importKeys: Action = async (parsed, output) => {
       : new Importer(client, new TtlWrites(client, (text) => output.err(text)), isDryRun);
     const guard = new CollectionGuard(client, parsed.boolean("raw") || parsed.has("kv-namespace"));
     const input = new RereadableInput(path);
+    const warn = (text: string): void => {
+      progress.end();
+      output.err(text);
+    };
+    const write = parsed.boolean("stream") ? writeAsRead : checkThenWrite;
     try {
-      let checked = 0;
-      for await (const item of itemsOf(input, parsed, (text) => output.err(text))) {
-        const refusal =
-          "key" in item ? await guard.refusalOfImported(item.key, item.value) : undefined;
-        if (refusal !== undefined) throw new InputError(refusal);
-        if (importer instanceof Importer) await importer.check(item);
-        checked += "group" in item ? item.group.length : Number("key" in item);
-        progress.show(() => `${checked} keys checked`);
-      }
-      for await (const item of itemsOf(input, parsed, () => undefined)) {
-        await importer.add(item);
-        progress.show(() => `${importer.read} of ${checked} keys, ${importer.written} written`);
-      }
-      await importer.flush();
+      await write({ input, parsed, importer, guard, progress, warn });
     } catch (cause) {
       if (cause instanceof RpcError && importer.written > 0 && !isDryRun) {
         const text = `${cause.message}\nRun the import again: it resumes where it stopped.`;
@@ -96,14 +100,75 @@ export const importKeys: Action = async (parsed, output) => {
 /** The input can't be used from this point on. */
 class InputError extends Error {}
 
+interface ImportRun {
+  readonly input: RereadableInput;
+  readonly parsed: ParsedArgs;
+  readonly importer: Importer | WorkersKvImporter;
+  readonly guard: CollectionGuard;
+  readonly progress: ProgressLine;
+  readonly warn: (text: string) => void;
+}
+
+async function checkThenWrite(run: ImportRun): Promise<void> {
+  const { input, importer, progress, warn } = run;
+  const onOpenPipe = (): void => warn(`${WAITING_NOTE} --stream writes keys as they arrive.\n`);
+  let checked = 0;
+  for await (const item of itemsOf(input.read(onOpenPipe), run)) {
+    await checkItem(item, run);
+    checked += "group" in item ? item.group.length : Number("key" in item);
+    progress.show(() => `${checked} keys checked`);
+  }
+  for await (const item of itemsOf(input.read(), { ...run, warn: () => undefined })) {
+    await importer.add(item);
+    progress.show(() => `${importer.read} of ${checked} keys, ${importer.written} written`);
+  }
+  await importer.flush();
+}
+
+/** Writes what has arrived before it waits for more. After a fault, exactly the keys before it are written. */
+async function writeAsRead(run: ImportRun): Promise<void> {
+  const { input, importer, progress } = run;
+  async function* pieces(): AsyncGenerator<Bytes, void, undefined> {
+    for await (const piece of inputPieces(input.path)) {
+      yield piece;
+      await importer.flush();
+      progress.show(() => `${importer.read} keys, ${importer.written} written`);
+    }
+  }
+  try {
+    for await (const item of itemsOf(pieces(), run)) {
+      await checkItem(item, run);
+      await importer.add(item);
+    }
+  } catch (error) {
+    if (error instanceof InputError) await importer.flush();
+    throw error;
+  }
+  await importer.flush();
+}
+
+/** Throws `InputError`. */
+async function checkItem(item: Imported | KeyGroup, { guard, importer }: ImportRun): Promise<void> {
+  const refusal = "key" in item ? await guard.refusalOfImported(item.key, item.value) : undefined;
+  if (refusal !== undefined) throw new InputError(refusal);
+  if (importer instanceof Importer) await importer.check(item);
+}
+
 /** Throws `InputError`. */
 async function* itemsOf(
-  input: RereadableInput,
-  parsed: ParsedArgs,
-  warn: (text: string) => void,
+  pieces: AsyncIterable<Bytes>,
+  { input, parsed, warn }: ImportRun,
 ): AsyncGenerator<Imported | KeyGroup, void, undefined> {
   const { path } = input;
   let line = 0;
+  const skipped = new Set<string>();
+  const onSkipped = (field: string): void => {
+    if (skipped.has(field) || skipped.size === SKIPPED_FIELDS_MAX) return;
+    skipped.add(field);
+    warn(
+      `Warning: the unknown field ${quote(Buffer.from(field))} is skipped, first in line ${line}.\n`,
+    );
+  };
   try {
     if (path !== "-" && isSqliteFile(path)) {
       if (parsed.has("kv-namespace")) throw new InputError("--kv-namespace needs a JSON file");
@@ -113,10 +178,10 @@ async function* itemsOf(
     if (parsed.isFlag("deno-kv-database")) {
       throw new InputError("--deno-kv-database needs the path of Deno KV's SQLite file");
     }
-    for await (const record of jsonRecords(savedPieces(input.read()))) {
+    for await (const record of jsonRecords(savedPieces(pieces))) {
       const isFirst = line === 0;
       ({ line } = record);
-      yield* (parsed.has("kv-namespace") ? readKvRecord : readRecord)(record.text);
+      yield* (parsed.has("kv-namespace") ? readKvRecord : readRecord)(record.text, onSkipped);
       if (isFirst && !parsed.has("kv-namespace") && isWorkersRecord(record)) warn(KV_NOTE);
     }
   } catch (cause) {

@@ -3,7 +3,6 @@
  * file first, so a malformed one writes nothing.
  */
 import { createHash } from "node:crypto";
-import { createReadStream } from "node:fs";
 import { Readable } from "node:stream";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { messageOf } from "../../../../shared/base/message-of.ts";
@@ -15,6 +14,7 @@ import type { ParsedArgs } from "../../command.ts";
 import { CELL_TYPES, typedRows } from "./csv-cells.ts";
 import type { CellOptions, CellType, TypedRow } from "./csv-cells.ts";
 import { readTable } from "./csv-table.ts";
+import { inputPieces } from "./input-pieces.ts";
 import { RecordError, jsonRecords } from "./json-records.ts";
 import { fromMongo, parseLossless } from "./json-values.ts";
 
@@ -25,6 +25,8 @@ export interface RecordOptions extends CellOptions {
   readonly encoding?: string | undefined;
   /** The collection's name or prefix, which selects among the nodes of a Firebase export. */
   readonly collection?: string | undefined;
+  /** Whether a JSON object's own fields are the records, even if it looks like a Firebase export. */
+  readonly isTopLevel?: boolean | undefined;
 }
 
 export interface FileRecord {
@@ -69,15 +71,23 @@ export function recordOptionsOf(parsed: ParsedArgs): Omit<RecordOptions, "hasSch
     types.set(column.slice(0, column.lastIndexOf("=")), type);
   }
   const collection = textOf("collection");
-  return { idField, generatesIds, encoding: textOf("encoding"), decimal, types, collection };
+  const isTopLevel = parsed.boolean("top-level");
+  return {
+    isTopLevel,
+    idField,
+    generatesIds,
+    encoding: textOf("encoding"),
+    decimal,
+    types,
+    collection,
+  };
 }
 
-export async function readInput(path = "-"): Promise<Bytes> {
-  const input: AsyncIterable<Bytes> = path === "-" ? process.stdin : createReadStream(path);
+export async function readInput(path: string, onOpenPipe: () => void): Promise<Bytes> {
   const pieces: Bytes[] = [];
   let size = 0;
   try {
-    for await (const piece of input) {
+    for await (const piece of inputPieces(path, onOpenPipe)) {
       pieces.push(piece);
       size += piece.length;
       if (size > INPUT_BYTES_MAX)
@@ -143,6 +153,7 @@ function decode(input: Bytes, encoding: string | undefined): string {
 }
 
 function readCsv(text: string, options: RecordOptions): Parsed[] {
+  if (options.isTopLevel) throw new RecordError("it is CSV, and --top-level is for JSON");
   const table = readTable(text, (names) => idFieldAmong(names, options) !== undefined, options);
   const idColumn = table.names.indexOf(idFieldAmong(table.names, options) ?? "");
   return typedRows(table, options).map((row, position) => {
@@ -211,10 +222,12 @@ function nodeWithin(outer: Fields, { collection = "", note }: RecordOptions): Fi
   const names = Object.keys(outer);
   if (named === undefined && names.length > 1) {
     if (nodes.length < names.length) return outer;
-    throw new RecordError(`it has several collections (${names.join(", ")}): export one of them`);
+    throw new RecordError(
+      `it has several collections (${names.join(", ")}): export one of them, or pass --top-level if they are records`,
+    );
   }
   const name = named ?? names[0] ?? "";
-  const remedy = "If that is one record, put it with its ID in a JSON array.";
+  const remedy = "If that is one record, pass --top-level, or put it with its ID in a JSON array.";
   note(`The records are those in ${JSON.stringify(name)}. ${remedy}`);
   return outer[name] as Fields;
 }
@@ -222,7 +235,7 @@ function nodeWithin(outer: Fields, { collection = "", note }: RecordOptions): Fi
 /** Unwraps `{ "tasks": [...] }`, and an object of records by ID. Returns undefined for a record. */
 function recordsWithin(outer: Fields, options: RecordOptions): Parsed[] | undefined {
   if (idFieldAmong(Object.keys(outer), options) !== undefined) return undefined;
-  const entries = Object.entries(nodeWithin(outer, options));
+  const entries = Object.entries(options.isTopLevel ? outer : nodeWithin(outer, options));
   if (entries.every(([, value]) => isRecord(value))) {
     const takesNames = options.idField === undefined;
     return entries.map(([name, value]) => ({

@@ -1,11 +1,11 @@
 /** A file, a pipe or standard input that can be read twice in bounded memory. */
 import { randomUUID } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { open, rm, stat } from "node:fs/promises";
+import { open, rm } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { inputPieces, isRegularFile } from "./input-pieces.ts";
 
 /** A pipe with more than this is copied to a file. A smaller one needs no writable disk, which a container may lack. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
@@ -23,20 +23,17 @@ export class RereadableInput {
   }
 
   /** Yields the input from its start. An earlier read must have reached the end. */
-  async *read(): AsyncGenerator<Bytes, void, undefined> {
+  async *read(onOpenPipe?: () => void): AsyncGenerator<Bytes, void, undefined> {
     const { path } = this;
     if (this.#copy !== undefined) {
       return yield* this.#copy.createReadStream({ start: 0 });
     }
     if (this.#held !== undefined) return yield* this.#held;
-    // On macOS, /dev/stdin keeps its position even if it is a regular file.
-    const isFile = path !== "-" && !path.startsWith("/dev/") && (await stat(path)).isFile();
-    if (isFile) return yield* createReadStream(path);
-    const source: AsyncIterable<Bytes> = path === "-" ? process.stdin : createReadStream(path);
+    if (await isRegularFile(path)) return yield* inputPieces(path);
     const held: Bytes[] = [];
     this.#held = held;
     let size = 0;
-    for await (const piece of source) {
+    for await (const piece of inputPieces(path, onOpenPipe)) {
       held.push(piece);
       size += piece.length;
       if (size > HELD_BYTES_MAX) await this.#moveToFile(held);

@@ -6,13 +6,15 @@ import { readRecord } from "../../../../../../node-runner/cli/commands/import-ex
 import type { Imported } from "../../../../../../node-runner/cli/commands/import-export/import-formats.ts";
 import { jsonRecords } from "../../../../../../node-runner/cli/commands/import-export/json-records.ts";
 
+const noSkip = (field: string): never => expect.fail(`${field} was skipped`);
+
 async function read(file: string | Buffer, chunkBytes = 5): Promise<Imported[]> {
   const bytes = Buffer.from(file);
   const chunks = async function* () {
     for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.subarray(at, at + chunkBytes);
   };
   const items: Imported[] = [];
-  for await (const { text } of jsonRecords(chunks())) items.push(...readRecord(text));
+  for await (const { text } of jsonRecords(chunks())) items.push(...readRecord(text, noSkip));
   return items;
 }
 
@@ -28,11 +30,11 @@ test("any key, value and lease is read as it was written", () => {
   assert(
     property(bytes, bytes, bigInt({ min: 0n, max: 2n ** 63n - 1n }), (key, value, lease) => {
       const expected = { key: Buffer.from(key), value: Buffer.from(value), lease };
-      expect(readRecord(writeLine({ key, value, lease }))).toEqual([expected]);
+      expect(readRecord(writeLine({ key, value, lease }), noSkip)).toEqual([expected]);
     }),
   );
   const lease = { lease: 77n, ttlSeconds: 60n };
-  expect(readRecord(writeLine(lease))).toEqual([lease]);
+  expect(readRecord(writeLine(lease), noSkip)).toEqual([lease]);
 });
 
 test("only LF and CRLF end a line, wherever the file's chunks end", async () => {
@@ -104,3 +106,21 @@ test.each([
 ])("%s is refused", async (text, message) => {
   await expect(read(text)).rejects.toThrow(message);
 });
+
+test.for(["comment", "description", "release", "settled", "_id"])(
+  "the field %s is skipped and reported",
+  (field) => {
+    const skipped: string[] = [];
+    const items = readRecord(`{"key":"a","value":"b","${field}":1}`, (name) => skipped.push(name));
+    expect(items).toEqual(readRecord('{"key":"a","value":"b"}', noSkip));
+    expect(skipped).toEqual([field]);
+  },
+);
+
+test.for(["TTL", "tll", "ttlSeconds", "expires_at", "leaseId", "vaule", "isBase64"])(
+  "the field %s resembles a known one, and is refused",
+  (field) => {
+    const line = `{"key":"a","value":"b","${field}":1}`;
+    expect(() => readRecord(line, noSkip)).toThrow(`unknown field "${field}"`);
+  },
+);

@@ -263,3 +263,45 @@ test.for(["Mar 4", "2026-02-30"])("%s is no date in CSV or JSON", async (on) => 
     await expect(stored(input, {}, z.object({ on: z.coerce.date() }))).rejects.toThrow("on:");
   }
 });
+
+const ADDRESSES = { billing: { city: "Oslo" }, shipping: { city: "Bergen" } };
+
+test.for<{
+  flag: string;
+  input: string;
+  read: object;
+  options: Partial<RecordOptions>;
+  changed: object;
+}>([
+  {
+    flag: "--column height=number",
+    input: "id,height\na,1.8\nb,1.80\n",
+    read: { b: { height: "1.80" } },
+    options: { types: new Map([["height", "number"]]) },
+    changed: { b: { height: 1.8 } },
+  },
+  {
+    flag: "--column size=text",
+    input: "id,size\na,t\nb,f\n",
+    read: { b: { size: false } },
+    options: { types: new Map([["size", "text"]]) },
+    changed: { b: { size: "f" } },
+  },
+  {
+    flag: "--top-level",
+    input: JSON.stringify({ acme: ADDRESSES }),
+    read: ADDRESSES,
+    options: { isTopLevel: true },
+    changed: { acme: ADDRESSES },
+  },
+])(
+  "an ambiguous choice names $flag, which changes it",
+  async ({ flag, input, read, options, changed }) => {
+    const notes: string[] = [];
+    const plain = { hasSchema: false, note: (text: string) => notes.push(text) };
+    expect(await stored(input, plain)).toMatchObject(read);
+    expect(notes.splice(0).join()).toContain(flag);
+    expect(await stored(input, { ...plain, ...options })).toMatchObject(changed);
+    expect(notes.join()).not.toContain(flag);
+  },
+);
