@@ -42,5 +42,5 @@ declare const performance: { now(): number };
 /** The client sends a batch in a microtask, after the running code has made its calls. */
 declare function queueMicrotask(callback: () => void): void;
 
-/** A job worker logs failed jobs here unless the app passes `onError`. */
-declare const console: { error(...what: unknown[]): void };
+/** A job worker logs failed jobs here unless the app passes `onError`, and a collection warns here. */
+declare const console: { error(...what: unknown[]): void; warn(...what: unknown[]): void };

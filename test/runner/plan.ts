@@ -33,6 +33,7 @@ export const SLOW_UNIT_FILES: readonly string[] = [
   "test/unit/client/recipes/collection/repair.test.ts",
   "test/unit/client/functions/collections.test.ts",
   "test/unit/client/functions/releases.test.ts",
+  "test/unit/client/functions/index-identity.test.ts",
   "test/unit/client/functions/large.test.ts",
   "test/unit/functions/live/large-results.test.ts",
   "test/unit/functions/live/released.test.ts",

@@ -30,7 +30,9 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
     "TxRecords.query(options)",
     ...FUNCTION_CLIENT,
   ],
-  c00d536: FUNCTION_CLIENT,
+  // The type of its queries is compared as text, and has gained the record's type for indexes of fields.
+  c00d536: [...FUNCTION_CLIENT, "quorate/client collection()"],
+  "3d876e5": ["quorate/client collection()"],
 };
 
 describe("the package", () => {

@@ -7,7 +7,9 @@ export const Title = z.string().trim().min(1).max(200);
 
 export const boards = collection("boards/", {
   codec: schema(z.looseObject({ title: Title, owner: Name, guests: z.array(Name) })),
-  indexes: { byMember: { keys: (board) => [board.owner, ...board.guests], idsOnly: true } },
+  indexes: {
+    byMember: { keys: (board) => [board.owner, ...board.guests], version: 1, idsOnly: true },
+  },
 });
 
 const Task = z.looseObject({
@@ -20,5 +22,5 @@ const Task = z.looseObject({
 
 export const tasks = collection("tasks/", {
   codec: schema(Task),
-  indexes: { byBoard: (task) => [task.board, task.status, task.changedAt] },
+  indexes: { byBoard: { fields: ["board", "status", "changedAt"] } },
 });

@@ -14,7 +14,9 @@ export function wordsOf(text: string): string[] {
 
 export const channels = collection("channels/", {
   codec: schema(z.looseObject({ title: Title, owner: Name, guests: z.array(Name) })),
-  indexes: { byMember: { keys: (channel) => [channel.owner, ...channel.guests], idsOnly: true } },
+  indexes: {
+    byMember: { keys: (channel) => [channel.owner, ...channel.guests], version: 1, idsOnly: true },
+  },
 });
 
 const Message = z.looseObject({
@@ -27,12 +29,12 @@ const Message = z.looseObject({
 
 export const messages = collection("messages/", {
   codec: schema(Message),
-  // The store can miss a change in `wordsOf`, so raise this with each one.
-  version: 2,
   indexes: {
-    byChannel: (message) => [message.channel, message.number],
+    byChannel: { fields: ["channel", "number"] },
     byWord: {
       keys: ({ channel, number, text }) => wordsOf(text).map((word) => [channel, word, number]),
+      // Raise this with each change of the keys, also in `wordsOf`.
+      version: 2,
       idsOnly: true,
     },
   },

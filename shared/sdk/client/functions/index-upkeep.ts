@@ -5,7 +5,7 @@
  * 1. A host that starts calls `plan`, which adds a job for each collection whose fingerprint has changed.
  * 2. That job finds the collection's places, and adds a job for each.
  * 3. A place's job drops the indexes that are no longer declared, and then does what `build()` does.
- *    From then on, the catalog refuses code with other index functions.
+ *    From then on, the catalog refuses code with other keys (`identity.ts`).
  * 4. Other code can still create a place, or add its indexes to one. So hosts *review* catalogs, and add
  *    a job for each that is outdated: a voter those that it sees change, and `runJobs` all of them in turn.
  *
@@ -46,6 +46,8 @@ export const PLAN_IS_HELD = `${PLANNED}/held`;
 /** The jobs of these places are added in one transaction. */
 const PLACES_PER_JOB = 100;
 const STEPS_PER_JOB = 50;
+/** A comparison scans its place, so the writes of this many seconds share one. */
+const COMPARISON_DELAY_SECONDS = 5;
 
 export interface UpkeepJob {
   /** The place to build. Without it, the job finds the places after `after`. */
@@ -55,6 +57,8 @@ export interface UpkeepJob {
   readonly isReview?: boolean | undefined;
   /** Whether to check all keys, whatever has been checked before. */
   readonly full?: boolean | undefined;
+  /** Whether the place only needs the keys compared that presumed code has written. */
+  readonly isComparison?: boolean | undefined;
   /** The collection's name in the declaration. */
   readonly name: string;
   readonly fingerprint: string;
@@ -138,7 +142,9 @@ export class IndexUpkeep implements JobDefinition<UpkeepJob, unknown> {
     const place = key.slice(0, -CATALOG.length);
     const found = [...this.collections.values()].find(({ places }) => places.includes(place));
     const catalog = found && parseCatalog(value);
-    return catalog === undefined || found?.declared.isEnteredIn(catalog) ? undefined : place;
+    if (found === undefined || catalog === undefined) return undefined;
+    const isDue = catalog.some(({ comparison }) => comparison === "due");
+    return isDue || !found.declared.isEnteredIn(catalog) ? place : undefined;
   }
 
   /** Adds a job for each outdated one of these places. The plan must be this release's, and no job due. */
@@ -198,10 +204,10 @@ export class IndexUpkeep implements JobDefinition<UpkeepJob, unknown> {
   }
 }
 
-/** Other signatures stop a release's writes, so they are part of the plan, and always cause a job. */
+/** Other identities stop a release's writes, so they are part of the plan, and always cause a job. */
 function plannedAs({ declared, places }: CollectionDefinition): string {
-  const signatures = declared.indexes.map(({ name }) => declared.signatureOf(name));
-  return [declared.fingerprint, ...signatures, places.pattern].join(" ");
+  const identities = declared.indexes.map(({ name }) => declared.identityOf(name).text);
+  return [declared.fingerprint, ...identities, places.pattern].join(" ");
 }
 
 export function queueIn<Value>(store: Store<Value>): JobQueue<UpkeepJob> {
@@ -236,44 +242,51 @@ async function jobsFor(
   places: readonly string[],
 ): Promise<UpkeepJob[]> {
   if (isReview !== true) return places.map((place) => ({ place, name, fingerprint }));
-  const outdated = new Set<string>();
+  const outdated = new Map<string, UpkeepJob>();
   const catalogs = await store.getMany(places.map((place) => place + CATALOG));
   for (const [position, place] of places.entries()) {
     const keys = store.namespace(place);
-    if (await isOutdated(collection, keys, catalogs[position]?.bytes)) outdated.add(place);
+    const need = await needOf(collection, keys, catalogs[position]?.bytes);
+    if (need === "nothing") continue;
+    const isComparison = need === "comparison" || undefined;
+    outdated.set(place, { place, name, fingerprint, isComparison });
   }
   if (outdated.size === 0) return [];
   // Such a place waits for a person, and another job would only add another dead letter.
   for await (const { value } of queueIn(store).deadLetters()) {
     if (value.fingerprint === fingerprint) outdated.delete(value.place ?? "");
   }
-  return [...outdated].map((place) => ({ place, name, fingerprint }));
+  return [...outdated.values()];
 }
 
-async function isOutdated(
+async function needOf(
   { declared }: CollectionDefinition,
   keys: Store<Bytes>,
   stored: Bytes | undefined,
-): Promise<boolean> {
+): Promise<"nothing" | "comparison" | "build"> {
   const catalog = parseCatalog(stored);
   // A damaged catalog says so to every caller, and is left to a repair.
-  if (catalog === undefined) return false;
+  if (catalog === undefined) return "nothing";
   const isBuilding = catalog.some(({ state }) => state === "building");
-  if (declared.isEnteredIn(catalog) && !isBuilding) return false;
+  if (declared.isEnteredIn(catalog) && !isBuilding) {
+    return catalog.some(({ comparison }) => comparison !== undefined) ? "comparison" : "nothing";
+  }
   const counts = [RECORDS, MANIFESTS, INDEXES].map((prefix) =>
     get({ prefix }, { countOnly: true }),
   );
   const { results } = await keys.txn({ do: counts });
   const [records = 0, manifests = 0, entries = 0] = results.map(({ count }) => count);
-  if (stored === undefined && records === 0) return false;
+  if (stored === undefined && records === 0) return "nothing";
   // An import writes the entries and manifests before their records. A job would delete them as strays.
   const isBeingCopied = manifests > records || (records === 0 && entries > 0);
-  return !isBeingCopied;
+  return isBeingCopied ? "nothing" : "build";
 }
 
 async function addJobs(store: Store<Bytes>, jobs: readonly UpkeepJob[]): Promise<void> {
   const queue = queueIn(store);
-  if (jobs.length > 0) await store.txn({ do: jobs.map((job) => queue.job(job)) });
+  const delayed = { delaySeconds: COMPARISON_DELAY_SECONDS };
+  const additions = jobs.map((job) => queue.job(job, job.isComparison ? delayed : {}));
+  if (additions.length > 0) await store.txn({ do: additions });
 }
 
 async function buildPlace(

@@ -4,7 +4,8 @@ export type { BuildOptions, BuildResult } from "./collection/build.ts";
 export type { CheckResult, IndexProblem, ProgressOptions } from "./collection/check.ts";
 export { collection } from "./collection/collection.ts";
 export type { Collection, CollectionDefinition, Records } from "./collection/collection.ts";
-export type { CollectionOptions, IndexDefinition } from "./collection/declaration.ts";
+export type { CollectionOptions } from "./collection/declaration.ts";
+export type { IndexDefinition } from "./collection/index-definition.ts";
 export type { IndexKey, IndexPart, IndexRange } from "./collection/index-key.ts";
 export type {
   Query,

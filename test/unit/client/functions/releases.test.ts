@@ -12,9 +12,14 @@ import {
 import type { Functions, RpcError, Store } from "../../../../shared/sdk/client/index.ts";
 import { Declaration } from "../../../../shared/sdk/client/recipes/collection/declaration.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
-import { endpointsOf } from "../../../../shared/sdk/client/transport/endpoints.ts";
 import * as current from "../../../support/clients/collection-code.ts";
-import { hasLastRelease, importReleased } from "../../../workerd-cluster/scripts.ts";
+import { connectBeside } from "../../../support/clients/connect-beside.ts";
+import {
+  LAST_RELEASE,
+  RELEASE_0_3,
+  hasLastRelease,
+  importReleased,
+} from "../../../workerd-cluster/scripts.ts";
 
 interface User {
   readonly mail: string;
@@ -35,13 +40,6 @@ const sleep = (milliseconds: number) => new Promise((resolve) => setTimeout(reso
 async function deploy(store: Store<string>, release: Functions): Promise<void> {
   const jobs = await runJobs(store, release, { ...QUIET, untilEmpty: true });
   await jobs.done;
-}
-
-/** Connects another release's client to the simulated cluster of `store`. */
-function connectBeside(store: Store<string>, code: typeof current): Store<string> {
-  const { endpoints, platform } = store.scope.core.dialer ?? expect.fail("it has no network");
-  const names = endpointsOf(endpoints.ring).map(({ name }) => name.replace(/\/link$/, ""));
-  return code.connect({ endpoints: names, platform });
 }
 
 async function start(): Promise<Store<string>> {
@@ -295,10 +293,11 @@ test("minifying and transpiling neither block a query nor write an entry", async
   }
 });
 
-test.skipIf(!hasLastRelease())(
-  "indexes go from the last release to this one, and back",
-  async () => {
-    const released = await importReleased<typeof current>(RELEASED_ENTRY);
+test.skipIf(!hasLastRelease()).for([RELEASE_0_3, LAST_RELEASE])(
+  "indexes go from the release %s to this one, and back",
+  { timeout: 120_000 },
+  async (release) => {
+    const released = await importReleased<typeof current>(RELEASED_ENTRY, release);
     await simulate(CALM, async ({ store }) => {
       const oldStore = connectBeside(store, released);
       const steps = [
@@ -325,13 +324,12 @@ test.skipIf(!hasLastRelease())(
       oldStore.close();
     });
   },
-  120_000,
 );
 
 test.skipIf(!hasLastRelease())(
-  "after a rollback, the last release replaces a declared ID-only index with its own",
+  "after a rollback, release 0.3.0 replaces a declared ID-only index with its own",
   async () => {
-    const released = await importReleased<typeof current>(RELEASED_ENTRY);
+    const released = await importReleased<typeof current>(RELEASED_ENTRY, RELEASE_0_3);
     await simulate(CALM, async ({ store }) => {
       const indexes = { byMail: { key: exact, idsOnly: true } } as const;
       const users = collection("users/", { codec, indexes });
@@ -357,6 +355,9 @@ test("signatures stay as catalogs have stored them, and follow the version", () 
   const signatureOf = (version: number): string =>
     new Declaration("users/", { codec, indexes: { exact }, version }).signatureOf("exact");
   expect(signatureOf(0)).toMatchInlineSnapshot(`"b5e5bdf7"`);
+  expect(
+    new Declaration("users/", { indexes: { exact } }).identityOf("exact").text,
+  ).toMatchInlineSnapshot(`"probed:f07cd5ff:0"`);
   expect(signatureOf(1)).not.toBe(signatureOf(0));
 });
 

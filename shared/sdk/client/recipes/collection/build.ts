@@ -19,6 +19,8 @@ import type { Entry } from "../../values.ts";
 import type { StmRun } from "../atomically/stm.ts";
 import { Batches, besideWriters } from "./batches.ts";
 import type { ProgressOptions } from "./check.ts";
+import { adopted, refusalsAfter } from "./identity.ts";
+import { KEY_SPANS } from "./index-key.ts";
 import { BUILD, CATALOG, RECORDS, VERIFIED, idOf, indexPrefix } from "./layout.ts";
 import {
   declaredName,
@@ -32,7 +34,7 @@ import {
 import type { CatalogIndex } from "./layout.ts";
 import { Repair } from "./repair.ts";
 import type { Site } from "./repair.ts";
-import { CollectionWriter, isRecordError } from "./writer.ts";
+import { CollectionWriter, checkMayCreate, isRecordError } from "./writer.ts";
 import { STM_ATTEMPTS_MAX } from "../atomically/stm-retry.ts";
 
 /** Options of `build`. */
@@ -94,10 +96,37 @@ export async function* buildSteps<Value>(
   // A release that lacks one of the indexes may not write, so it leaves repairs to the newer one.
   const mayRepair = declared.indexes.length > 0 && declared.unknownIn(catalog).length === 0;
   if (!mayRepair) return { indexes, records };
-  const repair = new Repair(site);
+  const compared = catalog.filter(isBeingCompared).map(({ name }) => name);
+  const repair = new Repair(site, compared);
   for await (const checked of repair.steps()) yield Math.max(records, checked);
+  if (repair.differing.length > 0) {
+    await restart(site, ({ name }) => repair.differing.includes(name));
+    return yield* buildSteps(site, {});
+  }
+  if (compared.length > 0) await endComparisons(site, repair.startRevision);
   const { repaired } = repair;
   return repaired === 0 ? { indexes, records } : { indexes, records, repaired };
+}
+
+function isBeingCompared({ comparison }: CatalogIndex): boolean {
+  return comparison === "running";
+}
+
+/** If the catalog has changed since the repair began, presumed code may have written, and another build follows. */
+async function endComparisons<Value>(
+  { keys, wait }: Site<Value>,
+  startRevision: number,
+): Promise<void> {
+  const end = async (run: StmRun<Bytes>): Promise<void> => {
+    const catalog = await run.entry(CATALOG);
+    if (catalog === undefined || catalog.modRevision > startRevision) return;
+    const listed = decodeCatalog(catalog.bytes);
+    const ended = listed
+      .filter(isBeingCompared)
+      .map((index) => ({ ...index, comparison: undefined }));
+    if (ended.length > 0) run.put(CATALOG, encodeCatalog(listed, ended));
+  };
+  await besideWriters(keys, end, wait);
 }
 
 /** Makes the catalog follow the declaration, and returns it. */
@@ -112,34 +141,40 @@ async function enterIndexes<Value>(site: Site<Value>): Promise<readonly CatalogI
   };
   const first = await besideWriters(keys, unlessChanged, wait);
   if (first.result !== "changed") return first.result;
-  await restartChanged(site);
+  await restart(site, (index) => declared.conflictsWith(index, keys.view));
   const second = await besideWriters(keys, (run) => register(site, run), wait);
   return second.result;
 }
 
 /**
- * Empties each index whose function has changed, so that it is built again. That also ends the live
+ * Empties each index whose keys have changed, so that it is built again. That also ends the live
  * queries of older code, which would otherwise follow the new keys.
  */
-async function restartChanged<Value>({ declared, keys, wait }: Site<Value>): Promise<void> {
+async function restart<Value>(
+  { declared, keys, wait }: Site<Value>,
+  hasChanged: (index: CatalogIndex) => boolean,
+): Promise<void> {
   const { view } = keys;
-  await emptyIndexes(keys, wait, (stored) => {
-    const listed = parseCatalog(stored) ?? [];
-    const changed = listed.filter((index) => declared.conflictsWith(index, view));
-    if (changed.length > 0) declared.checkKnows(declared.unknownIn(listed), view);
-    return changed.map(({ name }) => declared.listing(name, "building", view));
-  });
+  for (const { name } of declared.indexes) {
+    await emptyIndex(keys, wait, (stored) => {
+      const listed = parseCatalog(stored) ?? [];
+      const known = listed.find((index) => index.name === name);
+      if (known === undefined || !hasChanged(known)) return undefined;
+      declared.checkKnows(declared.unknownIn(listed), view);
+      const refusals = refusalsAfter(declared.identityOf(name), known);
+      return { ...declared.listing(name, "building", view), ...refusals };
+    });
+  }
 }
 
-/**
- * Adds the new indexes to the catalog, and returns it. A damaged one is rebuilt. An index of
- * release 0.3.0 gets its signature as it is, and is left to the repair, so that no query is blocked.
- */
+/** Enters the declared indexes in the catalog, and returns it. A damaged one is rebuilt. */
 async function register<Value>(
   { declared, keys }: Site<Value>,
   run: StmRun<Bytes>,
 ): Promise<readonly CatalogIndex[]> {
-  const parsed = parseCatalog(await run.get(CATALOG));
+  const stored = await run.get(CATALOG);
+  if (stored === undefined) await checkMayCreate(declared, run);
+  const parsed = parseCatalog(stored);
   const listed = parsed ?? [];
   const changed: CatalogIndex[] = [];
   for (const { name, unique } of declared.indexes) {
@@ -150,10 +185,12 @@ async function register<Value>(
       run.delete(BUILD);
       continue;
     }
-    const { signature, isManaged = known.isManaged } = fresh;
-    if (unique !== known.unique || signature !== known.signature || isManaged !== known.isManaged) {
-      changed.push({ ...known, unique, signature, isManaged });
-    }
+    const { identity, signature, isManaged = known.isManaged } = fresh;
+    const identified = isManaged
+      ? adopted(declared.identityOf(name), known)
+      : { ...known, identity, signature };
+    const entered = { ...identified, unique, isManaged };
+    if (JSON.stringify(entered) !== JSON.stringify(known)) changed.push(entered);
   }
   if (changed.length === 0 && parsed !== undefined) return listed;
   // A build is a write, so it is refused like one, and before it locks other releases out.
@@ -259,36 +296,38 @@ function asReady(index: CatalogIndex): CatalogIndex {
 
 /** Marks an index as dropped and deletes its entries. Returns whether it existed. */
 export function dropIndex(keys: Store<Bytes>, name: string, call: CallOptions): Promise<boolean> {
-  return emptyIndexes(keys, call, (stored) => {
+  return emptyIndex(keys, call, (stored) => {
     const known = decodeCatalog(stored).find(
       (index) => declaredName(index.name) === declaredName(name) && isMaintained(index),
     );
-    return known === undefined
-      ? []
-      : [{ name: known.name, unique: known.unique, state: "dropped" }];
+    return known && { name: known.name, unique: known.unique, state: "dropped" };
   });
 }
 
 /**
- * Enters the indexes that `select` returns in the catalog and deletes their entries, in one transaction.
+ * Enters the index that `select` returns in the catalog and deletes its entries, in one transaction.
  * Manifests list those until their records' next write, which deletes keys that are already gone.
- * Returns whether there were any such indexes.
+ * Returns whether there was such an index.
  */
-async function emptyIndexes(
+async function emptyIndex(
   keys: Store<Bytes>,
   call: CallOptions,
-  select: (catalog: Bytes) => readonly CatalogIndex[],
+  select: (catalog: Bytes) => CatalogIndex | undefined,
 ): Promise<boolean> {
   // `atomically` deletes no ranges.
   for (let attempt = 0; attempt < STM_ATTEMPTS_MAX; attempt += 1) {
     const catalog = await keys.get(CATALOG, call);
-    const changed = catalog === undefined ? [] : select(catalog.bytes);
-    if (catalog === undefined || changed.length === 0) return false;
-    const removals = changed.map(({ name }) => remove({ prefix: indexPrefix(name) }));
-    if (changed.some(isMaintained)) removals.push(remove(BUILD));
+    const changed = catalog && select(catalog.bytes);
+    if (catalog === undefined || changed === undefined) return false;
+    // A collection with the index's name, in a namespace named "index", has its keys below the same prefix.
+    const prefix = indexPrefix(changed.name);
+    const removals = KEY_SPANS.map(({ from, to }) =>
+      remove({ from: prefix + from, to: prefix + to }),
+    );
+    if (isMaintained(changed)) removals.push(remove(BUILD));
     const transaction = {
       if: [key(CATALOG).modRevision.equals(catalog.modRevision)],
-      do: [put(CATALOG, encodeCatalog(decodeCatalog(catalog.bytes), changed)), ...removals],
+      do: [put(CATALOG, encodeCatalog(decodeCatalog(catalog.bytes), [changed])), ...removals],
     };
     const { succeeded } = await keys.txn(transaction, call);
     if (succeeded) return true;

@@ -56,6 +56,8 @@ export interface CheckResult {
 export interface Finding extends IndexProblem {
   /** A key among the entries that belongs to no record. */
   readonly strayKey?: string;
+  /** Whether the declaration gives the record other keys than its writer did. */
+  readonly hasOtherKeys?: boolean;
 }
 
 export interface CheckedPage extends Pick<CheckResult, "records" | "entries"> {
@@ -187,7 +189,7 @@ async function checkRecords<Value>(
   const findings: Finding[] = [];
   const ready = page.catalog.filter(({ state }) => state === "ready");
   const manifests = await page.read(page.entries.map((record) => MANIFESTS + idOf(record)));
-  const wanted: { record: Entry<Bytes>; index: string; key: string }[] = [];
+  const wanted: { record: Entry<Bytes>; index: string; key: string; hasOtherKeys: boolean }[] = [];
   for (const record of page.entries) {
     const id = idOf(record);
     const manifest = manifestIn(manifests, id);
@@ -201,14 +203,17 @@ async function checkRecords<Value>(
         const { name } = index;
         const listed = entriesIn([index], manifest);
         const computed = declared?.declares(name)
-          ? declared.entriesOf(id, record.bytes, [index])
+          ? declared.entriesOf(id, record.bytes, [index], listed)
           : undefined;
         const due = computed?.map(({ key }) => key) ?? listed;
-        for (const key of due) wanted.push({ record, index: name, key });
+        const listedKeys = new Set(listed);
+        for (const key of due) {
+          wanted.push({ record, index: name, key, hasOtherKeys: !listedKeys.has(key) });
+        }
         const dueKeys = new Set(due);
         for (const key of listed.filter((each) => !dueKeys.has(each))) {
           const message = `${quoted(id)} has the entry ${key}, which the index's function doesn't give`;
-          findings.push({ kind: "orphan", index: name, id, message });
+          findings.push({ kind: "orphan", index: name, id, message, hasOtherKeys: true });
         }
       }
     } catch (error) {
@@ -216,7 +221,7 @@ async function checkRecords<Value>(
     }
   }
   const found = await page.read(wanted.map(({ key }) => key));
-  for (const { record, index, key } of wanted) {
+  for (const { record, index, key, hasOtherKeys } of wanted) {
     const id = idOf(record);
     const entry = found.get(key);
     if (entry === undefined) {
@@ -225,6 +230,7 @@ async function checkRecords<Value>(
         index,
         id,
         message: `${quoted(id)} lacks the entry ${key}`,
+        hasOtherKeys,
       });
     } else if (!agreesWith(record, entry)) {
       findings.push(staleEntry(key, { index, id }));

@@ -1,5 +1,5 @@
 /**
- * Collections: records under a prefix, with indexes that are functions of a record. All of it runs
+ * Collections: records under a prefix, with indexes of their fields or of computed keys. All of it runs
  * in the client, on ordinary keys (`layout.ts`) and transactions, so it works in every mode.
  */
 import type { Bytes } from "../../../../base/bytes.ts";
@@ -36,8 +36,8 @@ import type { Clock } from "./writer.ts";
  * const tasks = collection("tasks/", {
  *   codec: json<{ owner: string; due: number; slug: string }>(),
  *   indexes: {
- *     byOwner: (task) => [task.owner, task.due],
- *     bySlug: { key: (task) => task.slug, unique: true },
+ *     byOwner: { fields: ["owner", "due"] },
+ *     bySlug: { key: (task) => task.slug.toLowerCase(), version: 1, unique: true },
  *   },
  * });
  * await tasks.in(store).put("1", { owner: "ada", due: 20, slug: "milk" });
@@ -47,7 +47,7 @@ import type { Clock } from "./writer.ts";
 export function collection<Value, Index extends string = never, Indexes = unknown>(
   prefix: string,
   options: CollectionOptions<Value, Index, Indexes> = {},
-): Collection<Value, Index, QueriesOf<Indexes>> {
+): Collection<Value, Index, QueriesOf<Indexes, Value>> {
   return new Collection(new Declaration(prefix, options));
 }
 

@@ -7,35 +7,18 @@ import { checkOptions, invalid, kindOf, refuse, textFrom } from "../../arguments
 import type { View } from "../../operations.ts";
 import { ValueError, json } from "../../values.ts";
 import type { Codec } from "../../values.ts";
-import { fingerprintOf, signatureOf } from "./fingerprint.ts";
-import { ID_MARK, encodeKey, hasNull } from "./index-key.ts";
+import { ProbedIdentity } from "./compat/probed-identity.ts";
+import { fingerprintOf } from "./fingerprint.ts";
+import { agreementOf } from "./identity.ts";
+import type { Agreement, Identity } from "./identity.ts";
+import { declaredIndex } from "./index-definition.ts";
+import type { DeclaredIndex, IndexDefinition } from "./index-definition.ts";
+import { ID_MARK, encodeRecordKey, hasNull } from "./index-key.ts";
 import type { IndexKey } from "./index-key.ts";
-import { checkIndexName, FOLDERS, indexPrefix, isMaintained } from "./layout.ts";
-import { declaredName, isIdsOnly, storedName } from "./layout.ts";
+import { FOLDERS, indexPrefix, isMaintained } from "./layout.ts";
+import { declaredName, isIdsOnly } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
 import type { Places } from "./places.ts";
-
-/** The empty tuple adds no value. It makes the compiler infer a tuple for `[owner, due]`. */
-type InferredKey = IndexKey | readonly [];
-
-/**
- * An index: a pure function from a record to its key, or to undefined for a record that the index
- * leaves out. `keys` gives a record any number of keys, such as its tags. A `unique` index allows
- * each key to one record, except for keys that contain null. An entry holds a copy of its record,
- * unless the index is `idsOnly`: then writes cost less, and a query reads the records in a second step.
- */
-export type IndexDefinition<Value> =
-  | ((record: Value) => InferredKey | undefined)
-  | {
-      readonly key: (record: Value) => InferredKey | undefined;
-      readonly unique?: boolean | undefined;
-      readonly idsOnly?: boolean | undefined;
-    }
-  | {
-      readonly keys: (record: Value) => readonly InferredKey[] | undefined;
-      readonly unique?: boolean | undefined;
-      readonly idsOnly?: boolean | undefined;
-    };
 
 /** Options of `collection`. */
 export interface CollectionOptions<Value, Index extends string, Indexes = unknown> {
@@ -44,19 +27,10 @@ export interface CollectionOptions<Value, Index extends string, Indexes = unknow
   /** The indexes by name. */
   readonly indexes?: (Readonly<Record<Index, IndexDefinition<Value>>> & Indexes) | undefined;
   /**
-   * Raise it after a change of other code that an index or the codec calls, so that all records are
-   * indexed again. A change of an index's own function, or of the schema, is noticed without it.
+   * Raise it after a change of other code that the codec calls, so that the store checks all index entries
+   * again. A change of the schema is noticed without it.
    */
   readonly version?: number | undefined;
-}
-
-export interface DeclaredIndex<Value> {
-  /** As `storedName` returns it. */
-  readonly name: string;
-  readonly unique: boolean;
-  /** The code of the app's function. */
-  readonly source: string;
-  readonly keysOf: (record: Value) => readonly IndexKey[] | undefined;
 }
 
 export interface IndexEntry {
@@ -85,7 +59,7 @@ export class Declaration<Value> {
   /** The places of all collections that are declared together with this one, by pattern. */
   readonly neighbors = new Map<string, Places>();
   #fingerprint: string | undefined;
-  readonly #signatures = new Map<string, string>();
+  readonly #probed = new Map<string, Identity>();
 
   constructor(prefix: string, options: CollectionOptions<Value, string>) {
     // Without a separator, the keys of "user" could mix with those of "users".
@@ -110,34 +84,48 @@ export class Declaration<Value> {
     return this.#fingerprint;
   }
 
+  identityOf(name: string): Identity {
+    const index = this.index(name);
+    const known = index.declaredIdentity ?? this.#probed.get(name);
+    if (known !== undefined) return known;
+    const description = this.describe(name);
+    const probed = new ProbedIdentity({ ...index, description, version: this.version });
+    this.#probed.set(name, probed);
+    return probed;
+  }
+
+  /** Returns what release 0.4.0 compares in place of the identity. That release's types have this method. */
   signatureOf(name: string): string {
-    const signature = this.#signatures.get(name) ?? signatureOf(this.index(name), this.version);
-    this.#signatures.set(name, signature);
-    return signature;
+    return this.identityOf(name).signature;
   }
 
   /** Returns a declared index as this release enters it in the catalog. */
   listing(name: string, state: CatalogIndex["state"], view: View<Bytes>): CatalogIndex {
     const { unique } = this.index(name);
     const isManaged = this.isManagedIn(view) || undefined;
-    return { name, unique, state, signature: this.signatureOf(name), isManaged };
+    const { text: identity, firstSignature: signature } = this.identityOf(name);
+    return { name, unique, state, identity, signature, isManaged };
   }
 
   /**
-   * Whether a managed index has the keys of another function than this release's. An index that only
-   * `build()` keeps never conflicts, because nothing would end the conflict by itself.
+   * Whether this release gives a managed index the keys that it has. An index that only `build()` keeps
+   * is not compared, because nothing would end a conflict by itself.
    */
+  agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | "uncompared" {
+    const { name, isManaged = false } = index;
+    if (!isMaintained(index) || !this.declares(name)) return "uncompared";
+    if (!isManaged && !this.isManagedIn(view)) return "uncompared";
+    return agreementOf(this.identityOf(name), index);
+  }
+
   conflictsWith(index: CatalogIndex, view: View<Bytes>): boolean {
-    const { name, signature, isManaged = false } = index;
-    if (signature === undefined || !isMaintained(index) || !this.declares(name)) return false;
-    if (!isManaged && !this.isManagedIn(view)) return false;
-    return signature !== this.signatureOf(name);
+    return this.agreementWith(index, view) === "different";
   }
 
   /** Throws if this release would write or look for other keys than the store's index has. */
   checkAgrees(index: CatalogIndex, view: View<Bytes>): void {
     if (!this.conflictsWith(index, view)) return;
-    const fault = `the store has ${this.describe(index.name)} with another function or version than this release`;
+    const fault = `the store has ${this.describe(index.name)} with another function or version than this release, or with other fields`;
     if (this.isManagedIn(view)) throw new IndexPendingError(fault);
     const remedy =
       "reload the page, or run the release that is deployed. If no release has the collection in defineFunctions any more, call build()";
@@ -151,7 +139,7 @@ export class Declaration<Value> {
       const known = catalog.find((index) => index.name === name);
       if (known === undefined) return false;
       if (!isMaintained(known)) return true;
-      const isSame = known.unique === unique && known.signature === this.signatureOf(name);
+      const isSame = known.unique === unique && known.identity === this.identityOf(name).text;
       return isSame && known.isManaged === true;
     });
   }
@@ -164,17 +152,25 @@ export class Declaration<Value> {
 
   /**
    * Throws if the view's namespace is among the keys of a declared collection. A user who names a board
-   * "bob/cards/records" could otherwise add records to the board "bob".
+   * "bob/cards/records" could otherwise add records to the board "bob". A place that matches the app's own
+   * pattern may hold records of release 0.3.0, so there only its creation is refused, by the writer.
    */
-  checkPlace({ space }: View<Bytes>): void {
-    if (this.neighbors.size === 0) return;
+  checkPlace(view: View<Bytes>): void {
+    const error = this.nestingErrorIn(view);
+    if (error !== undefined && !this.isManagedIn(view)) throw error;
+  }
+
+  /** Returns an error if the view's namespace is among the keys of a declared collection. */
+  nestingErrorIn({ space }: View<Bytes>): Error | undefined {
+    if (this.neighbors.size === 0) return undefined;
     const place = textOf(space.prefix);
     for (const { index } of place.matchAll(FOLDERS)) {
       const outer = place.slice(0, index);
       if (![...this.neighbors.values()].some((places) => places.includes(outer))) continue;
       const fault = `${JSON.stringify(place)} is among the keys of the collection ${JSON.stringify(outer)}`;
-      throw invalid(`${fault}: choose another namespace, and encode the names in it`);
+      return invalid(`${fault}: choose another namespace, and encode the names in it`);
     }
+    return undefined;
   }
 
   declares(name: string): boolean {
@@ -198,19 +194,21 @@ export class Declaration<Value> {
 
   /**
    * Returns a record's entries in these indexes. Their functions get the decoded bytes, as in a
-   * later build or check, and not the value that the app has passed.
+   * later build or check, and not the value that the app has passed. The entries that the record has
+   * already, which are `listed`, may exceed the limit on a key's length.
    */
   entriesOf(
     id: string,
     stored: Bytes,
     indexes: readonly Omit<CatalogIndex, "state">[],
+    listed: readonly string[] = [],
   ): IndexEntry[] {
     if (indexes.length === 0) return [];
     const record = naming(id, "is invalid", () => this.codec.decode(stored));
     const entries: IndexEntry[] = [];
     for (const { name, unique } of indexes) {
       const fault = `has no key for ${this.describe(name)}`;
-      const keys = naming(id, fault, () => encodedKeys(this.index(name), record));
+      const keys = naming(id, fault, () => encodedKeys(this.index(name), record, listed));
       for (const key of keys) {
         const start = indexPrefix(name) + key + ID_MARK;
         const exclusive = unique && !hasNull(key) ? start : undefined;
@@ -251,35 +249,15 @@ export class Declaration<Value> {
   }
 }
 
-function encodedKeys<Value>(index: DeclaredIndex<Value>, record: Value): Set<string> {
+function encodedKeys<Value>(
+  index: DeclaredIndex<Value>,
+  record: Value,
+  listed: readonly string[],
+): Set<string> {
   const keys = index.keysOf(record) ?? [];
   if (!Array.isArray(keys)) refuse("the result of keys", "an array", keys);
-  return new Set(keys.map((key: IndexKey) => encodeKey(key, "an index key")));
-}
-
-function declaredIndex<Value>(name: string, given: IndexDefinition<Value>): DeclaredIndex<Value> {
-  checkIndexName(name);
-  const index: Partial<{
-    key: (record: Value) => IndexKey | undefined;
-    keys: DeclaredIndex<Value>["keysOf"];
-    unique: boolean | undefined;
-    idsOnly: boolean | undefined;
-  }> = kindOf(given) === "Object" ? (given as object) : { key: given as never };
-  checkOptions(index, ["key", "keys", "unique", "idsOnly"], []);
-  const { key, keys, unique, idsOnly } = index;
-  if (typeof (key ?? keys) !== "function" || (key && keys)) {
-    refuse(`the index ${name}`, "a function, { key } or { keys }", given);
-  }
-  const oneKey = (record: Value): IndexKey[] | undefined => {
-    const found = key?.(record);
-    return found === undefined ? undefined : [found];
-  };
-  return {
-    name: storedName(name, { idsOnly: Boolean(idsOnly) }),
-    unique: Boolean(unique),
-    source: String(key ?? keys),
-    keysOf: keys ?? oneKey,
-  };
+  const prefix = indexPrefix(index.name);
+  return new Set(keys.map((key: IndexKey) => encodeRecordKey(key, prefix, listed)));
 }
 
 /** Runs the app's code for a record, and names the record in its error. */

@@ -65,7 +65,15 @@ const TYPE_LETTERS: readonly Span[] = [
   { from: "s", to: "t" },
   { from: "x", to: "y" },
 ];
-const PART = /^(?:s(?:[^!]|![\da-f])*!|[abmopx][^/]*)\//;
+/** Every encoded key begins within one of these, and none of a collection's own names does, such as "records/". */
+export const KEY_SPANS: readonly Span[] = [
+  { from: ID_MARK, to: "b2" },
+  { from: "m!", to: "m:" },
+  { from: "o/", to: "q" },
+  { from: "s", to: "t" },
+  { from: "x", to: "y" },
+];
+const PART = /^(?:s(?:[^!]|![\da-f])*!|[ao]|b[01]|[mp][\d!~]+|x[\da-f]*)\//;
 /** A number's decimal exponent is stored in three digits, with this added. */
 const EXPONENT_BIAS = 500;
 /** A `Date` lies at most this many milliseconds before 1970. */
@@ -73,12 +81,37 @@ const DATE_MILLISECONDS_MAX = 8.64e15;
 
 /** `name` says in errors whose key it is. */
 export function encodeKey(key: IndexKey, name: string): string {
-  const parts: readonly unknown[] = Array.isArray(key) ? key : [key];
-  const length = parts.reduce((sum: number, part) => sum + lengthOf(part), 0);
-  if (length > KEY_LENGTH_MAX) {
+  if (keyLengthOf(key) > KEY_LENGTH_MAX) {
     throw invalid(`${name} has over ${KEY_LENGTH_MAX} characters: index its start, or a hash`);
   }
-  return Array.from(parts, (part) => encodePart(part ?? null, name)).join("");
+  return encodeParts(key, name);
+}
+
+/**
+ * Encodes a record's key in the index with this prefix. Release 0.3.0 had no limit on a key's length, so a
+ * longer key is accepted if it is among the record's `listed` entries.
+ */
+export function encodeRecordKey(key: IndexKey, prefix: string, listed: readonly string[]): string {
+  const name = "an index key";
+  const length = keyLengthOf(key);
+  if (length > KEY_LENGTH_MAX && listed.some((entry) => entry.length > length)) {
+    const encoded = encodeParts(key, name);
+    const start = prefix + encoded + ID_MARK;
+    if (listed.some((entry) => entry.startsWith(start))) return encoded;
+  }
+  return encodeKey(key, name);
+}
+
+function partsOf(key: IndexKey): readonly unknown[] {
+  return Array.isArray(key) ? key : [key];
+}
+
+function encodeParts(key: IndexKey, name: string): string {
+  return Array.from(partsOf(key), (part) => encodePart(part ?? null, name)).join("");
+}
+
+function keyLengthOf(key: IndexKey): number {
+  return partsOf(key).reduce((sum: number, part) => sum + lengthOf(part), 0);
 }
 
 function lengthOf(part: unknown): number {

@@ -26,6 +26,7 @@ import type { Bytes } from "../../../../base/bytes.ts";
 import { refuse } from "../../arguments.ts";
 import { json } from "../../values.ts";
 import type { Entry } from "../../values.ts";
+import { idAfterKey } from "./index-key.ts";
 
 export const RECORDS = "records/";
 export const INDEXES = "index/";
@@ -61,11 +62,19 @@ export interface CatalogIndex {
    */
   readonly state: "building" | "ready" | "dropped";
   /**
-   * What the function does that gives the entries their keys (`signatureOf`). Release 0.3.0 ignores this
-   * field and the next two, and removes them when it writes the catalog.
+   * The identity of the code that gives the entries their keys. `identity.ts` explains it and the next three
+   * fields, which release 0.4.0 ignores. Release 0.3.0 ignores all optional fields, and removes them.
    */
+  readonly identity?: string | undefined;
+  /** Other identities that are presumed to give the same keys. */
+  readonly accepted?: readonly string[] | undefined;
+  /** The identities that it had accepted before it was rebuilt; absent if it never was. */
+  readonly refused?: readonly string[] | undefined;
+  /** It is present while the keys of presumed code are yet to be compared with the records. */
+  readonly comparison?: "due" | "running" | undefined;
+  /** What release 0.4.0 compares in place of the identity. Without it, that release accepts the index. */
   readonly signature?: string | undefined;
-  /** Whether the store keeps the index, so that code with another signature may neither put nor query. */
+  /** Whether the store keeps the index, so that code with other keys may neither put nor query. */
   readonly isManaged?: true | undefined;
   /**
    * How a build has dealt with records that it can't accept. "passing": it has met one, and goes on to
@@ -154,6 +163,21 @@ export function indexOfEntry(key: string): string {
   return index;
 }
 
+/** Returns the ID in an entry's key; undefined if the key has another form. */
+export function idOfEntry(key: string): string | undefined {
+  return idAfterKey(key.slice(indexPrefix(indexOfEntry(key)).length));
+}
+
+/**
+ * Whether the collection has written this manifest for this ID. A collection in a namespace named
+ * "manifests" has its keys in the same folder.
+ */
+export function isOwnManifest(id: string, manifest: Manifest | undefined): boolean {
+  if (manifest === undefined) return false;
+  if (manifest.entries.length === 0) return id.search(FOLDERS) < 0;
+  return manifest.entries.every((key) => idOfEntry(key) === id);
+}
+
 /** Returns the value of the entry with this key, for a record with this value. */
 export function entryValue(key: string, record: Bytes): Bytes {
   return isIdsOnly(indexOfEntry(key)) ? EMPTY : record;
@@ -183,7 +207,15 @@ export function parseCatalog(stored: Bytes | undefined): readonly CatalogIndex[]
 }
 
 function isCatalogIndex(index: unknown): index is CatalogIndex {
-  const { name, state } = Object(index) as Partial<CatalogIndex>;
+  const {
+    name,
+    state,
+    identity = "",
+    accepted = [],
+    refused = [],
+  } = Object(index) as Partial<CatalogIndex>;
+  if (typeof identity !== "string" || !Array.isArray(accepted) || !Array.isArray(refused))
+    return false;
   return typeof name === "string" && ["building", "ready", "dropped"].includes(state ?? "");
 }
 

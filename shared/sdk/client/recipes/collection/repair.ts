@@ -39,10 +39,17 @@ export class Repair<Value> {
   repaired = 0;
   /** The records that it has checked. */
   checked = 0;
+  /** The store's revision when its pass began, which may have been in an earlier call. */
+  startRevision = 0;
+  /** The compared indexes in which a record has other keys. The repair stops there, because they need a rebuild. */
+  differing: readonly string[] = [];
   readonly #site: Site<Value>;
+  readonly #compared: readonly string[];
   readonly #batches: Batches;
 
-  constructor(site: Site<Value>) {
+  /** `compared` names the indexes whose keys are only presumed to be the declared ones (`identity.ts`). */
+  constructor(site: Site<Value>, compared: readonly string[]) {
+    this.#compared = compared;
     this.#site = site;
     this.#batches = new Batches(site.keys, site.wait);
   }
@@ -59,7 +66,10 @@ export class Repair<Value> {
     const revision = verified?.revision ?? 0;
     // A restore or an import may have brought this key from a store with other revisions.
     const isTrusted = revision > 0 && revision < (entries[0]?.modRevision ?? 0);
-    yield* this.#pass(isTrusted ? revision : 0, verified?.pass ?? { startRevision });
+    const begun = verified?.pass ?? { startRevision };
+    this.startRevision = begun.startRevision;
+    yield* this.#pass(isTrusted ? revision : 0, begun);
+    if (this.differing.length > 0) return;
     if (isTrusted && (await this.#showsOlderDamage())) yield* this.#pass(0, { startRevision });
   }
 
@@ -71,6 +81,9 @@ export class Repair<Value> {
     let pages = 0;
     const scope = { newerThan: revision, after: begun.after };
     for await (const page of checkedPages(declared, keys, wait, scope)) {
+      const rekeyed = page.findings.filter(({ hasOtherKeys }) => hasOtherKeys);
+      this.differing = this.#compared.filter((name) => rekeyed.some(({ index }) => index === name));
+      if (this.differing.length > 0) return;
       const failedHere = await this.#repairAll(page.findings);
       failedId ??= failedHere;
       this.checked += page.records;
@@ -136,7 +149,7 @@ export class Repair<Value> {
       }
     }
     for (const { id, strayKey } of findings) {
-      if (strayKey !== undefined) await writer.deleteIfStray(strayKey, id);
+      if (strayKey !== undefined && id !== undefined) await writer.deleteIfStray(strayKey, id);
     }
     return { handled: findings.length, repaired, failedId };
   }

@@ -1,24 +1,33 @@
-/** Derives the types of a query's bounds from what its index's function returns. It has only types. */
+/** Derives the types of a query's bounds from its index's fields or function. It has only types. */
 import type { ListOptions } from "../atomically/stm.ts";
 import type { IndexPart } from "./index-key.ts";
 import type { QueryOptions } from "./query.ts";
 
 /** The options of each index's queries. They are untyped if the definitions are unknown. */
-export type QueriesOf<Indexes> = unknown extends Indexes
+export type QueriesOf<Indexes, Value = unknown> = unknown extends Indexes
   ? Record<string, QueryOptions>
-  : { [Name in keyof Indexes]: ListOptions & RangeOf<KeyOf<Indexes[Name]>> };
+  : { [Name in keyof Indexes]: ListOptions & RangeOf<KeyOf<Indexes[Name], Value>> };
 
 /** Admits options that are declared with the general types, such as a `QueryOptions` that is passed on. */
 export type Untyped<Options> = Options &
   (IndexPart extends Options[keyof Options] ? unknown : never);
 
-type KeyOf<Definition> = Definition extends (record: never) => infer Key
+type KeyOf<Definition, Value> = Definition extends (record: never) => infer Key
   ? Key
   : Definition extends { readonly key: (record: never) => infer Key }
     ? Key
     : Definition extends { readonly keys: (record: never) => readonly (infer Key)[] | undefined }
       ? Key
-      : never;
+      : Definition extends { readonly fields: infer Fields }
+        ? KeyOfFields<Fields, Value>
+        : never;
+
+type KeyOfFields<Fields, Value> = unknown extends Value
+  ? unknown
+  : { [At in keyof Fields]: FieldOf<Value, Fields[At]> };
+
+/** In a union of records, the field has the types of the members that have it. */
+type FieldOf<Value, Name> = Value extends unknown ? Value[Name & keyof Value] : never;
 
 /** All values that are encoded like this part. A date is encoded as a string. */
 type Comparable<Part> =

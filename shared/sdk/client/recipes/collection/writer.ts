@@ -16,6 +16,7 @@ import { StmRun } from "../atomically/stm.ts";
 import type { ListOptions } from "../atomically/stm.ts";
 import { IndexPendingError } from "./declaration.ts";
 import type { Declaration, IndexEntry } from "./declaration.ts";
+import { afterPresumedWrite } from "./identity.ts";
 import { BUILD, CATALOG, MANIFESTS, RECORDS } from "./layout.ts";
 import {
   decodeCatalog,
@@ -26,8 +27,10 @@ import {
   declaredName,
   entryValue,
   hasUnbuiltKeys,
+  indexOfEntry,
   isIdsOnly,
   isMaintained,
+  isOwnManifest,
   keyAfterPosition,
 } from "./layout.ts";
 import type { CatalogIndex, Manifest } from "./layout.ts";
@@ -136,17 +139,18 @@ export class CollectionWriter<Value> {
   async put(id: string, stored: Bytes, expiry: Expiry): Promise<void> {
     const run = this.#run;
     const catalog = await run.get(CATALOG);
+    if (catalog === undefined) await checkMayCreate(this.#declared, run);
     const listed = this.#indexesIn(catalog);
     const added = await this.#indexesToRegister(listed);
     const kept = listed.filter(({ name }) => !added.some((index) => index.name === name));
     const indexes = [...kept, ...added].filter(isMaintained);
-    const entries = this.#entriesOf(id, stored, indexes);
+    const before = await this.#manifestOf(id);
+    const entries = this.#entriesOf(id, stored, indexes, before);
     const building = indexes.filter(({ state }) => state === "building");
     await this.#checkUnique(id, entries);
     await this.#checkUnbuilt(id, entries, building, { isRestarted: added.length > 0 });
 
     const keys = keysOf(entries);
-    const before = await this.#manifestOf(id);
     const lifetime = expiry === "keep" ? (before ?? {}) : await this.#lifetimeOf(expiry);
     const manifest = encodeManifest(keys, lifetime);
     const committed = await run.entry(MANIFESTS + id);
@@ -176,8 +180,9 @@ export class CollectionWriter<Value> {
     // Even a collection without indexes gets its catalog, by which the store notices a new place. But a
     // namespace whose records all expire, such as a session's, must leave nothing behind.
     const expires = !isSameLifetime(lifetime, {});
-    if (added.length === 0 && (catalog !== undefined || expires)) return;
-    run.put(CATALOG, encodeCatalog(listed, added));
+    const changed = [...added, ...this.#indexesToCompare(kept)];
+    if (changed.length === 0 && (catalog !== undefined || expires)) return;
+    run.put(CATALOG, encodeCatalog(listed, changed));
     if (added.some(({ state }) => state === "building")) run.delete(BUILD);
   }
 
@@ -186,7 +191,8 @@ export class CollectionWriter<Value> {
     const listed = await this.#catalog();
     const building = listed.filter(({ state }) => state === "building");
     assert(building.length > 0, "a build has registered its indexes");
-    const entries = this.#entriesOf(id, record.bytes, building);
+    const manifest = await this.#manifestOf(id);
+    const entries = this.#entriesOf(id, record.bytes, building, manifest);
     await this.#checkHolders(id, entries);
     await this.#addToBuilding(id, record, entries);
   }
@@ -194,9 +200,10 @@ export class CollectionWriter<Value> {
   /** After `index` has refused a record, gives it those of its entries that it can have, also duplicates. */
   async indexDespiteFault(id: string, record: Entry<Bytes>): Promise<void> {
     const building = (await this.#catalog()).filter(({ state }) => state === "building");
+    const manifest = await this.#manifestOf(id);
     const entries = building.flatMap((index) => {
       try {
-        return index.unique ? this.#entriesOf(id, record.bytes, [index]) : [];
+        return index.unique ? this.#entriesOf(id, record.bytes, [index], manifest) : [];
       } catch {
         // The build's second pass reports the error.
         return [];
@@ -220,15 +227,15 @@ export class CollectionWriter<Value> {
   async repair(id: string): Promise<boolean> {
     const run = this.#run;
     const record = await run.entry(RECORDS + id);
-    if (record === undefined) return this.delete(id);
-    const indexes = (await this.#catalog()).filter(isMaintained);
     const manifest = await this.#manifestOf(id);
+    if (record === undefined) return isOwnManifest(id, manifest) ? this.delete(id) : false;
+    const indexes = (await this.#catalog()).filter(isMaintained);
     const listedKeys = entriesIn(indexes, manifest);
     const copies = await Promise.all(listedKeys.map((key) => run.entry(key)));
     const isIntact = manifest !== undefined && copies.every((copy) => agreesWith(record, copy));
     // Queries return such a record as `get` does, with an error in place of its value.
     if (isIntact && !this.#isReadable(record)) return false;
-    const entries = this.#entriesOf(id, record.bytes, indexes);
+    const entries = this.#entriesOf(id, record.bytes, indexes, manifest);
     await this.#checkHolders(id, entries);
     const keys = keysOf(entries);
     if (isIntact && JSON.stringify(keys) === JSON.stringify(listedKeys)) return false;
@@ -238,11 +245,16 @@ export class CollectionWriter<Value> {
     return true;
   }
 
-  /** Deletes a key among the entries, unless it is listed for its record in a maintained index. */
-  async deleteIfStray(key: string, id: string | undefined): Promise<void> {
-    const indexes = (await this.#catalog()).filter(isMaintained);
-    const manifest = id === undefined ? undefined : await this.#manifestOf(id);
-    if (!entriesIn(indexes, manifest).includes(key)) this.#run.delete(key);
+  /**
+   * Deletes a key that has the form of an entry of this record, unless it is listed in a maintained index. If
+   * neither the catalog nor the manifest knows its index, the key may be somebody else's data, and stays.
+   */
+  async deleteIfStray(key: string, id: string): Promise<void> {
+    const catalog = await this.#catalog();
+    const manifest = await this.#manifestOf(id);
+    if (entriesIn(catalog.filter(isMaintained), manifest).includes(key)) return;
+    const isInOwnIndex = catalog.some(({ name }) => name === indexOfEntry(key));
+    if (isInOwnIndex || manifest?.entries.includes(key)) this.#run.delete(key);
   }
 
   /**
@@ -294,8 +306,9 @@ export class CollectionWriter<Value> {
     id: string,
     stored: Bytes,
     indexes: readonly Omit<CatalogIndex, "state">[],
+    manifest?: Manifest,
   ): IndexEntry[] {
-    const entries = this.#declared.entriesOf(id, stored, indexes);
+    const entries = this.#declared.entriesOf(id, stored, indexes, manifest?.entries);
     const copies = entries.filter(({ index }) => !isIdsOnly(index)).length;
     if (copies * stored.length > LIMITS.frameBytesMax) {
       const fault = `has ${copies} index keys, and without idsOnly their copies take over ${LIMITS.frameBytesMax} bytes`;
@@ -349,6 +362,15 @@ export class CollectionWriter<Value> {
       throw declared.notReady(unique[0].name, undefined, view);
     }
     return unique.map(({ name }) => declared.listing(name, "building", view));
+  }
+
+  /** Returns the indexes in which the deployed code must compare this write's keys with its own. */
+  #indexesToCompare(listed: readonly CatalogIndex[]): CatalogIndex[] {
+    const declared = this.#declared;
+    const { view } = this.#run.store;
+    return listed
+      .filter((index) => declared.agreementWith(index, view) === "presumed")
+      .flatMap((index) => afterPresumedWrite(declared.identityOf(index.name), index) ?? []);
   }
 
   #isReadable({ bytes }: Entry<Bytes>): boolean {
@@ -448,12 +470,28 @@ export class CollectionWriter<Value> {
     assert(exclusive !== undefined, "only a unique key has a holder");
     if (stored === undefined) return false;
     try {
-      const entries = this.#declared.entriesOf("", stored, [{ name: index, unique: true }]);
+      const entries = this.#declared.entriesOf(
+        "",
+        stored,
+        [{ name: index, unique: true }],
+        [exclusive],
+      );
       return entries.some((entry) => entry.exclusive === exclusive);
     } catch {
       return false;
     }
   }
+}
+
+/** Throws if a place without a catalog is among another collection's keys, unless it has records already. */
+export async function checkMayCreate<Value>(
+  declared: Declaration<Value>,
+  run: StmRun<Bytes>,
+): Promise<void> {
+  const error = declared.nestingErrorIn(run.store.view);
+  if (error === undefined) return;
+  const { entries } = await run.list({ prefix: RECORDS }, { limit: 1 });
+  if (entries.length === 0) throw error;
 }
 
 function keysOf(entries: readonly IndexEntry[]): string[] {

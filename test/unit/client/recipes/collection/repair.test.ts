@@ -70,7 +70,7 @@ describe("after a write around the collection", () => {
     ["an edited entry", () => store.put(ENTRY, '{"title":"Z"}'), ["X", "Y"]],
     ["a stray entry", () => store.put("tasks/index/byTitle/sZ!/#x", "{}"), ["X", "Y"]],
     ["an overwritten manifest", () => store.put("tasks/manifests/x", "{"), ["X", "Y"]],
-    ["a stray manifest", () => store.put("tasks/manifests/z", "{}"), ["X", "Y"]],
+    ["a stray manifest", () => store.put("tasks/manifests/z", '{"entries":[]}'), ["X", "Y"]],
   ] as const)("build repairs %s beyond its sample", async ([, damage, expected]) => {
     await fill(130);
     await damage();
