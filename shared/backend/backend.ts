@@ -16,6 +16,8 @@
  *   it change those that the store returns.
  * - After an I/O fault, the next call and all later ones throw `BackendError`, and the member must
  *   stop.
+ * - An engine with a disk verifies what it reads, also for pins and keys-only scans, and throws
+ *   `StorageDamage` instead of returning a changed key or value. See `lacksChecksums` for older data.
  *
  * The backend and the Raft log
  * - The log is compacted only up to `durableIndex`, so the backend is never behind the log's start.
@@ -232,6 +234,13 @@ export interface Backend extends BackendReader {
    * with `BackendError`, and the store continues unchanged.
    */
   defragment(): Promise<void>;
+  /** True while some data is in the format of release 0.4.0, which reads can't verify. */
+  readonly lacksChecksums?: boolean;
+  /**
+   * Adds the missing checksums, after which 0.4.0 can't open the store. Reads, pins and applies
+   * continue meanwhile. If other work is in the way, `lacksChecksums` stays true, and it may be called again.
+   */
+  addChecksums?(): Promise<void>;
   /** Flushes, waits for the flush, and closes the files. */
   close(): Promise<void>;
 }

@@ -11,12 +11,13 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { crc32 } from "node:zlib";
-import { BackendError, TABLES, type Table } from "../../../shared/backend/backend.ts";
+import { TABLES, type Table } from "../../../shared/backend/backend.ts";
 import { Overlay } from "../../../shared/backend/overlay.ts";
 import { RowBlock } from "../../../shared/backend/row-blocks.ts";
 import { type Bytes, eightBytes, lengthOf, readUint64 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { syncInPool } from "../../system/files/node-files.ts";
 
 export function batchPath(directory: string): string {
@@ -58,7 +59,7 @@ export function removeBatchFile(directory: string): Promise<void> {
   return rm(batchPath(directory), { force: true });
 }
 
-/** The rows of the batch that ends with `index`. Throws `BackendError`. */
+/** The rows of the batch that ends with `index`. Throws `StorageDamage`. */
 export function readBatchFile(directory: string, index: number): Overlay {
   const path = batchPath(directory);
   try {
@@ -68,11 +69,8 @@ export function readBatchFile(directory: string, index: number): Overlay {
     }
     return overlay;
   } catch (cause) {
-    throw new BackendError(
-      `the database needs ${path}, which can't be read: ${messageOf(cause)}; add the member again with an empty ` +
-        "data directory, or restore a snapshot",
-      { cause },
-    );
+    const text = `the database needs ${path}, which can't be read: ${messageOf(cause)}`;
+    throw new StorageDamage(text, { cause });
   }
 }
 

@@ -55,7 +55,7 @@ export class Batch {
     return Math.ceil(this.overlay.bytes * this.#shareLeft);
   }
 
-  /** At startup, returns the batch that a crash interrupted, if any. Throws `BackendError`. */
+  /** At startup, returns the batch that a crash interrupted, if any. Throws `StorageDamage`. */
   static interrupted({ directory, index, isPartial }: Environment): Batch | undefined {
     if (isPartial) return new Batch(readBatchFile(directory, index), index);
     rmSync(batchPath(directory), { force: true });

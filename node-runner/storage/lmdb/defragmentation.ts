@@ -41,6 +41,13 @@ export interface DefragmentationOwner {
   switchTo(environment: Environment, number: number): void;
 }
 
+/** Writes the source's rows as a new environment. It may give up once `isWanted` returns false. */
+export type CopyRows = (
+  source: Environment,
+  path: string,
+  isWanted: () => boolean,
+) => Promise<void>;
+
 export class Defragmentation {
   readonly #owner: DefragmentationOwner;
   readonly #source: Environment;
@@ -67,11 +74,11 @@ export class Defragmentation {
    * Resolves once the copy is live, or has become unnecessary. If the copy fails, the old
    * environment stays live.
    */
-  async run(): Promise<void> {
+  async run(copyRows: CopyRows): Promise<void> {
     const { number, path } = this.#owner.folders.begin();
     let copy: Environment | undefined;
     try {
-      await this.#source.copyTo(path);
+      await copyRows(this.#source, path, () => this.#isWanted());
       await syncInPool(`${path}/data.mdb`, "file");
       await syncInPool(path, "directory");
       copy = Environment.open(path);

@@ -6,8 +6,8 @@
  */
 import { rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { BackendError } from "../../../shared/backend/backend.ts";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import type { Files } from "../../system/files/files.ts";
 
 const CURRENT = "CURRENT";
@@ -84,17 +84,17 @@ export class EnvironmentFolders {
       if (others.length === 0) return 0;
       // The first start was interrupted before it wrote CURRENT.
       if (others.length === 1 && others[0] === 1) return 1;
-      throw new BackendError(
+      throw new StorageDamage(
         `${path} is missing, yet there are databases beside it: ${others.join(", ")}`,
       );
     }
     const file = this.#files.open(path, { create: false });
     try {
       const text = textOf(file.read(0, 32));
-      if (!/^[1-9]\d{0,14}\n$/.test(text)) throw new BackendError(`${path} is damaged`);
+      if (!/^[1-9]\d{0,14}\n$/.test(text)) throw new StorageDamage(`${path} is damaged`);
       const current = Number.parseInt(text, 10);
       if (others.includes(current)) return current;
-      throw new BackendError(`the database ${this.#path(current)} that ${path} names is missing`);
+      throw new StorageDamage(`the database ${this.#path(current)} that ${path} names is missing`);
     } finally {
       file.close();
     }

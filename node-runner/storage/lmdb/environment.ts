@@ -1,13 +1,13 @@
 /**
  * One LMDB environment: a tree for each table, the tree "long" for long keys (`long-keys.ts`), and
- * the tree "store" with the format ("format") and the index of the last commit ("index"), both 8
+ * the tree "store" with the format (`formats.ts`) and the index of the last commit ("index"), both 8
  * bytes big-endian.
  *
  * Reads see the last commit. Commits run on lmdb-js's own thread, and resolve once flushed.
  * `overlappingSync` is off, so a commit that readers see is on disk, and a crash leaves the last
  * resolved commit or a later one, intact.
  *
- * With 50 000 rows and 40-byte keys, a get takes 1.1 us, a scan of one row 2.1 us, and each further
+ * With 50 000 rows and 40-byte keys, a get takes lmdb-js 1.1 us, a scan of one row 2.1 us, and each further
  * row 0.5 us. With an explicit transaction the scan takes 4.2 us, since it can't reuse cursors.
  * Queuing a row for commit costs the main thread 0.7-1 us; a synchronous transaction would cost 3.7
  * us per row, plus the flush.
@@ -23,7 +23,7 @@ import {
   readUint64,
 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { BackendError, byTable, TABLES } from "../../../shared/backend/backend.ts";
+import { BackendError } from "../../../shared/backend/backend.ts";
 import { NODE_ID_BYTES, POINTER_VALUE, rootOf } from "../../../shared/backend/long-keys.ts";
 import type {
   BackendSizes,
@@ -35,24 +35,16 @@ import { addressSpace, checkGrowth, mapBytesFor } from "./address-space.ts";
 import { checkDatabaseFile } from "./file-check.ts";
 import { fullDisk } from "./full-disk.ts";
 import { CHUNK_BYTES, longKeys } from "./long-keys.ts";
-import { nextOf, readFault, TREE_OPTIONS, TreeScans } from "./tree.ts";
-import type { Rows, Tree, TreeRange } from "./tree.ts";
+import { CHECKED_FORMAT, FORMAT_KEY, openTrees, type Trees } from "./formats.ts";
+import { damageOf, TREE_OPTIONS } from "./tree.ts";
+import type { Database, Tree, TreeRange, TreeScan } from "./tree.ts";
 import { DELETED } from "../../../shared/backend/overlay.ts";
 import type { OverlayWalk } from "../../../shared/backend/overlay.ts";
 import { VIEWS_MAX } from "./limits.ts";
 
-/** The format increases when older versions can no longer read the database. */
-const WHOLE_FORMAT = 1;
-/**
- * The same layout in the middle of a batch (`batch.ts`), which older versions would mistake for
- * complete.
- */
-const PARTIAL_FORMAT = 2;
-
 const PAGE_BYTES = 4096;
 const TREES_MAX = 16;
 const SMALLEST_KEY = Uint8Array.of(0);
-const FORMAT_KEY = Buffer.from("format");
 const INDEX_KEY = Buffer.from("index");
 const INSTALLED_KEY = Buffer.from("installed");
 
@@ -78,30 +70,30 @@ export type HasLonger = (table: Table, prefix: Bytes) => boolean;
 export class Environment {
   readonly directory: string;
   readonly #root: RootDatabase<Bytes, Bytes>;
+  readonly #trees: Trees;
   readonly #tables: Record<Table, Tree>;
-  readonly #rowScans: Record<Table, TreeScans>;
-  readonly #keyScans: Record<Table, TreeScans>;
-  readonly #longScans: TreeScans;
   readonly #long: Tree;
   readonly #store: Tree;
   /** Cached until the next commit: the quota asks ten times a second, and LMDB takes 0.3 ms for it. */
   #sizes: BackendSizes | undefined;
 
-  /** Opens or makes the environment in this directory. Throws `BackendError`. */
-  static open(directory: string): Environment {
+  /** Opens or makes the environment in this directory. Throws `BackendError` or `StorageDamage`. */
+  static open(directory: string, newFormat: number = CHECKED_FORMAT): Environment {
     checkDatabaseFile(`${directory}/data.mdb`);
     try {
-      return new Environment(directory);
+      return new Environment(directory, newFormat);
     } catch (cause) {
       if (cause instanceof BackendError) throw cause;
       const reason =
         fullDisk(cause, directory)?.message ??
         `${(cause as Error).message}; it is damaged or not ours`;
-      throw new BackendError(`the database in ${directory} can't be opened: ${reason}`, { cause });
+      throw new BackendError(`the database in ${directory} can't be opened: ${reason}`, {
+        cause: damageOf(cause) ?? cause,
+      });
     }
   }
 
-  private constructor(directory: string) {
+  private constructor(directory: string, newFormat: number) {
     this.directory = directory;
     this.#root = open<Bytes, Bytes>({
       path: directory,
@@ -116,43 +108,42 @@ export class Environment {
       maxReaders: VIEWS_MAX,
       ...TREE_OPTIONS,
     });
-    const tree = (name: string): Tree => this.#root.openDB<Bytes, Bytes>(name, TREE_OPTIONS);
-    this.#store = tree("store");
-    this.#long = tree("long");
-    this.#tables = byTable(tree);
-    this.#rowScans = byTable((table) => new TreeScans(this.#tables[table], { values: true }));
-    this.#keyScans = byTable((table) => new TreeScans(this.#tables[table], { values: false }));
-    this.#longScans = new TreeScans(this.#long, { values: true });
-    this.#checkFormat(directory);
-    this.#fillFreeList();
+    try {
+      this.#trees = openTrees(this.#root, directory, newFormat);
+      this.#store = this.#trees.store;
+      this.#long = this.#trees.long;
+      this.#tables = this.#trees.tables;
+      this.#storeFormat();
+    } catch (cause) {
+      void this.#root.close();
+      throw cause;
+    }
   }
 
-  #checkFormat(directory: string): void {
-    const format = this.#format;
-    if (format === WHOLE_FORMAT || format === PARTIAL_FORMAT) return;
-    void this.#root.close();
-    const text = `the database in ${directory} has format ${format}, this version reads ${WHOLE_FORMAT} and ${PARTIAL_FORMAT}`;
-    throw new BackendError(format > PARTIAL_FORMAT ? `${text}: a newer version wrote it` : text);
-  }
-
-  get #format(): number {
-    return this.#number(FORMAT_KEY) ?? WHOLE_FORMAT;
+  /** The format between two batches (`formats.ts`). */
+  get format(): number {
+    return this.#trees.format;
   }
 
   /** True if some rows up to `index` are missing. */
   get isPartial(): boolean {
-    return this.#format === PARTIAL_FORMAT;
+    return this.#number(FORMAT_KEY) === this.format + 1;
   }
 
   /**
-   * Works around an abort in lmdb-js that recurs at every start: if the first record of the free
+   * Stores the format of a new environment.
+   *
+   * It also works around an abort in lmdb-js that recurs at every start: if the first record of the free
    * list doesn't fit in a page, LMDB looks for free pages in the half-written list itself. A
    * compacted copy starts with an empty list, and a commit that changes some 250 pages produces
    * such a record. So an empty list gets a small record first.
    */
-  #fillFreeList(): void {
+  #storeFormat(): void {
     const { free } = this.#root.getStats() as { readonly free?: { readonly entryCount?: number } };
-    if (free?.entryCount === 0) this.#store.putSync(FORMAT_KEY, eightBytes(this.#format));
+    const stored = this.#store.get(FORMAT_KEY);
+    if (stored !== undefined && free?.entryCount !== 0) return;
+    const format = stored ?? eightBytes(this.format);
+    this.#root.transactionSync(() => this.#store.put(FORMAT_KEY, format));
   }
 
   /** The index of the last commit; 0 for a new environment. */
@@ -181,27 +172,23 @@ export class Environment {
   }
 
   get(table: Table, key: Bytes, transaction?: ReadTransaction): Bytes | undefined {
-    const options = transaction && { transaction };
-    try {
-      if (key.length <= CHUNK_BYTES) return this.#tables[table].get(key, options);
-      return this.#long.get(longKeys.longPath(table, key).row, options);
-    } catch (cause) {
-      throw readFault(cause);
-    }
+    if (key.length <= CHUNK_BYTES) return this.#tables[table].get(key, transaction);
+    return this.#long.get(longKeys.longPath(table, key).row, transaction);
   }
 
   /** Calls `visit` for each row of the range until it returns false. Returns its last result. */
   scan(table: Table, range: ScanOptions, visit: Visit, transaction?: ReadTransaction): boolean {
     const reverse = range.reverse === true;
-    const { lent } = range;
-    // Large values have their own pages, so reading each would fault in a cold page.
+    const lent = range.lent === true;
     const keysOnly = range.keysOnly === true;
-    const scans = (keysOnly ? this.#keyScans : this.#rowScans)[table];
-    const rows = scans.open(treeRange(undefined, range, reverse, transaction));
+    const rows = this.#tables[table].scan(
+      treeRange(undefined, range, reverse, transaction),
+      keysOnly,
+    );
     let wanted = true;
     try {
-      for (let next = nextOf(rows, lent); next.done !== true; next = nextOf(rows, lent)) {
-        const key = keysOnly ? (next.value as unknown as Bytes) : next.value.key;
+      for (let row = rows.next(lent); row !== undefined; row = rows.next(lent)) {
+        const { key } = row;
         const pointer = key.length > CHUNK_BYTES;
         wanted = pointer
           ? this.#scanNodes(levelBelow(rootLevel(table, range), key.slice()), {
@@ -209,11 +196,11 @@ export class Environment {
               transaction,
               visit,
             })
-          : visit(key, keysOnly ? EMPTY : next.value.value);
+          : visit(key, keysOnly ? EMPTY : row.value);
         if (!wanted) break;
       }
     } finally {
-      scans.close(rows);
+      rows.close();
     }
     return wanted;
   }
@@ -223,21 +210,21 @@ export class Environment {
     first: Level,
     options: { reverse: boolean; transaction: ReadTransaction | undefined; visit: Visit },
   ): boolean {
-    const stack: { readonly level: Level; readonly rows: Rows }[] = [];
+    const stack: { readonly level: Level; readonly rows: TreeScan }[] = [];
     const enter = (level: Level): void => {
       const range = treeRange(level.node, level, options.reverse, options.transaction);
-      stack.push({ level, rows: this.#longScans.open(range) });
+      stack.push({ level, rows: this.#long.scan(range, false) });
     };
     enter(first);
     try {
       for (let top = stack.at(-1); top !== undefined; top = stack.at(-1)) {
-        const next = nextOf(top.rows);
-        if (next.done === true) {
-          this.#longScans.close(top.rows);
+        const row = top.rows.next(false);
+        if (row === undefined) {
+          top.rows.close();
           stack.pop();
           continue;
         }
-        const { key, value } = next.value;
+        const { key, value } = row;
         const rest = key.subarray(NODE_ID_BYTES);
         if (rest.length > CHUNK_BYTES) enter(levelBelow(top.level, rest));
         else {
@@ -247,7 +234,7 @@ export class Environment {
       }
       return true;
     } finally {
-      for (const { rows } of stack.toReversed()) this.#longScans.close(rows);
+      for (const { rows } of stack.toReversed()) rows.close();
     }
   }
 
@@ -261,18 +248,18 @@ export class Environment {
     const committed = this.#root.batch(() => {
       rows.take(rowsMax, (table, key, value) => {
         if (key.length > CHUNK_BYTES) this.#writeLong(table, key, value, hasLonger);
-        else if (value === DELETED) void this.#tables[table].remove(key);
-        else void this.#tables[table].put(key, value);
+        else if (value === DELETED) this.#tables[table].remove(key);
+        else this.#tables[table].put(key, value);
       });
-      void this.#store.put(FORMAT_KEY, eightBytes(rows.left > 0 ? PARTIAL_FORMAT : WHOLE_FORMAT));
-      void this.#store.put(INDEX_KEY, eightBytes(index));
-      if (commit.installs === true) void this.#store.put(INSTALLED_KEY, eightBytes(index));
+      this.#store.put(FORMAT_KEY, eightBytes(rows.left > 0 ? this.format + 1 : this.format));
+      this.#store.put(INDEX_KEY, eightBytes(index));
+      if (commit.installs === true) this.#store.put(INSTALLED_KEY, eightBytes(index));
     });
     try {
       await committed;
     } catch (cause) {
       const reason = await reasonOf(cause);
-      throw fullDisk(reason, this.directory) ?? reason;
+      throw fullDisk(reason, this.directory) ?? damageOf(reason) ?? reason;
     } finally {
       this.#sizes = undefined;
     }
@@ -282,12 +269,12 @@ export class Environment {
   #writeLong(table: Table, key: Bytes, value: Bytes, hasLonger: HasLonger): void {
     const { tablePointer, pointers, row } = longKeys.longPath(table, key);
     if (value !== DELETED) {
-      void this.#tables[table].put(tablePointer, POINTER_VALUE);
-      for (const pointer of pointers) void this.#long.put(pointer, POINTER_VALUE);
-      void this.#long.put(row, value);
+      this.#tables[table].put(tablePointer, POINTER_VALUE);
+      for (const pointer of pointers) this.#long.put(pointer, POINTER_VALUE);
+      this.#long.put(row, value);
       return;
     }
-    void this.#long.remove(row);
+    this.#long.remove(row);
     // A level is in use if a longer key passes through it, and then so are all levels above.
     let used = 0;
     let unused = pointers.length + 1;
@@ -296,8 +283,8 @@ export class Environment {
       if (hasLonger(table, key.subarray(0, middle * CHUNK_BYTES))) used = middle;
       else unused = middle - 1;
     }
-    for (const pointer of pointers.slice(Math.max(0, used - 1))) void this.#long.remove(pointer);
-    if (used === 0) void this.#tables[table].remove(tablePointer);
+    for (const pointer of pointers.slice(Math.max(0, used - 1))) this.#long.remove(pointer);
+    if (used === 0) this.#tables[table].remove(tablePointer);
   }
 
   sizes(): BackendSizes {
@@ -307,10 +294,9 @@ export class Environment {
 
   #measure(): BackendSizes {
     this.refresh();
-    const stats = (tree: Tree): Record<string, unknown> => ({ ...tree.getStats() });
+    const stats = (tree: Database): Record<string, unknown> => ({ ...tree.getStats() });
     let pages = 2;
-    const trees = [...TABLES.map((table) => this.#tables[table]), this.#long, this.#store];
-    for (const tree of trees) pages += pagesOf(stats(tree));
+    for (const { database } of this.#trees.all) pages += pagesOf(stats(database));
     const root = stats(this.#root);
     pages += pagesOf(root) + pagesOf(root["free"] as Record<string, unknown>);
     const totalBytes = (Number(root["lastPageNumber"]) + 1) * PAGE_BYTES;
@@ -327,7 +313,7 @@ export class Environment {
       await this.#root.backup(directory, true);
     } catch (cause) {
       const text = `the database can't be copied to ${directory}: ${(cause as Error).message}`;
-      throw new BackendError(text, { cause });
+      throw new BackendError(text, { cause: damageOf(cause) ?? cause });
     }
   }
 

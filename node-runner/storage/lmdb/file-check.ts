@@ -10,11 +10,11 @@
  *     120  8  last page
  *     128  8  transaction id; the page with the higher one is current
  *
- * This finds roots beyond the end of the file, but not corruption inside pages, since LMDB has no
- * checksums. The members' hash comparison detects that.
+ * This finds roots beyond the end of the file, but not corruption inside pages. The rows'
+ * checksums detect that (`checked-tree.ts`).
  */
 import { closeSync, existsSync, fstatSync, openSync, readSync } from "node:fs";
-import { BackendError } from "../../../shared/backend/backend.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 
 const PAGE_HEADER_BYTES = 24;
 const META_BYTES = 136;
@@ -23,7 +23,7 @@ const FORMAT = 2;
 /** Root of an empty tree. */
 const NO_PAGE = 0xffff_ffff_ffff_ffffn;
 
-/** Throws `BackendError` if the file isn't an LMDB database or is truncated. A missing file passes. */
+/** Throws `StorageDamage` if the file isn't an LMDB database or is truncated. A missing file passes. */
 export function checkDatabaseFile(path: string): void {
   if (!existsSync(path)) return;
   const descriptor = openSync(path, "r");
@@ -36,7 +36,7 @@ export function checkDatabaseFile(path: string): void {
 }
 
 function checkMetas(path: string, descriptor: number, size: number): void {
-  const damaged = (what: string): BackendError => new BackendError(`${path} is damaged: ${what}`);
+  const damaged = (what: string): StorageDamage => new StorageDamage(`${path} is damaged: ${what}`);
   const readMeta = (position: number): DataView => {
     const bytes = new Uint8Array(META_BYTES);
     const count = readSync(descriptor, bytes, { position: position + PAGE_HEADER_BYTES });

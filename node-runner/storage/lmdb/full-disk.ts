@@ -18,7 +18,7 @@ export function fullDisk(
 }
 
 /** Returns the free space that is available to this user. */
-function freeBytesOf(directory: string): number {
+export function freeBytesOf(directory: string): number {
   try {
     const { bavail, bsize } = statfsSync(directory);
     return bavail * bsize;

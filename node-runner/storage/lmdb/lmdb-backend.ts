@@ -30,7 +30,7 @@ import type {
 } from "../../../shared/backend/backend.ts";
 import type { Files } from "../../system/files/files.ts";
 import { Batch } from "./batch.ts";
-import { Defragmentation, sizesWith } from "./defragmentation.ts";
+import { type CopyRows, Defragmentation, sizesWith } from "./defragmentation.ts";
 import { Environment } from "./environment.ts";
 import { EnvironmentFolders } from "./environment-folders.ts";
 import { layeredGet, layeredScan } from "./layers.ts";
@@ -45,6 +45,8 @@ import {
   PENDING_BYTES_MAX,
   DEFRAGMENT_BYTES_MAX,
 } from "./limits.ts";
+import { copyWithChecksums } from "./compat/checked-copy.ts";
+import { PLAIN_FORMAT } from "./formats.ts";
 
 /** A batch that is not full starts after this time (etcd: 100 ms). */
 const BATCH_MILLISECONDS = 1000;
@@ -92,7 +94,7 @@ export class LmdbBackend implements Backend {
   #committing: Batch | undefined;
   #transactions = 0;
 
-  /** Opens or makes the database. Throws `BackendError` with the reason. */
+  /** Opens or makes the database. Throws `BackendError` or `StorageDamage`. */
   static open(options: LmdbBackendOptions): LmdbBackend {
     const folders = EnvironmentFolders.open(options.files, options.directory);
     if (folders.current !== 0) {
@@ -112,9 +114,9 @@ export class LmdbBackend implements Backend {
     this.#options = options;
     this.#folders = folders;
     this.#base = new HeldEnvironment(environment);
-    this.#visibleIndex = environment.index;
-    this.#durableIndex = this.#visibleIndex;
     try {
+      this.#visibleIndex = environment.index;
+      this.#durableIndex = this.#visibleIndex;
       this.#frozen = Batch.interrupted(environment);
     } catch (cause) {
       void environment.close();
@@ -206,7 +208,7 @@ export class LmdbBackend implements Backend {
   shadow(): ShadowBackend {
     this.#assertUsable();
     const { number, path } = this.#folders.begin();
-    return new LmdbShadow(Environment.open(path), {
+    return new LmdbShadow(Environment.open(path, this.#base.environment.format), {
       install: (environment, index) => this.#install(environment, index, number),
       discard: () => this.#folders.remove(number),
     });
@@ -218,7 +220,20 @@ export class LmdbBackend implements Backend {
     return sizesWith(this.#base.environment.sizes(), pendingBytes);
   }
 
+  get lacksChecksums(): boolean {
+    return this.#base.environment.format === PLAIN_FORMAT;
+  }
+
+  addChecksums(): Promise<void> {
+    return this.#rewrite(copyWithChecksums);
+  }
+
   defragment(): Promise<void> {
+    return this.#rewrite((source, path) => source.copyTo(path));
+  }
+
+  /** Replaces the environment with a copy, or joins the replacement that is in progress. */
+  #rewrite(copyRows: CopyRows): Promise<void> {
     this.#assertUsable();
     assert(this.#state === "open", "no defragmentation inside an apply, nor while closing");
     if (this.#defragmentation !== undefined) return this.#defragmentation.done;
@@ -243,14 +258,14 @@ export class LmdbBackend implements Backend {
       },
       base.environment,
     );
-    const done = this.#run(work, base);
+    const done = this.#run(work, base, copyRows);
     this.#defragmentation = { work, done };
     return done;
   }
 
-  async #run(work: Defragmentation, base: HeldEnvironment): Promise<void> {
+  async #run(work: Defragmentation, base: HeldEnvironment, copyRows: CopyRows): Promise<void> {
     try {
-      await work.run();
+      await work.run(copyRows);
     } finally {
       this.#defragmentation = undefined;
       await base.release();

@@ -1,11 +1,35 @@
 /** One tree of an environment: how rows are encoded for lmdb-js, and scanned. */
-import type { Database, RangeOptions, RootDatabaseOptions, Transaction } from "lmdb";
+import type {
+  Database as LmdbDatabase,
+  RangeOptions,
+  RootDatabase,
+  RootDatabaseOptions,
+  Transaction,
+} from "lmdb";
 import { BackendError } from "../../../shared/backend/backend.ts";
 import { type Bytes, EMPTY } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { Slab } from "../../../shared/base/slab.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 
-export type Tree = Database<Bytes, Bytes>;
+export type Root = RootDatabase<Bytes, Bytes>;
+export type Database = LmdbDatabase<Bytes, Bytes>;
+
+/** A tree in one of the formats of `formats.ts`. Its writes join the current batch or transaction. */
+export interface Tree {
+  readonly database: Database;
+  get(key: Bytes, transaction?: Transaction): Bytes | undefined;
+  /** With `keysOnly`, the values are unspecified. Scans are closed in the reverse order of their opening. */
+  scan(range: TreeRange, keysOnly: boolean): TreeScan;
+  put(key: Bytes, value: Bytes): void;
+  remove(key: Bytes): void;
+}
+
+export interface TreeScan {
+  /** Returns undefined at the end. A `lent` row is valid only until the next read. */
+  next(lent: boolean): StoredRow | undefined;
+  close(): void;
+}
 
 export interface StoredRow {
   readonly key: Bytes;
@@ -75,18 +99,26 @@ class KeyOrValueReader {
 const keys = new KeyOrValueReader();
 const values = new KeyOrValueReader();
 
+export function readKey(source: Bytes, start: number, end: number): Bytes {
+  return keys.read(source, start, end);
+}
+
+export function readValue(source: Bytes, end: number): Bytes {
+  return values.read(source, 0, end);
+}
+
+export function writeKey(key: Bytes, target: Bytes, start: number): number {
+  target.set(key, start);
+  return start + key.length;
+}
+
+/** The options that store keys and values as they are. */
 export const TREE_OPTIONS: RootDatabaseOptions = {
   encoder: {
     encode: (value: Bytes): Bytes => value,
-    decode: (source: Bytes): Bytes => values.read(source, 0, source.length),
+    decode: (source: Bytes): Bytes => readValue(source, source.length),
   },
-  keyEncoder: {
-    writeKey(key: Bytes, target: Bytes, start: number): number {
-      target.set(key, start);
-      return start + key.length;
-    },
-    readKey: (source: Bytes, start: number, end: number): Bytes => keys.read(source, start, end),
-  },
+  keyEncoder: { writeKey, readKey },
 };
 
 /**
@@ -95,16 +127,22 @@ export const TREE_OPTIONS: RootDatabaseOptions = {
  * so ranges are reused.
  */
 export class TreeScans {
-  readonly #tree: Tree;
+  readonly #tree: Database;
   readonly #values: boolean;
   /** One range for each level of nested scans, because a range holds its iterator's end bound. */
   readonly #ranges: { readonly bounds: TreeRange; readonly rows: Iterable<StoredRow> }[] = [];
   #openCount = 0;
+  readonly #counted = { values: false, onlyCount: true };
+  readonly #counter: { iterate(): number };
 
   /** Without `values` a row is its key alone. */
-  constructor(tree: Tree, { values }: { readonly values: boolean }) {
+  constructor(tree: Database, { values }: { readonly values: boolean }) {
     this.#tree = tree;
     this.#values = values;
+    // This is what lmdb-js's `getKeysCount` does, with a range that is reused.
+    this.#counter = tree.getRange(this.#counted as RangeOptions) as unknown as {
+      iterate(): number;
+    };
   }
 
   /** Scans are closed in the reverse order of their opening. */
@@ -115,16 +153,24 @@ export class TreeScans {
       kept = { bounds, rows: this.#tree.getRange(bounds as unknown as RangeOptions) };
       this.#ranges.push(kept);
     }
-    const { bounds } = kept;
-    bounds.start = range.start;
-    bounds.end = range.end;
-    bounds.reverse = range.reverse;
-    bounds.exclusiveStart = range.exclusiveStart;
-    bounds.inclusiveEnd = range.inclusiveEnd;
-    bounds.transaction = range.transaction;
-    const rows = kept.rows[Symbol.iterator]();
+    setBounds(kept.bounds, range);
+    let rows: Rows;
+    try {
+      rows = kept.rows[Symbol.iterator]();
+    } catch (cause) {
+      throw readFault(cause);
+    }
     this.#openCount += 1;
     return rows;
+  }
+
+  count(range: TreeRange): number {
+    setBounds(this.#counted as Partial<TreeRange>, range);
+    try {
+      return this.#counter.iterate();
+    } catch (cause) {
+      throw readFault(cause);
+    }
   }
 
   close(rows: Rows): void {
@@ -133,11 +179,21 @@ export class TreeScans {
   }
 }
 
+function setBounds(bounds: Partial<TreeRange>, range: TreeRange): void {
+  bounds.start = range.start;
+  bounds.end = range.end;
+  bounds.reverse = range.reverse;
+  bounds.exclusiveStart = range.exclusiveStart;
+  bounds.inclusiveEnd = range.inclusiveEnd;
+  bounds.transaction = range.transaction;
+}
+
 /** Returns the next row. LMDB's faults are wrapped, to distinguish them from a visitor's errors. */
-export function nextOf(rows: Rows, lent = false): IteratorResult<StoredRow> {
+export function nextOf(rows: Rows, lent: boolean): StoredRow | undefined {
   isLent = lent;
   try {
-    return rows.next();
+    const next = rows.next();
+    return next.done === true ? undefined : next.value;
   } catch (cause) {
     throw readFault(cause);
   } finally {
@@ -145,7 +201,29 @@ export function nextOf(rows: Rows, lent = false): IteratorResult<StoredRow> {
   }
 }
 
-export function readFault(cause: unknown): BackendError {
+export function lookUp(tree: Database, key: Bytes, transaction?: Transaction): Bytes | undefined {
+  try {
+    return tree.get(key, transaction && { transaction });
+  } catch (cause) {
+    throw readFault(cause);
+  }
+}
+
+/** What LMDB and lmdb-js say about a malformed page, and about every later use of that transaction. */
+const MALFORMED =
+  /MDB_(CORRUPTED|PAGE_NOTFOUND|INVALID|INCOMPATIBLE|CURSOR_FULL|PAGE_FULL|BAD_TXN|PROBLEM)|Invalid key size/;
+
+/** Returns the damage that an error of LMDB proves, if any. */
+export function damageOf(cause: unknown): StorageDamage | undefined {
+  if (cause instanceof StorageDamage) return cause;
   const text = messageOf(cause);
-  return new BackendError(`the database can't be read: ${text}`, { cause });
+  if (!MALFORMED.test(text)) return undefined;
+  return new StorageDamage(`a page of the database is damaged: ${text}`, { cause });
+}
+
+function readFault(cause: unknown): Error {
+  const text = `the database can't be read: ${messageOf(cause)}`;
+  // A row's damaged length points beyond lmdb-js's buffer.
+  if (cause instanceof RangeError) return new StorageDamage(text, { cause });
+  return damageOf(cause) ?? new BackendError(text, { cause });
 }

@@ -265,7 +265,7 @@ describe("log and database together", () => {
     await store.put(Buffer.from("format"), format);
     await root.close();
     await expect(open()).rejects.toThrow(
-      "has format 9, this version reads 1 and 2: a newer version",
+      "has format 9, this version reads up to 4: a newer version",
     );
   });
 });

@@ -11,12 +11,13 @@ import {
 import { Environment } from "../../../../../node-runner/storage/lmdb/environment.ts";
 import { LmdbBackend } from "../../../../../node-runner/storage/lmdb/lmdb-backend.ts";
 import { CHUNK_BYTES } from "../../../../../node-runner/storage/lmdb/long-keys.ts";
-import { BackendError, TABLES } from "../../../../../shared/backend/backend.ts";
+import { TABLES } from "../../../../../shared/backend/backend.ts";
 import type { BackendReader, BatchWriter } from "../../../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../../../shared/backend/memory-backend.ts";
 import { DELETED, Overlay } from "../../../../../shared/backend/overlay.ts";
 import { EMPTY, utf8 } from "../../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../../shared/base/limits.ts";
+import { StorageDamage } from "../../../../../shared/base/storage-damage.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
 import { UNCUT_ROWS_MAX } from "../../../../../node-runner/storage/lmdb/limits.ts";
 
@@ -200,10 +201,10 @@ test("stored data of format 2 opens whole: LMDB has the first of a batch's three
   expect(stored.visibleIndex).toBe(2);
 });
 
-test("a partial database without its file is refused, with what to do", async () => {
+test("a partial database without its file is damaged", async () => {
   await crashEverywhere();
   rmSync(join(folder, "crash-1/1/batch"));
-  expect(() => open("crash-1")).toThrow(/needs .*1\/batch.*add the member again/);
+  expect(() => open("crash-1")).toThrow(/needs .*1\/batch.*can't be read/);
 });
 
 test("the file keeps its layout; any changed or missing byte, and another index, is refused", async () => {
@@ -224,7 +225,7 @@ test("the file keeps its layout; any changed or missing byte, and another index,
   for (const [at, byte] of bytes.entries()) {
     for (const damaged of [bytes.subarray(0, at), bytes.with(at, byte ^ 1)]) {
       writeFileSync(path, damaged);
-      expect(() => readBatchFile(folder, 5)).toThrow(BackendError);
+      expect(() => readBatchFile(folder, 5)).toThrow(StorageDamage);
     }
   }
 });

@@ -1,0 +1,187 @@
+/**
+ * A tree whose rows have checksums (`row-checksums.ts`). A read returns what was written, or throws
+ * `StorageDamage`.
+ *
+ * A damaged key hides its row from a search, which would then report an older version, or none. But a
+ * binary search that a key has misled ends next to that key. So a scan also verifies the row before
+ * its range and the one after it, and a lookup that finds nothing verifies both neighbours. A row
+ * that has vanished without a trace is left to the members' hash comparison.
+ *
+ * A key can only be verified with its stored value. So that neighbours and keys-only scans stay cheap,
+ * a large value leaves a stub, and is stored in the tree "large":
+ *
+ *     tree's number, 1 byte | key   ->   value, with its own checksum
+ *
+ * If a small value replaces a large one, the large one stays until the key is deleted. That spares
+ * every put a delete, and the rows of users' values are never replaced.
+ */
+import type { Transaction } from "lmdb";
+import { type Bytes, compareBytes, concatBytes } from "../../../shared/base/bytes.ts";
+import { checkStored } from "../../../shared/base/storage-damage.ts";
+import { RowChecksums, STUB } from "./row-checksums.ts";
+import { lookUp, nextOf, TreeScans } from "./tree.ts";
+import type { Database, Root, Rows, StoredRow, Tree, TreeRange, TreeScan } from "./tree.ts";
+
+/** LMDB gives a longer value pages of its own anyway. */
+const INLINE_BYTES_MAX = 2048;
+const OUT_OF_ORDER = "the database's rows are out of order";
+
+/** Where a tree keeps its large values. */
+export interface LargeValues {
+  readonly tree: Tree;
+  /** The one byte that precedes this tree's keys there. */
+  readonly prefix: Bytes;
+}
+
+export class CheckedTree implements Tree {
+  readonly database: Database;
+  readonly #checksums: RowChecksums;
+  readonly #scans: TreeScans;
+  readonly #large: LargeValues | undefined;
+  /** False only if the tree has no large value, so that a delete needn't look for one. */
+  #mayHaveLarge: boolean;
+
+  constructor(root: Root, name: string, large?: LargeValues) {
+    this.#checksums = new RowChecksums(name);
+    this.database = root.openDB<Bytes, Bytes>(name, this.#checksums.treeOptions);
+    this.#scans = new TreeScans(this.database, { values: true });
+    this.#large = large;
+    this.#mayHaveLarge = large !== undefined && hasAny(large);
+  }
+
+  get(key: Bytes, transaction?: Transaction): Bytes | undefined {
+    this.#checksums.expect(key);
+    const value = lookUp(this.database, key, transaction);
+    if (value === STUB) return this.largeValue(key, transaction);
+    if (value !== undefined) return value;
+    // A scan moves on to the next leaf, so it may find a key that a damaged branch hides from a lookup.
+    const scan = this.scan(onwardsFrom(key, false, false, transaction), true);
+    try {
+      const next = scan.next(true);
+      checkStored(next === undefined || compareBytes(next.key, key) > 0, OUT_OF_ORDER);
+    } finally {
+      scan.close();
+    }
+    return undefined;
+  }
+
+  scan(range: TreeRange, keysOnly: boolean): TreeScan {
+    const { start, reverse, exclusiveStart, transaction } = range;
+    if (start !== undefined) {
+      checkNeighbour(this.#scans, onwardsFrom(start, !reverse, !exclusiveStart, transaction));
+    }
+    return new CheckedScan(this.#scans, range, keysOnly ? undefined : this);
+  }
+
+  put(key: Bytes, value: Bytes): void {
+    const large = value.length > INLINE_BYTES_MAX ? this.#large : undefined;
+    void this.database.put(key, this.#checksums.encode(key, large === undefined ? value : STUB));
+    if (large === undefined) return;
+    this.#mayHaveLarge = true;
+    large.tree.put(concatBytes(large.prefix, key), value);
+  }
+
+  remove(key: Bytes): void {
+    void this.database.remove(key);
+    if (this.#mayHaveLarge) this.#large?.tree.remove(concatBytes(this.#large.prefix, key));
+  }
+
+  /** Returns the value of a row that holds a stub. */
+  largeValue(key: Bytes, transaction: Transaction | undefined): Bytes {
+    const value = this.#large?.tree.get(concatBytes(this.#large.prefix, key), transaction);
+    checkStored(value !== undefined, "a large value of the database is missing");
+    return value;
+  }
+}
+
+/** LMDB would end a range at a damaged key without showing it, so this scan applies the end itself. */
+class CheckedScan implements TreeScan {
+  readonly #scans: TreeScans;
+  readonly #range: TreeRange;
+  readonly #endless: TreeRange;
+  readonly #rows: Rows;
+  /** Resolves stubs; undefined if only keys are wanted. */
+  readonly #values: CheckedTree | undefined;
+  #count = 0;
+
+  constructor(scans: TreeScans, range: TreeRange, values: CheckedTree | undefined) {
+    this.#scans = scans;
+    this.#range = range;
+    this.#values = values;
+    this.#endless = onwardsFrom(
+      range.start,
+      range.reverse,
+      range.exclusiveStart,
+      range.transaction,
+    );
+    this.#rows = scans.open(this.#endless);
+  }
+
+  next(lent: boolean): StoredRow | undefined {
+    const range = this.#range;
+    const row = nextOf(this.#rows, lent);
+    if (row === undefined) {
+      checkEnd(this.#scans, this.#endless, this.#count);
+      return undefined;
+    }
+    if (this.#count === 0) checkStored(!isBeforeStart(row.key, range), OUT_OF_ORDER);
+    this.#count += 1;
+    if (isPastEnd(row.key, range)) return undefined;
+    if (row.value !== STUB || this.#values === undefined) return row;
+    // The lookup overwrites the buffer of a lent key.
+    const key = lent ? row.key.slice() : row.key;
+    return { key, value: this.#values.largeValue(key, range.transaction) };
+  }
+
+  close(): void {
+    this.#scans.close(this.#rows);
+  }
+}
+
+function onwardsFrom(
+  start: Bytes | undefined,
+  reverse: boolean,
+  exclusiveStart: boolean,
+  transaction: Transaction | undefined,
+): TreeRange {
+  return { start, end: undefined, reverse, exclusiveStart, inclusiveEnd: false, transaction };
+}
+
+/** Verifies the first row of a range without an end. */
+function checkNeighbour(scans: TreeScans, range: TreeRange): void {
+  const rows = scans.open(range);
+  let row: StoredRow | undefined;
+  try {
+    row = nextOf(rows, true);
+  } finally {
+    scans.close(rows);
+  }
+  if (row === undefined) checkEnd(scans, range, 0);
+  else checkStored(!isBeforeStart(row.key, range), OUT_OF_ORDER);
+}
+
+/** lmdb-js takes a zeroed row for the tree's end, but it does count such a row. */
+function checkEnd(scans: TreeScans, range: TreeRange, rowsRead: number): void {
+  checkStored(scans.count(range) === rowsRead, "a row of the database has no key");
+}
+
+function isBeforeStart(key: Bytes, { start, reverse, exclusiveStart }: TreeRange): boolean {
+  if (start === undefined) return false;
+  const order = reverse ? compareBytes(start, key) : compareBytes(key, start);
+  return order < 0 || (order === 0 && exclusiveStart);
+}
+
+function isPastEnd(key: Bytes, { end, reverse, inclusiveEnd }: TreeRange): boolean {
+  if (end === undefined) return false;
+  const order = reverse ? compareBytes(end, key) : compareBytes(key, end);
+  return order > 0 || (order === 0 && !inclusiveEnd);
+}
+
+function hasAny({ tree, prefix }: LargeValues): boolean {
+  const scan = tree.scan(onwardsFrom(prefix, false, false, undefined), true);
+  try {
+    return scan.next(true)?.key[0] === prefix[0];
+  } finally {
+    scan.close();
+  }
+}

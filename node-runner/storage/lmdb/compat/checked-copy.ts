@@ -1,0 +1,65 @@
+/**
+ * Gives a database of a release up to 0.4.0 its checksums: it copies the rows into a new environment,
+ * as the first phase of a defragmentation. An environment therefore has checksums on all rows or on
+ * none, and no damage can make a row pass for an old one.
+ *
+ * The steps read the live database, without a pin. That is correct because the defragmentation then
+ * replays every batch that was committed meanwhile.
+ */
+import { BackendError, TABLES, type Table } from "../../../../shared/backend/backend.ts";
+import { Overlay, OverlayWalk } from "../../../../shared/backend/overlay.ts";
+import { type Bytes, keyAfter } from "../../../../shared/base/bytes.ts";
+import { LIMITS } from "../../../../shared/base/limits.ts";
+import { Environment } from "../environment.ts";
+import { freeBytesOf } from "../full-disk.ts";
+
+/** A step blocks the event loop for a few milliseconds. */
+const STEP_ROWS = 2000;
+/** The free space that a copy needs, relative to the data. A full disk would stop the member. */
+const ROOM_FACTOR = 1.5;
+
+/** Leaves the copy unfinished once `isWanted` returns false. */
+export async function copyWithChecksums(
+  source: Environment,
+  directory: string,
+  isWanted: () => boolean,
+): Promise<void> {
+  const neededBytes = Math.ceil(ROOM_FACTOR * source.sizes().inUseBytes);
+  if (freeBytesOf(source.directory) < neededBytes) {
+    throw new BackendError(
+      `a copy of ${source.directory} needs ${neededBytes} free bytes on its disk`,
+    );
+  }
+  const { index, installedIndex } = source;
+  const copy = Environment.open(directory);
+  const commit = (overlay: Overlay, at: number, installs: boolean): Promise<void> => {
+    const rows = new OverlayWalk([overlay]);
+    // Only a delete asks for longer keys.
+    return copy.commit({ rows, rowsMax: rows.left, index: at, installs, hasLonger: () => true });
+  };
+  try {
+    if (installedIndex !== undefined) await commit(new Overlay(), installedIndex, true);
+    for (const table of TABLES) {
+      for (const overlay of stepsOf(source, table)) {
+        await commit(overlay, index, false);
+        if (!isWanted()) return;
+      }
+    }
+  } finally {
+    await copy.close();
+  }
+}
+
+function* stepsOf(source: Environment, table: Table): Generator<Overlay> {
+  let start: Bytes | undefined;
+  for (let isDone = false; !isDone;) {
+    const overlay = new Overlay();
+    isDone = source.scan(table, { start, lent: true }, (key, value) => {
+      overlay.put(table, key, value);
+      if (overlay.rows < STEP_ROWS && overlay.bytes < LIMITS.stepBytesMax) return true;
+      start = keyAfter(key);
+      return false;
+    });
+    yield overlay;
+  }
+}

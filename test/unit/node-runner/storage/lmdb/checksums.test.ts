@@ -1,0 +1,169 @@
+/** A database whose file is changed behind its back returns what was written, or throws `StorageDamage`. */
+import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { Environment } from "../../../../../node-runner/storage/lmdb/environment.ts";
+import { PLAIN_FORMAT } from "../../../../../node-runner/storage/lmdb/formats.ts";
+import { LmdbBackend } from "../../../../../node-runner/storage/lmdb/lmdb-backend.ts";
+import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
+import type { BackendReader, ScanOptions } from "../../../../../shared/backend/backend.ts";
+import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
+import { findDamage } from "../../../../../shared/base/storage-damage.ts";
+import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+
+const DAMAGED = "damaged";
+const keyOf = (number: number): string => `row-${String(number).padStart(5, "0")}`;
+
+function open(directory: string): LmdbBackend {
+  const backend = LmdbBackend.open({ files: new NodeFiles(), directory });
+  onTestFinished(() => backend.close());
+  return backend;
+}
+
+/** Returns the directory of a closed database. */
+async function filled(rows: number, format?: number): Promise<string> {
+  const directory = makeTempDir("checksums");
+  onTestFinished(() => removeTempDir(directory));
+  await Environment.open(`${directory}/1`, format).close();
+  const backend = open(directory);
+  backend.apply(1, (writer) => {
+    for (let at = 0; at < rows; at += 1) writer.put("key", utf8(keyOf(at)), utf8(`value ${at}`));
+    writer.put("key", utf8("big"), utf8("in a large value".padStart(9000)));
+    writer.put("key", utf8("in a long key".padStart(5000, "a")), utf8("v"));
+  });
+  await backend.close();
+  return directory;
+}
+
+function overwrite(path: string, position: number, bytes: Uint8Array): void {
+  const file = openSync(path, "r+");
+  writeSync(file, bytes, 0, bytes.length, position);
+  closeSync(file);
+}
+
+function placesOf(file: Buffer, text: string): number[] {
+  const places = [...file.toString("latin1").matchAll(new RegExp(text, "g"))];
+  expect(places.length).toBeGreaterThan(0);
+  return places.map(({ index }) => index);
+}
+
+/** Flips a bit in the last byte of each occurrence. */
+function flip(path: string, text: string): void {
+  const changed = Uint8Array.of(text.charCodeAt(text.length - 1) ^ 1);
+  for (const at of placesOf(readFileSync(path), text))
+    overwrite(path, at + text.length - 1, changed);
+}
+
+function outcome(read: () => unknown): string {
+  try {
+    return String(read());
+  } catch (error) {
+    if (findDamage(error) === undefined) throw error;
+    return DAMAGED;
+  }
+}
+
+function listing(reader: BackendReader, options: ScanOptions = {}): string {
+  return outcome(() => {
+    const rows: string[] = [];
+    reader.scan("key", options, (key, value) => rows.push(`${textOf(key)}=${textOf(value)}`) > 0);
+    return rows;
+  });
+}
+
+/** Reads one key in every way. */
+function readsOf(reader: BackendReader, key: string): string[] {
+  const range = { start: utf8(key), end: utf8(`${key}!`) };
+  return [
+    outcome(() => reader.get("key", utf8(key))),
+    listing(reader, range),
+    listing(reader, { ...range, reverse: true }),
+    listing(reader, { ...range, keysOnly: true, lent: true }),
+  ];
+}
+
+test("no flipped bit of a key, in a leaf or a branch, or of a value changes or hides a row", async () => {
+  const directory = await filled(300);
+  const path = `${directory}/1/data.mdb`;
+  const file = readFileSync(path);
+  const backend = open(directory);
+  const numbers = Array.from({ length: 300 }, (_, number) => number);
+  const inBranch = numbers.find((number) => placesOf(file, keyOf(number)).length > 1) as number;
+  for (const number of [0, 200, 299, inBranch]) {
+    const near = [-40, -1, 0, 1, 40].map((distance) => keyOf(number + distance));
+    const read = (): string[] => near.flatMap((key) => readsOf(backend, key));
+    const right = read();
+    expect(right).not.toContain(DAMAGED);
+    for (const place of placesOf(file, keyOf(number))) {
+      const length = keyOf(number).length + (number === inBranch ? 0 : 10);
+      for (let bit = 0; bit < 8 * length; bit += 1) {
+        const at = place + (bit >> 3);
+        overwrite(path, at, Uint8Array.of((file[at] as number) ^ (1 << (bit & 7))));
+        const wrong = read().filter((each, which) => each !== DAMAGED && each !== right[which]);
+        expect(wrong, `row ${number}, bit ${bit}`).toEqual([]);
+        overwrite(path, at, file.subarray(at, at + 1));
+      }
+    }
+  }
+});
+
+test("a zeroed row isn't taken for the end of the table", async () => {
+  const directory = await filled(20);
+  const path = `${directory}/1/data.mdb`;
+  const backend = open(directory);
+  // LMDB's header of a row has 8 bytes.
+  for (const at of placesOf(readFileSync(path), keyOf(9)))
+    overwrite(path, at - 8, new Uint8Array(20));
+  expect(listing(backend)).toBe(DAMAGED);
+  expect(new Set(readsOf(backend, keyOf(9)))).toEqual(new Set([DAMAGED]));
+});
+
+test.each(["in a large value", "in a long key"])("a pin notices a flipped bit %s", async (text) => {
+  const directory = await filled(1);
+  const pin = open(directory).pin();
+  flip(`${directory}/1/data.mdb`, text);
+  expect(listing(pin)).toBe(DAMAGED);
+  pin.release();
+});
+
+test.each(["format", "index", "store", "lease"])(
+  "a database with a flipped bit in the name %j passes neither for an old one nor for an empty one",
+  async (name) => {
+    const directory = await filled(1);
+    flip(`${directory}/1/data.mdb`, name);
+    expect(outcome(() => open(directory))).toBe(DAMAGED);
+  },
+);
+
+test("an old database keeps its format until it is asked, and then gains checksums under writes", async () => {
+  const directory = await filled(7000, PLAIN_FORMAT);
+  const backend = open(directory);
+  const model = open(await filled(7000));
+  await backend.defragment();
+  expect(backend.lacksChecksums).toBe(true);
+  const adding = backend.addChecksums();
+  for (let index = 2; backend.lacksChecksums && index < 3000; index += 1) {
+    for (const each of [backend, model]) {
+      each.apply(index, (writer) => {
+        writer.delete("key", utf8(keyOf((index * 997) % 7000)));
+        writer.put("key", utf8(keyOf((index * 331) % 7000)), utf8(`new ${index}`));
+      });
+    }
+    backend.flush();
+    await new Promise((resolve) => setTimeout(resolve, 1));
+  }
+  await adding;
+  await backend.close();
+  const reopened = open(directory);
+  expect(reopened.visibleIndex).toBe(model.visibleIndex);
+  expect(listing(reopened)).toBe(listing(model));
+  flip(`${directory}/3/data.mdb`, "in a large value");
+  expect(listing(reopened)).toBe(DAMAGED);
+});
+
+test("a snapshot leaves an old database in its format, so that its member can still roll back", async () => {
+  const backend = open(await filled(1, PLAIN_FORMAT));
+  await backend.shadow().install(9);
+  expect(backend.lacksChecksums).toBe(true);
+  await backend.addChecksums();
+  expect(backend).toMatchObject({ lacksChecksums: false, installedIndex: 9, durableIndex: 9 });
+});
