@@ -16,6 +16,7 @@ import { assert } from "../../shared/base/assert.ts";
 import { bufferOf, type Bytes } from "../../shared/base/bytes.ts";
 import { DamagedStorageError } from "./damage.ts";
 import { bytesOfBlob, consume, numberOfColumn, type Sql } from "./sql.ts";
+import { CheckedTable, type Checksums, COLUMNS } from "./checksums.ts";
 
 /** Every start reads all slots. */
 export const SLOTS = 32;
@@ -25,6 +26,7 @@ const DISCARDED_BYTES_MAX = 8 * 1024;
 export class Journal {
   readonly #sql: Sql;
   readonly #table: string;
+  readonly #rows: CheckedTable;
   /** The size of the record in each slot, also of a discarded one. */
   readonly #sizes = Array.from({ length: SLOTS }, () => 0);
   /** The number of records that count. They fill the first slots, without a gap. */
@@ -32,21 +34,24 @@ export class Journal {
   /** The sequence number in slot `#length - 1`, which is the highest of all slots. */
   #sequence = 0;
 
-  constructor(sql: Sql, table: string) {
+  constructor(sql: Sql, table: string, checksums?: Checksums) {
     this.#sql = sql;
+    this.#rows = new CheckedTable(sql, table, COLUMNS.journal, checksums);
     this.#table = table;
   }
 
   create(): void {
     const columns = "slot INTEGER PRIMARY KEY, sequence INTEGER NOT NULL, record BLOB NOT NULL";
-    consume(this.#sql.exec(`CREATE TABLE ${this.#table} (${columns})`));
+    consume(this.#sql.exec(`CREATE TABLE ${this.#table} (${columns}${this.#rows.lastColumn})`));
   }
 
   /** Returns the records, oldest first. It must be called once, before any is written. */
   load(): Bytes[] {
     assert(this.#sequence === 0, "the journal is loaded once, before any write");
     const records: Bytes[] = [];
-    for (const row of this.#sql.exec(`SELECT * FROM ${this.#table} ORDER BY slot`)) {
+    const rows = [...this.#sql.exec(`SELECT * FROM ${this.#table} ORDER BY slot`)];
+    for (const row of rows) {
+      this.#rows.verify(row);
       const slot = numberOfColumn(row["slot"]);
       const sequence = numberOfColumn(row["sequence"]);
       const record = bytesOfBlob(row["record"]);
@@ -90,8 +95,7 @@ export class Journal {
 
   write(slot: number, record: Bytes): void {
     assert(slot <= this.#length && slot < SLOTS, "slot {} continues the journal", slot);
-    const query = `INSERT OR REPLACE INTO ${this.#table} VALUES (?, ?, ?)`;
-    consume(this.#sql.exec(query, slot, this.#sequence + 1, bufferOf(record)));
+    this.#rows.put([slot, this.#sequence + 1, bufferOf(record)]);
     this.#sizes[slot] = record.length;
     this.#length = slot + 1;
     this.#sequence += 1;

@@ -6,11 +6,11 @@
  */
 import { assert } from "../../shared/base/assert.ts";
 import { bufferOf, equalBytes } from "../../shared/base/bytes.ts";
-import { DamagedStorageError } from "./damage.ts";
 import { PageCache, type StoredPage } from "./page-cache.ts";
 import { Page } from "./page.ts";
 import type { SqlValues } from "./sql-values.ts";
 import { consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
+import { CheckedTable, type Checksums, COLUMNS } from "./checksums.ts";
 
 /** What an overflow page of SQLite holds, and what a row needs besides its blob to fit a leaf. */
 const OVERFLOW_BYTES = 4092;
@@ -23,33 +23,33 @@ const ROW_OVERHEAD_BYTES = 34;
 const GAP_BYTES_MAX = 1024;
 
 export class PageStore {
-  /** The latest damage that a read has found. */
-  damage: DamagedStorageError | undefined;
   /** Counts the written and deleted rows. An unchanged page counts too, because it took as long. */
   storedRows = 0;
   readonly #sql: Sql;
   readonly #table: string;
+  readonly #rows: CheckedTable;
   readonly #values: SqlValues;
-  /** These are built once, because the runtime hashes the text of each statement. */
+  /** It is built once, because the runtime hashes the text of each statement. */
   readonly #select: string;
-  readonly #replace: string;
-  readonly #move: string;
   readonly #cache = new PageCache();
   /** The highest id given out; undefined until first needed. */
   #lastId: number | undefined;
 
-  constructor(sql: Sql, table: string, values: SqlValues) {
+  constructor(sql: Sql, table: string, values: SqlValues, checksums?: Checksums) {
     this.#sql = sql;
+    this.#rows = new CheckedTable(sql, table, COLUMNS.pages, checksums);
     this.#table = table;
     this.#values = values;
-    this.#select = `SELECT v FROM ${table} WHERE id = ?`;
-    this.#replace = `INSERT OR REPLACE INTO ${table} VALUES (?, ?)`;
-    this.#move = `UPDATE ${table} SET id = ?, v = ? WHERE id = ?`;
+    this.#select = `SELECT * FROM ${table} WHERE id = ?`;
   }
 
   create(): void {
     const columns = "id INTEGER PRIMARY KEY, v BLOB NOT NULL";
-    consume(this.#sql.exec(`CREATE TABLE ${this.#table} (${columns})`));
+    consume(this.#sql.exec(`CREATE TABLE ${this.#table} (${columns}${this.#rows.lastColumn})`));
+  }
+
+  get damage(): Error | undefined {
+    return this.#rows.damage;
   }
 
   get isEmpty(): boolean {
@@ -60,6 +60,7 @@ export class PageStore {
     const cached = this.#cache.get(id);
     if (cached !== undefined) return cached;
     const [row] = [...this.#sql.exec(this.#select, id)];
+    if (row !== undefined) this.#rows.verify(row);
     const v = row?.["v"];
     const reference = typeof v === "string" ? v : undefined;
     const buffer = reference === undefined ? v : bufferOf(this.#values.read(reference));
@@ -73,8 +74,7 @@ export class PageStore {
       assert(buffer instanceof ArrayBuffer, "page {} is a blob", id);
       return new Page(buffer);
     } catch (cause) {
-      this.damage = new DamagedStorageError(`page ${id} is missing or malformed`, { cause });
-      throw this.damage;
+      throw this.#rows.damaged(`page ${id} is missing or malformed`, { cause });
     }
   }
 
@@ -90,9 +90,9 @@ export class PageStore {
     const reference = isLarge ? this.#values.add(page.bytes) : undefined;
     const v = reference ?? page.buffer;
     if (moves) {
-      consume(this.#sql.exec(this.#move, id, v, replaced.id));
+      this.#rows.update(replaced.id, [id, v]);
       this.#cache.delete(replaced.id);
-    } else consume(this.#sql.exec(this.#replace, id, v));
+    } else this.#rows.put([id, v]);
     this.#cache.set({ id, page, reference });
     return id;
   }

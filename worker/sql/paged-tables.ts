@@ -1,5 +1,5 @@
 /**
- * A table set of the backend in layout 3, which is built around Cloudflare's price per row. An
+ * A table set of the backend since layout 3, which is built around Cloudflare's price per row. An
  * apply writes its changes into an overlay in memory, and as one row into the journal. Once the
  * overlay is large, a writeback merges it into pages, in steps (`writeback.ts`). A start replays the
  * journal.
@@ -22,6 +22,7 @@ import { ByteReader } from "../../shared/base/byte-reader.ts";
 import { ByteWriter } from "../../shared/base/byte-writer.ts";
 import { type Bytes, EMPTY, textOf, utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { checkStored } from "../../shared/base/storage-damage.ts";
 import { byTable, TABLES } from "../../shared/backend/backend.ts";
 import type { ScanOptions, Table, TableSize } from "../../shared/backend/backend.ts";
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
@@ -38,6 +39,7 @@ import { KEY_ROWS, PagedKeys } from "./paged-keys.ts";
 import { bytesOfReference, SqlValues } from "./sql-values.ts";
 import type { Sql } from "./sql.ts";
 import { Writeback } from "./writeback.ts";
+import { type Checksums } from "./checksums.ts";
 
 export interface PageLimits {
   /** The size of a full page. A value above a quarter of it is a large value. */
@@ -144,15 +146,15 @@ export class PagedTables implements TableSet {
   #valueRows = 0;
 
   /** Creates an empty table set. Its tables must not exist yet. */
-  static create(sql: Sql, number: number, limits: PageLimits): PagedTables {
-    const tables = new PagedTables(sql, number, limits);
+  static create(sql: Sql, number: number, limits: PageLimits, checksums?: Checksums): PagedTables {
+    const tables = new PagedTables(sql, number, limits, checksums);
     for (const part of [tables.#journal, tables.#pages, tables.#values]) part.create();
     return tables;
   }
 
   /** Opens a table set. It writes nothing. Throws `DamagedStorageError`. */
-  static open(sql: Sql, number: number, limits: PageLimits): PagedTables {
-    const tables = new PagedTables(sql, number, limits);
+  static open(sql: Sql, number: number, limits: PageLimits, checksums?: Checksums): PagedTables {
+    const tables = new PagedTables(sql, number, limits, checksums);
     const records = tables.#journal.load();
     if (records.length === 0 && !(tables.#pages.isEmpty && tables.#values.isEmpty)) {
       throw new DamagedStorageError("it has data, but its journal is empty");
@@ -169,13 +171,13 @@ export class PagedTables implements TableSet {
     return tables;
   }
 
-  private constructor(sql: Sql, number: number, limits: PageLimits) {
+  private constructor(sql: Sql, number: number, limits: PageLimits, checksums?: Checksums) {
     this.number = number;
     this.#sql = sql;
     this.#limits = limits;
-    this.#values = new SqlValues(sql, tableOf(number, "values"), limits.pieceBytes);
-    this.#pages = new PageStore(sql, tableOf(number, "pages"), this.#values);
-    this.#journal = new Journal(sql, tableOf(number, "journal"));
+    this.#values = new SqlValues(sql, tableOf(number, "values"), limits.pieceBytes, checksums);
+    this.#pages = new PageStore(sql, tableOf(number, "pages"), this.#values, checksums);
+    this.#journal = new Journal(sql, tableOf(number, "journal"), checksums);
     this.#trees = byTable((table) => {
       const rules = table === "key" ? KEY_ROWS : PLAIN_ROWS;
       return new PageTree(this.#pages, { root: NO_ROOT, rules, pageBytes: limits.pageBytes });
@@ -379,7 +381,7 @@ export class PagedTables implements TableSet {
   /** A value that isn't lent is copied, because a view would keep its page in memory. */
   #valueOf(cell: Bytes, lent: boolean): Bytes {
     if (cell[0] === INLINE) return lent ? cell.subarray(1) : cell.slice(1);
-    assert(cell[0] === REFERENCE, "a cell's format is unknown: {}", cell[0]);
+    checkStored(cell[0] === REFERENCE, "a cell's format is unknown");
     return this.#values.read(textOf(cell.subarray(1)));
   }
 

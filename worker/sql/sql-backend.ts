@@ -37,11 +37,16 @@ import type { Visit } from "../../shared/backend/overlay.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
 import { type MigrationOptions, ROW_LAYOUT, RowLayout } from "./compat/row-layout.ts";
 import { dropTableSets, type TableSet, tableNames, tableOf, type TurnBudget } from "./table-set.ts";
-import { PAGE_LIMITS, PagedTables, type PageLimits } from "./paged-tables.ts";
+import { PAGE_LIMITS, PAGED_TABLES, PagedTables, type PageLimits } from "./paged-tables.ts";
 import { openSqlRecord } from "./sql-record.ts";
 import { consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
+import { type Checksums } from "./checksums.ts";
+import { ChecksumFill } from "./checksum-fill.ts";
+import { DamagedStorageError } from "./damage.ts";
 
-const LAYOUT = 3;
+/** The layouts of journal and pages, by the rows that have a checksum (`checksums.ts`). */
+const LAYOUTS = { none: 3, some: 4, all: 5 } as const;
+const COVERAGES = ["none", "some", "all"] as const;
 
 /** Compaction pauses once pins hold this much: every row that it deletes would stay in memory. */
 const PINNED_BYTES_HIGH = 8 * 1024 * 1024;
@@ -66,6 +71,8 @@ export interface SqlBackendOptions extends MigrationOptions {
 export class SqlBackend implements Backend {
   /** About 20 000 keys. Many stores may share an isolate. */
   readonly recentKeysBytesMax = 1024 * 1024;
+  /** The log shares it, because it is in the same database. */
+  readonly checksums: Checksums = { coverage: "none" };
   readonly #sql: Sql;
   readonly #options: SqlBackendOptions;
   readonly #limits: PageLimits;
@@ -241,7 +248,7 @@ export class SqlBackend implements Backend {
     this.#shadow = undefined;
     if (this.#tables instanceof RowLayout) this.#tables.dropCopy();
     this.#drop(number);
-    const tables = PagedTables.create(this.#sql, number, this.#limits);
+    const tables = PagedTables.create(this.#sql, number, this.#limits, this.checksums);
     this.#shadow = tables;
     let isIntact = true;
     const write = (work: () => void): void => {
@@ -271,6 +278,38 @@ export class SqlBackend implements Backend {
         this.#drop(number);
       },
     };
+  }
+
+  get lacksChecksums(): boolean {
+    return this.checksums.coverage !== "all";
+  }
+
+  /** A store of an older layout must migrate first. */
+  async addChecksums(): Promise<void> {
+    this.#assertUsable();
+    if (!this.lacksChecksums || this.hasOlderLayout) return;
+    const host = this.#background;
+    try {
+      const fill = new ChecksumFill(this.#sql);
+      while (!fill.step(this.#limits.stepRows)) {
+        this.#cover("some");
+        if (host === undefined) continue;
+        await new Promise<void>((resolve) => void host.schedule(0, resolve));
+        if (this.#background !== host || this.#state !== "open") return;
+      }
+      this.#cover("all");
+    } catch (error) {
+      // The columns and the layout must change together, so this turn must not become durable.
+      this.#state = "broken";
+      host?.fatal(error as Error);
+      throw error;
+    }
+  }
+
+  #cover(coverage: Checksums["coverage"]): void {
+    if (coverage === this.checksums.coverage) return;
+    consume(this.#sql.exec("UPDATE backend SET layout = ?", LAYOUTS[coverage]));
+    this.checksums.coverage = coverage;
   }
 
   /** Does nothing: the platform reclaims free pages itself. */
@@ -311,18 +350,25 @@ export class SqlBackend implements Backend {
   #create(): TableSet {
     const columns = "generation INTEGER, applied INTEGER, layout INTEGER, key_count BLOB";
     consume(this.#sql.exec(`CREATE TABLE backend (one INTEGER PRIMARY KEY, ${columns})`));
-    consume(this.#sql.exec(`INSERT INTO backend VALUES (1, 1, 0, ${LAYOUT}, NULL)`));
-    return PagedTables.create(this.#sql, 1, this.#limits);
+    consume(this.#sql.exec(`INSERT INTO backend VALUES (1, 1, 0, ${LAYOUTS.none}, NULL)`));
+    return PagedTables.create(this.#sql, 1, this.#limits, this.checksums);
   }
 
   #open(names: readonly string[]): TableSet {
     const row = oneRow(this.#sql.exec("SELECT * FROM backend"));
     const number = numberOfColumn(row["generation"]);
     const layout = numberOfColumn(row["layout"] ?? 1);
-    if (layout === LAYOUT) return PagedTables.open(this.#sql, number, this.#limits);
+    const coverage = COVERAGES.find((each) => LAYOUTS[each] === layout);
+    if (coverage !== undefined) {
+      if (!PAGED_TABLES.every((name) => names.includes(tableOf(number, name)))) {
+        throw new DamagedStorageError("a table is missing");
+      }
+      this.checksums.coverage = coverage;
+      return PagedTables.open(this.#sql, number, this.#limits, this.checksums);
+    }
     if (layout > ROW_LAYOUT) {
       throw new BackendError(
-        `the storage has layout ${layout}, and this version of Quorate reads up to ${LAYOUT}: deploy a newer version`,
+        `the storage has layout ${layout}, and this version of Quorate reads up to ${LAYOUTS.all}: deploy a newer version`,
       );
     }
     return new RowLayout(this.#sql, {
@@ -330,13 +376,15 @@ export class SqlBackend implements Backend {
       number,
       index: numberOfColumn(row["applied"]),
       limits: this.#limits,
+      checksums: this.checksums,
       tableNames: names,
       hasShadow: () => this.#shadow !== undefined,
     });
   }
 
   #switchTo(tables: TableSet): void {
-    consume(this.#sql.exec(`UPDATE backend SET generation = ?, layout = ${LAYOUT}`, tables.number));
+    const layout = LAYOUTS[this.checksums.coverage];
+    consume(this.#sql.exec("UPDATE backend SET generation = ?, layout = ?", tables.number, layout));
     const before = this.#tables;
     this.#tables = tables;
     this.#visibleIndex = tables.index;

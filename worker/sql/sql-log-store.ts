@@ -17,6 +17,7 @@ import { bytesOf as dataBytes, cutToBytes, type LogBase } from "../../shared/raf
 import type { Entry, HardState } from "../../shared/raft/types.ts";
 import { packEntries, unpackEntries } from "../../shared/wire/raft-codec.ts";
 import { bytesOfBlob, consume, numberOfColumn, oneRow, type Sql, type SqlValue } from "./sql.ts";
+import { CheckedTable, type Checksums, COLUMNS } from "./checksums.ts";
 
 /** The most entry data in one row. A single entry may exceed it. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
@@ -36,6 +37,7 @@ const ROW_BYTES =
   "CASE WHEN length(entries) < 4000 THEN 4096 / (4088 / (length(entries) + 12)) ELSE length(entries) END";
 
 export interface SqlLogOptions {
+  readonly checksums?: Checksums;
   /** A smaller row size, for tests. */
   readonly pieceBytes?: number | undefined;
   /** Called after entries were inserted, and after the term or the vote has changed. */
@@ -57,6 +59,8 @@ interface TermRun {
 export class SqlLogStore implements LogStore {
   onDurable: (sequence: number) => void = () => {};
   readonly #sql: Sql;
+  readonly #rows: CheckedTable;
+  readonly #moreRows: CheckedTable;
   readonly #pieceBytes: number;
   readonly #onWrite: (() => void) | undefined;
   /** Whether `log_more` may have rows. */
@@ -71,15 +75,18 @@ export class SqlLogStore implements LogStore {
   /** The size of the rows whose first index is at most `through`. */
   #counted = { through: 0, bytes: 0 };
 
-  constructor(sql: Sql, { pieceBytes = PIECE_BYTES, onWrite }: SqlLogOptions = {}) {
+  constructor(sql: Sql, { pieceBytes = PIECE_BYTES, onWrite, checksums }: SqlLogOptions = {}) {
     this.#sql = sql;
+    this.#rows = new CheckedTable(sql, "log", COLUMNS.log, checksums);
+    this.#moreRows = new CheckedTable(sql, "log_more", COLUMNS.log_more, checksums);
+    const { lastColumn } = this.#rows;
     this.#pieceBytes = pieceBytes;
     this.#onWrite = onWrite;
     this.#run(
-      "CREATE TABLE IF NOT EXISTS log (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, entries BLOB NOT NULL)",
+      `CREATE TABLE IF NOT EXISTS log (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, entries BLOB NOT NULL${lastColumn})`,
     );
     this.#run(
-      "CREATE TABLE IF NOT EXISTS log_more (first INTEGER, piece INTEGER, entries BLOB NOT NULL, PRIMARY KEY (first, piece)) WITHOUT ROWID",
+      `CREATE TABLE IF NOT EXISTS log_more (first INTEGER, piece INTEGER, entries BLOB NOT NULL${lastColumn}, PRIMARY KEY (first, piece)) WITHOUT ROWID`,
     );
     this.#hasMore = [...sql.exec("SELECT 1 FROM log_more LIMIT 1")].length > 0;
     this.#run(
@@ -266,12 +273,7 @@ export class SqlLogStore implements LogStore {
       this.#counted = { through: first - 1, bytes: this.#counted.bytes - bytes };
     }
     const last = first + entries.length - 1;
-    this.#run(
-      "UPDATE log SET last = ?, entries = ? WHERE first = ?",
-      last,
-      bufferOf(packed),
-      first,
-    );
+    this.#rows.update(first, [first, last, bufferOf(packed)]);
     this.#remember({ first, entries });
     for (const entry of added) this.#noteTerm(entry);
     return true;
@@ -280,16 +282,15 @@ export class SqlLogStore implements LogStore {
   #insert(chunk: Chunk): void {
     const packed = packEntries(chunk.entries);
     const size = this.#pieceBytes;
-    this.#run(
-      "INSERT INTO log VALUES (?, ?, ?)",
+    this.#rows.put([
       chunk.first,
       chunk.first + chunk.entries.length - 1,
       bufferOf(packed.length > size ? packed.subarray(0, size) : packed),
-    );
+    ]);
     for (let piece = 1; piece * size < packed.length; piece += 1) {
       this.#hasMore = true;
       const rest = bufferOf(packed.subarray(piece * size, (piece + 1) * size));
-      this.#run("INSERT INTO log_more VALUES (?, ?, ?)", chunk.first, piece, rest);
+      this.#moreRows.put([chunk.first, piece, rest]);
     }
     this.#remember(chunk);
   }
@@ -301,7 +302,7 @@ export class SqlLogStore implements LogStore {
   }
 
   #readLastRow(): void {
-    const [row] = [...this.#sql.exec("SELECT first, entries FROM log ORDER BY first DESC LIMIT 1")];
+    const [row] = [...this.#sql.exec("SELECT * FROM log ORDER BY first DESC LIMIT 1")];
     if (row === undefined) return;
     const chunk = this.#decode(row);
     this.#remember(chunk);
@@ -310,14 +311,20 @@ export class SqlLogStore implements LogStore {
   }
 
   #decode(row: Readonly<Record<string, SqlValue>>): Chunk {
+    this.#rows.verify(row);
     const first = numberOfColumn(row["first"]);
     let packed = bytesOfBlob(row["entries"]);
     if (packed.length === this.#pieceBytes) {
-      const query = "SELECT entries FROM log_more WHERE first = ? ORDER BY piece";
+      const query = "SELECT * FROM log_more WHERE first = ? ORDER BY piece";
       const more = [...this.#sql.exec(query, first)];
+      for (const piece of more) this.#moreRows.verify(piece);
       packed = concatBytes(packed, ...more.map(({ entries }) => bytesOfBlob(entries)));
     }
-    return { first, entries: unpackEntries(packed, first) };
+    try {
+      return { first, entries: unpackEntries(packed, first) };
+    } catch (cause) {
+      throw this.#rows.damaged(`the log's row of entry ${first} is malformed`, { cause });
+    }
   }
 
   #noteTerm({ index, term }: Entry): void {
@@ -330,13 +337,12 @@ export class SqlLogStore implements LogStore {
     for (const chunk of this.#cache.values()) {
       if (chunk.first <= index && index < chunk.first + chunk.entries.length) return chunk;
     }
-    const row = oneRow(
-      this.#sql.exec(
-        "SELECT first, entries FROM log WHERE first <= ? ORDER BY first DESC LIMIT 1",
-        index,
-      ),
-    );
-    const chunk = this.#decode(row);
+    const query = "SELECT * FROM log WHERE first <= ? ORDER BY first DESC LIMIT 1";
+    const [row] = [...this.#sql.exec(query, index)];
+    const chunk = row && this.#decode(row);
+    if (chunk === undefined || index >= chunk.first + chunk.entries.length) {
+      throw this.#rows.damaged(`entry ${index} of the log is missing`);
+    }
     this.#remember(chunk);
     return chunk;
   }

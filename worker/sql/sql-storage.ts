@@ -14,7 +14,7 @@ export function openSqlStorage(
   migration: MigrationOptions = {},
 ): Pick<Host, "log"> & { readonly backend: SqlBackend } {
   const onWrite = (): void => fence.noteWrite();
-  const log = new SqlLogStore(sql, { onWrite });
   const backend = new SqlBackend(sql, { ...migration, onWrite, logBytes: () => log.bytes });
+  const log: SqlLogStore = new SqlLogStore(sql, { onWrite, checksums: backend.checksums });
   return { log: new DeferredLog(log), backend };
 }

@@ -7,30 +7,38 @@
  * A reference is the text "<bytes> <first id> <last id>". The length comes first so that
  * `CAST(reference AS INTEGER)` yields it.
  */
-import { assert } from "../../shared/base/assert.ts";
 import { bufferOf, type Bytes, concatBytes } from "../../shared/base/bytes.ts";
-import { DamagedStorageError } from "./damage.ts";
+import { checkStored } from "../../shared/base/storage-damage.ts";
 import { bytesOfBlob, consume, numberOfColumn, oneRow, type Sql } from "./sql.ts";
+import { CheckedTable, type Checksums, COLUMNS } from "./checksums.ts";
 
 export class SqlValues {
   /** The most bytes in one row. */
   readonly pieceBytes: number;
-  /** The latest damage that a read has found. */
-  damage: DamagedStorageError | undefined;
   readonly #sql: Sql;
   readonly #table: string;
+  readonly #rows: CheckedTable;
   /** The highest id given out; undefined until first needed. */
   #lastId: number | undefined;
 
-  constructor(sql: Sql, table: string, pieceBytes: number) {
+  constructor(sql: Sql, table: string, pieceBytes: number, checksums?: Checksums) {
     this.#sql = sql;
+    this.#rows = new CheckedTable(sql, table, COLUMNS.values, checksums);
     this.#table = table;
     this.pieceBytes = pieceBytes;
   }
 
   create(): void {
     const columns = "id INTEGER PRIMARY KEY, v BLOB NOT NULL";
-    consume(this.#sql.exec(`CREATE TABLE IF NOT EXISTS ${this.#table} (${columns})`));
+    consume(
+      this.#sql.exec(
+        `CREATE TABLE IF NOT EXISTS ${this.#table} (${columns}${this.#rows.lastColumn})`,
+      ),
+    );
+  }
+
+  get damage(): Error | undefined {
+    return this.#rows.damage;
   }
 
   /** True only if no value is stored. It may stay false after the last one was removed. */
@@ -44,7 +52,7 @@ export class SqlValues {
     let id = first;
     for (let start = 0; start < value.length; start += this.pieceBytes, id += 1) {
       const piece = bufferOf(value.subarray(start, start + this.pieceBytes));
-      consume(this.#sql.exec(`INSERT INTO ${this.#table} VALUES (?, ?)`, id, piece));
+      this.#rows.put([id, piece]);
     }
     this.#lastId = id - 1;
     return `${value.length} ${first} ${id - 1}`;
@@ -52,12 +60,13 @@ export class SqlValues {
 
   read(reference: string): Bytes {
     const { bytes, first, last } = parseReference(reference);
-    const query = `SELECT v FROM ${this.#table} WHERE id BETWEEN ? AND ? ORDER BY id`;
-    const pieces = [...this.#sql.exec(query, first, last)].map(({ v }) => bytesOfBlob(v));
+    const query = `SELECT * FROM ${this.#table} WHERE id BETWEEN ? AND ? ORDER BY id`;
+    const rows = [...this.#sql.exec(query, first, last)];
+    for (const row of rows) this.#rows.verify(row);
+    const pieces = rows.map(({ v }) => bytesOfBlob(v));
     const value = pieces.length === 1 ? (pieces[0] as Bytes) : concatBytes(...pieces);
     if (value.length === bytes) return value;
-    this.damage = new DamagedStorageError(`a large value has ${value.length} of ${bytes} bytes`);
-    throw this.damage;
+    throw this.#rows.damaged(`a large value has ${value.length} of ${bytes} bytes`);
   }
 
   /** Deletes a value and returns its length. */
@@ -82,6 +91,9 @@ export function bytesOfReference(reference: string): number {
 
 function parseReference(reference: string): { bytes: number; first: number; last: number } {
   const [bytes, first, last] = reference.split(" ").map(Number);
-  assert(bytes !== undefined && first !== undefined && last !== undefined, "malformed reference");
+  checkStored(
+    bytes !== undefined && first !== undefined && last !== undefined,
+    "a reference is malformed",
+  );
   return { bytes, first, last };
 }

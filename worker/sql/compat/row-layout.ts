@@ -21,6 +21,7 @@ import { PAGED_TABLES, PagedTables, type PageLimits } from "../paged-tables.ts";
 import { openSqlRecord } from "../sql-record.ts";
 import { bytesOfBlob, consume, oneRow, type Sql } from "../sql.ts";
 import { ROW_LIMITS, RowTables, type RowLimits } from "./row-tables.ts";
+import { type Checksums } from "../checksums.ts";
 
 /** The last layout of rows. Layout 1 had neither this number nor a table of large values. */
 export const ROW_LAYOUT = 2;
@@ -61,6 +62,7 @@ export interface RowLayoutOptions extends MigrationOptions {
   readonly number: number;
   readonly index: number;
   readonly limits: PageLimits;
+  readonly checksums: Checksums;
   readonly tableNames: readonly string[];
   /** Whether a shadow occupies the next table set. */
   hasShadow(): boolean;
@@ -104,7 +106,7 @@ export class RowLayout implements TableSet {
     const has = (name: string): boolean => tableNames.includes(tableOf(number + 1, name));
     const isWhole = PAGED_TABLES.every(has) && !has("key");
     if (this.#progress.copyBytes === 0 || !isWhole) return;
-    const tables = PagedTables.open(sql, number + 1, options.limits);
+    const tables = PagedTables.open(sql, number + 1, options.limits, options.checksums);
     if (tables.index === this.index) this.#copy = { tables, position: positionAfter(tables) };
   }
 
@@ -183,10 +185,10 @@ export class RowLayout implements TableSet {
 
   /** Returns the copy once it is complete. */
   #step(): PagedTables | undefined {
-    const { limits, report } = this.#options;
+    const { limits, checksums, report } = this.#options;
     const storeBytes = this.#sql.databaseSize - this.surplusBytes;
     this.#copy ??= {
-      tables: PagedTables.create(this.#sql, this.number + 1, limits),
+      tables: PagedTables.create(this.#sql, this.number + 1, limits, checksums),
       position: { place: 0, start: undefined },
     };
     const { tables, position } = this.#copy;

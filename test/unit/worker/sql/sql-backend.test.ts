@@ -175,7 +175,7 @@ test("a long journal rewrites a change only a few times, and every start finds a
 test("a newer layout is refused", () => {
   const sql = new NodeSql();
   expect(new SqlBackend(sql).visibleIndex).toBe(0);
-  Array.from(sql.exec("UPDATE backend SET layout = 4"));
+  Array.from(sql.exec("UPDATE backend SET layout = 6"));
   expect(() => new SqlBackend(sql)).toThrow("deploy a newer version");
 });
 
