@@ -53,6 +53,7 @@ export function maintenanceOf(values: Values, warnings: string[]): MaintenanceSe
       // A larger step would delay heartbeats.
       compactionRowsPerStep: Math.min(rows, LIMITS.stepRowsMax),
       compactionPauseMilliseconds: values.duration("compaction-sleep-interval"),
+      storageCheckMilliseconds: values.duration("storage-check-interval"),
       corruptCheckMilliseconds: values.duration("corrupt-check-time"),
       compactHashCheckMilliseconds: gates.get("CompactHashCheck") === true ? compactHashCheck : 0,
     },

@@ -26,10 +26,16 @@ export const MAINTENANCE_FLAGS: readonly Flag[] = [
     "Free space in the database that triggers defragmentation at startup (0: never).",
   ),
   flag(
+    "storage-check-interval",
+    "duration",
+    "1m",
+    "Least pause between background checks of the stored rows and their hash, which take at most 1 % of the time (0: off).",
+  ),
+  flag(
     "corrupt-check-time",
     "duration",
     "0s",
-    "Interval between corruption checks across members (0: off).",
+    "Interval between additional corruption checks across members (0: off).",
   ),
   flag(
     "compact-hash-check-time",

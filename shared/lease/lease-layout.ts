@@ -18,7 +18,6 @@
  * Leases with a stored expiry have rows of their own so that a new leader doesn't have to read
  * them: it finds the next ones through the index.
  */
-import { assert } from "../base/assert.ts";
 import {
   type Bytes,
   concatBytes,
@@ -29,6 +28,7 @@ import {
   writeUint64,
 } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader, BatchWriter } from "../backend/backend.ts";
 
 export interface Lease {
@@ -77,7 +77,7 @@ export const STEP_LEASES = LIMITS.stepRowsMax / 10;
 /** Throws if the table has rows of an unknown format. */
 export function checkLeases(reader: BackendReader): void {
   reader.scan("lease", { start: Uint8Array.of(TAG_END), end: UNFINISHED_ROW }, (row) => {
-    assert(false, `the table lease has a row of a format that is unknown: ${row[0]}`);
+    checkStored(false, `the table lease has a row of a format that is unknown: ${row[0]}`);
   });
 }
 
@@ -195,7 +195,7 @@ export function storedExpiries(
 
 export function readCheckpoint(reader: BackendReader): LeaseExpiry[] {
   const value = reader.get("lease", Uint8Array.of(TAG_CHECKPOINT)) ?? EMPTY;
-  assert(value.length % EXPIRY_BYTES === 0, "the lease checkpoint is whole");
+  checkStored(value.length % EXPIRY_BYTES === 0, "the lease checkpoint is cut short");
   return Array.from({ length: value.length / EXPIRY_BYTES }, (_, position) =>
     readExpiry(value, position * EXPIRY_BYTES),
   );
@@ -244,7 +244,10 @@ function readLease(row: Bytes, value: Bytes): Lease {
   const isShared = isDated ? value.length === 16 : value.length === 9 && value[8] === 1;
   const isOwned = value.length === 8 + OWNER_BYTES;
   const isGranted = !isDated && (isOwned || value.length === 8);
-  assert(row.length === ROW_HEAD_BYTES && (isShared || isGranted), "a lease's row is whole");
+  checkStored(
+    row.length === ROW_HEAD_BYTES && (isShared || isGranted),
+    "a lease's row is malformed",
+  );
   const lease = { id: readId(row, 1), ttlSeconds: readUint64(value, 0), isShared };
   if (isOwned)
     return { ...lease, owner: new DataView(value.buffer, value.byteOffset).getUint32(8) };

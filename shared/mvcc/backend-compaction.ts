@@ -15,6 +15,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { type Bytes, eightBytes, equalBytes, readUint64 } from "../base/bytes.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader, BatchWriter } from "../backend/backend.ts";
 import {
   type ChangeId,
@@ -42,7 +43,7 @@ export interface OwedCompaction {
 export function readOwedCompaction(reader: BackendReader): OwedCompaction | undefined {
   const row = reader.get("meta", COMPACTION_ROW);
   if (row === undefined) return undefined;
-  assert(row.length === 24, `the compaction row has ${row.length} bytes`);
+  checkStored(row.length === 24, `the compaction row has ${row.length} bytes`);
   return { target: readUint64(row, 0), main: readUint64(row, 8), sub: readUint64(row, 16) };
 }
 
@@ -156,7 +157,7 @@ export class BackendCompaction {
       this.#bytes -= row.length;
       return true;
     });
-    assert(isNewest !== undefined, "a change has a row in both tables");
+    checkStored(isNewest !== undefined, "a change lacks its row in the table of keys");
     if (!isNewest) {
       // The newest change up to the target comes later in the walk and removes the rows below P.
       this.#remove(writer, own);

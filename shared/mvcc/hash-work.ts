@@ -12,6 +12,7 @@
 import { assert } from "../base/assert.ts";
 import { type Bytes, utf8 } from "../base/bytes.ts";
 import { crc32c } from "../base/crc32c.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import {
   type ChangeId,
@@ -118,7 +119,7 @@ export class HashWork {
     if (change.tombstone) return encodeTombstoneProto(key);
     const row = found?.row ?? keyRow(key, change);
     const value = found?.value ?? this.#reader.get("key", row);
-    assert(value !== undefined, "a change has a row in both tables");
+    checkStored(value !== undefined, "a change lacks its row in the table of keys");
     return encodeKeyValueProto(decodeKeyValue(row, value));
   }
 }

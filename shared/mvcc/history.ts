@@ -1,6 +1,6 @@
 /** Reads watch events from the rows of a store's history (`key-layout.ts`). */
-import { assert } from "../base/assert.ts";
 import type { Bytes } from "../base/bytes.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import {
   type ChangeId,
@@ -25,7 +25,7 @@ export function readEvent({ reader }: History, change: ChangeId, key: Bytes): Ev
   if (change.tombstone) return { type: "delete", kv: tombstoneKeyValue(key, change.main) };
   const row = keyRow(key, change);
   const value = reader.get("key", row);
-  assert(value !== undefined, "a change has a row in both tables");
+  checkStored(value !== undefined, "a change lacks its row in the table of keys");
   return { type: "put", kv: decodeKeyValue(row, value) };
 }
 

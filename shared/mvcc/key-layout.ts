@@ -44,6 +44,7 @@ import { assert } from "../base/assert.ts";
 import { type Bytes, EMPTY, ofHalves, readUint32, utf8, writeUint32 } from "../base/bytes.ts";
 import type { KeyRange } from "../base/key-value.ts";
 import type { Slab } from "../base/slab.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import type { KeyValue } from "./types.ts";
 
@@ -126,7 +127,7 @@ export function keyOfRow(row: Bytes): Bytes {
     length += 1;
     if (byte !== 0) continue;
     offset += 1;
-    assert(escaped[offset] === 0xff, "a zero byte of a key is escaped");
+    checkStored(escaped[offset] === 0xff, "a stored key has an unescaped zero byte");
   }
   return key.subarray(0, length);
 }
@@ -227,7 +228,7 @@ export function revisionRow({ main, sub, tombstone }: ChangeId, slab?: Slab): By
 }
 
 export function changeOfRevisionRow(row: Bytes): ChangeId {
-  assert(row.length === SUFFIX_BYTES, "a revision's row of {} bytes", row.length);
+  checkStored(row.length === SUFFIX_BYTES, "a revision's row is malformed");
   const low = readUint32(row, 8);
   return { main: readMain(row, 0), sub: low >>> 1, tombstone: (low & 1) === 1 };
 }
@@ -269,7 +270,7 @@ export function encodeValueRow(kv: KeyValue, slab: Slab): Bytes {
 /** Decodes a put's row in `key`. A caller that already has the user's key may pass it. */
 export function decodeKeyValue(row: Bytes, value: Bytes, key = keyOfRow(row)): KeyValue {
   const flags = value[0];
-  assert(flags === 0 || flags === FLAG_LEASE, "a row's format is unknown: flags {}", flags);
+  checkStored(flags === 0 || flags === FLAG_LEASE, "a row's format is unknown");
   let offset = 1;
   let byte = value[offset] as number;
   let version = byte & 127;
@@ -292,7 +293,7 @@ export function decodeKeyValue(row: Bytes, value: Bytes, key = keyOfRow(row)): K
     lease = readInt64(value, offset);
     offset += 8;
   }
-  assert(offset <= value.length && version >= 1, "a row's value is complete");
+  checkStored(offset <= value.length && version >= 1, "a stored value is cut short");
   const modRevision = mainOfKeyRow(row);
   return {
     key,
@@ -334,10 +335,7 @@ export function findRow(
   let found: FoundRow | undefined;
   const options = newestRowScan(key, revision);
   reader.scan("key", options, (row, value) => {
-    assert(
-      row.length === options.end.length - 2 + SUFFIX_BYTES,
-      "only the key's own rows lie in between",
-    );
+    checkStored(row.length === options.end.length - 2 + SUFFIX_BYTES, "a stored key is malformed");
     found = { row, value };
     return false;
   });

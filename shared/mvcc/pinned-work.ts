@@ -101,7 +101,7 @@ class PinningCursor<Result> implements Cursor<Result> {
  * Reads the live backend until it is pinned, and the pin afterwards. A pin costs about as much as
  * reading ten keys.
  */
-class PinningReader implements BackendReader {
+export class PinningReader implements BackendReader {
   readonly #backend: Backend;
   #pin: PinnedReader | undefined;
 

@@ -5,8 +5,8 @@
  * A pending compaction is treated as finished, and the rows that it has yet to remove are left out.
  * If only some of a key's versions were missing, etcd would miscount them.
  */
-import { assert } from "../base/assert.ts";
 import type { Bytes } from "../base/bytes.ts";
+import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader, Row, RowSizes } from "../backend/backend.ts";
 import { readOwedCompaction } from "./backend-compaction.ts";
 import {
@@ -120,7 +120,7 @@ function isObsolete(
   { change, key, compacting }: KeyChange & { readonly compacting: number },
 ): boolean {
   const newest = findRow(reader, key, compacting)?.row;
-  assert(newest !== undefined, "a change has a row in both tables");
+  checkStored(newest !== undefined, "a change lacks its row in the table of keys");
   if (mainOfKeyRow(newest) !== change.main || subOfKeyRow(newest) !== change.sub) return true;
   return change.tombstone && change.main < compacting;
 }
@@ -129,6 +129,6 @@ function encodeChange(reader: BackendReader, change: ChangeId, key: Bytes): Byte
   if (change.tombstone) return encodeTombstoneProto(key);
   const row = keyRow(key, change);
   const value = reader.get("key", row);
-  assert(value !== undefined, "a change has a row in both tables");
+  checkStored(value !== undefined, "a change lacks its row in the table of keys");
   return encodeKeyValueProto(decodeKeyValue(row, value));
 }

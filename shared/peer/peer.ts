@@ -31,6 +31,8 @@ export interface PeerConfig {
   readonly version?: number | undefined;
   /** The cluster goes beyond this version only for a command that needs it. The default is the newest. */
   readonly baseVersion?: number | undefined;
+  /** The version of a new cluster, if it is beyond `baseVersion`. */
+  readonly bootstrapVersion?: number | undefined;
   readonly name: string;
   readonly clientUrls: readonly string[];
   /**
@@ -258,7 +260,9 @@ export interface UpkeepConfig {
   /** Rows per compaction step, and the pause after each. */
   readonly compactionRowsPerStep: number;
   readonly compactionPauseMilliseconds: number;
-  /** How often the leader compares all members' hashes; 0: never. */
+  /** The least pause between two background checks of this member's rows and hash; 0: never. */
+  readonly storageCheckMilliseconds: number;
+  /** How often a member also compares its hash, whatever that costs; 0: never. */
   readonly corruptCheckMilliseconds: number;
   /** How often it checks for a compaction hash to compare; 0: never. */
   readonly compactHashCheckMilliseconds: number;
@@ -269,6 +273,7 @@ export const DEFAULT_UPKEEP: UpkeepConfig = {
   autoCompaction: { mode: "off" },
   compactionRowsPerStep: LIMITS.compactionRowsPerStep,
   compactionPauseMilliseconds: 10,
+  storageCheckMilliseconds: 60_000,
   corruptCheckMilliseconds: 0,
   compactHashCheckMilliseconds: 0,
 };

@@ -28,6 +28,7 @@ import { ReplicatedUsers } from "./service/auth/auth-service.ts";
 import { Passwords } from "./service/auth/passwords.ts";
 import { SimpleTokens } from "./service/auth/simple-tokens.ts";
 import { ClusterMembers } from "./service/cluster/cluster-service.ts";
+import { ChecksumUpgrade } from "./service/maintenance/checksum-upgrade.ts";
 import { CompactionHashes } from "./service/maintenance/compaction-hashes.ts";
 import { Compactor } from "./service/maintenance/compactor.ts";
 import { openSpace } from "./service/maintenance/space.ts";
@@ -137,7 +138,9 @@ class RunningPeer implements Peer {
     const health = new MemberHealth(host, state, config.memberId);
     this.#cluster = new ClusterMembers(context, health);
     const { clusterId } = config;
-    this.#outgoing = new OutgoingSnapshots({ host, state, consensus, clusterId });
+    const checkState = (receiver?: bigint): Promise<void> =>
+      this.#corruption.checkBeforeCopy(receiver);
+    this.#outgoing = new OutgoingSnapshots({ host, state, consensus, clusterId, checkState });
     this.#incoming = new IncomingSnapshots({
       host,
       state,
@@ -168,7 +171,11 @@ class RunningPeer implements Peer {
     };
     this.services = guardServices(services, this.#storage);
     this.#backup =
-      config.backup && new ContinuousBackup(context, config.backup, () => this.#sleeper?.guard());
+      config.backup &&
+      new ContinuousBackup(context, config.backup, {
+        onBehind: () => this.#sleeper?.guard(),
+        checkState,
+      });
     // Every event goes to the duties in this order.
     this.#duties = [
       this.#admission,
@@ -183,14 +190,15 @@ class RunningPeer implements Peer {
       this.#versions,
       this.#watches,
       streams,
-      // It pins the rows that it hashes before the compactor removes them.
+      // They pin the rows that they hash before the compactor removes them.
+      this.#corruption,
       hashes,
       compactor,
       ...(this.#backup === undefined ? [] : [this.#backup]),
       new QuotaCounter(context),
       // They must see that the compactor has work.
       ...spaceDuties,
-      this.#corruption,
+      new ChecksumUpgrade(context),
       this.#publisher,
       this.#leases,
       this.#cluster,

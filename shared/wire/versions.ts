@@ -51,6 +51,8 @@ export const SINCE = {
   receipts: 8,
   /** A put may merge an unsigned number into its key's, for Deno KV's `sum`, `min` and `max`. */
   merges: 8,
+  /** Members add checksums to their stored rows, and refill if they are damaged. */
+  checksums: 9,
 } as const;
 
 export type Feature = keyof typeof SINCE;

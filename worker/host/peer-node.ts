@@ -26,6 +26,8 @@ import type { Voters } from "../cluster/voter-ids.ts";
 import { dropDamagedAfterRefill } from "../sql/set-aside.ts";
 
 export interface PeerNodeOptions {
+  /** Takes the store beyond the version from which it can roll back. */
+  readonly versions?: Pick<PeerConfig, "baseVersion" | "bootstrapVersion">;
   readonly sql: Sql;
   readonly voters: Voters;
   /** The object's clock and timers. Without them the member has its own, which suffices on Node. */
@@ -124,6 +126,7 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     clientUrls: own.peerUrls.map(readableNames),
     ...voters.config,
     baseVersion: SERVERLESS_BASE_VERSION,
+    ...options.versions,
     followsWrites: true,
     backup: options.backup,
     app: options.app,

@@ -175,6 +175,11 @@ const SERVERLESS = {
     ),
     help: "older history is compacted: from `1s` to `3650d`, such as `15m` or `1h30m`. Without it, history is compacted only to make room",
   },
+  hasChecksums: {
+    name: "QUORATE_CHECKSUMS",
+    parse: optional(onOrOff),
+    help: "`on` gives every store [checksums](../operate/disasters.md#checksums-for-existing-data), after which it can't roll back to 0.4.0. Without it only a new default store gets them, and with `off` none does",
+  },
   hasRelays: {
     name: "QUORATE_RELAYS",
     usual: "on",

@@ -1,5 +1,6 @@
 /** Uploads the leader's bases beside its segments, and then deletes what retention no longer needs. */
 import { messageOf } from "../../base/message-of.ts";
+import { findDamage } from "../../base/storage-damage.ts";
 import type { ServiceContext } from "../service/context.ts";
 import type { Archive } from "./archive.ts";
 import { writeBase } from "./base-format.ts";
@@ -18,6 +19,8 @@ const RETRY_MILLISECONDS_MAX = 600_000;
 export interface BaseKeeperParts {
   readonly context: ServiceContext;
   readonly archive: Archive;
+  /** Rejects if the other members dispute the state, which must not become a base then. */
+  readonly checkState: () => Promise<void>;
   readonly deadlines: Deadlines;
   readonly sizes: BackupSizes;
   readonly retentionMilliseconds: number;
@@ -72,6 +75,7 @@ export class BaseKeeper {
     const { host, state, turns } = context;
     const view = state.backend.pin();
     try {
+      await this.#parts.checkState();
       await writeOrigin(archive, upload, {
         cluster: context.config.clusterId.toString(16),
         parent,
@@ -83,6 +87,8 @@ export class BaseKeeper {
       this.#failures = 0;
       host.report("info", "uploaded a base of the backup", { base: base.name, bytes: base.bytes });
     } catch (error) {
+      const damage = findDamage(error);
+      if (damage !== undefined) context.storage.reportDamage(damage);
       const pause = RETRY_MILLISECONDS_MIN * 2 ** this.#failures;
       this.#retryAt = host.now() + Math.min(pause, RETRY_MILLISECONDS_MAX);
       this.#failures += 1;

@@ -20,6 +20,7 @@ const NO_BASE = "the backup may not be restorable until a leader has completed i
 
 export class ContinuousBackup implements Duty {
   readonly #onBehind: () => void;
+  readonly #checkState: () => Promise<void>;
   readonly #context: ServiceContext;
   readonly #settings: BackupSettings;
   readonly #backlog: Backlog;
@@ -33,7 +34,15 @@ export class ContinuousBackup implements Duty {
   #isStopped = false;
 
   /** `onBehind` is called when a write arrives that the bucket lacks, after there was none. */
-  constructor(context: ServiceContext, settings: BackupSettings, onBehind: () => void) {
+  constructor(
+    context: ServiceContext,
+    settings: BackupSettings,
+    {
+      onBehind,
+      checkState,
+    }: { readonly onBehind: () => void; readonly checkState: () => Promise<void> },
+  ) {
+    this.#checkState = checkState;
     this.#onBehind = onBehind;
     this.#context = context;
     this.#settings = settings;
@@ -147,7 +156,7 @@ export class ContinuousBackup implements Duty {
     }
     if (!ships || this.#shipper !== undefined) return;
     const parts = { context: this.#context, settings: this.#settings, backlog: this.#backlog };
-    this.#shipper = new Shipper({ ...parts, term });
+    this.#shipper = new Shipper({ checkState: this.#checkState, ...parts, term });
   }
 
   /** Makes one attempt. The leader repeats its request until it finds the segment. */

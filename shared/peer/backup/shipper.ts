@@ -41,6 +41,8 @@ const AWAKE_MILLISECONDS = 1000;
 const REPORT_MILLISECONDS = 60_000;
 
 export interface ShipperParts {
+  /** Rejects if the other members dispute the state, which must not become a base then. */
+  readonly checkState: () => Promise<void>;
   readonly context: ServiceContext;
   readonly settings: BackupSettings;
   readonly backlog: Backlog;
@@ -69,7 +71,7 @@ export class Shipper {
   /** The proposed position that is not applied yet. */
   #proposed: { readonly index: number; readonly applied: () => void } | undefined;
 
-  constructor({ context, settings, backlog, term }: ShipperParts) {
+  constructor({ context, settings, backlog, term, checkState }: ShipperParts) {
     const { retentionMilliseconds, sizes = BACKUP_SIZES } = settings;
     const deadlines = new Deadlines(context.host);
     const archive = openArchive(settings, context.host, deadlines);
@@ -78,7 +80,14 @@ export class Shipper {
     this.#backlog = backlog;
     this.#deadlines = deadlines;
     this.#archive = archive;
-    this.#bases = new BaseKeeper({ context, archive, deadlines, sizes, retentionMilliseconds });
+    this.#bases = new BaseKeeper({
+      context,
+      archive,
+      deadlines,
+      sizes,
+      retentionMilliseconds,
+      checkState,
+    });
     this.#continuity = new Continuity({ archive, backlog, catchUp: () => this.#catchUp() });
     this.#segmentBytes = sizes.objectBytes;
   }

@@ -34,7 +34,7 @@ export function openMembership(host: Host, config: PeerConfig, state: StateMachi
       // As in etcd, members have no name until they have started.
       name: "",
     }));
-    const version = baseVersionOf(config);
+    const version = config.bootstrapVersion ?? baseVersionOf(config);
     state.members.bootstrap(config.clusterId, members, { backend: host.backend, version });
   } else if (stored !== config.clusterId) {
     throw new Error(

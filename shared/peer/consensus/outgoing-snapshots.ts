@@ -32,6 +32,8 @@ export interface OutgoingParts {
   readonly state: StateMachine;
   readonly consensus: Consensus;
   readonly clusterId: bigint;
+  /** Rejects if the other members dispute the state, which must not spread then. */
+  readonly checkState: (receiver: bigint) => Promise<void>;
 }
 
 /** A snapshot for one member, from its first stream until it has arrived or is abandoned. */
@@ -100,6 +102,8 @@ export class OutgoingSnapshots implements Duty {
         outgoing = undefined;
         await release(kept);
       }
+      if (outgoing === undefined) await this.#parts.checkState(BigInt(to));
+      if (this.#stopped) throw new Error("the member has stopped");
       const begun = outgoing ?? whenWhole(state, () => this.#begin(leaderTerm));
       outgoing = begun instanceof Promise ? await begun : begun;
       const { header, chunks } = outgoing;

@@ -51,6 +51,7 @@ import {
 import { Tally } from "../../base/fair-share.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
+import { checkStored } from "../../base/storage-damage.ts";
 import type { BackendReader, BatchWriter, TableSize } from "../../backend/backend.ts";
 import type { WriteIdentity, WriteName } from "../../wire/command.ts";
 import type { ClusterVersion } from "../../wire/versions.ts";
@@ -438,7 +439,7 @@ function encodeRow(row: Omit<Row, "storedBytes">): Bytes {
 function decodeRow(client: Bytes, value: Bytes): Row {
   const reader = new ByteReader(value);
   const bits = reader.byte() - 1;
-  assert((bits & ~(HAS_OWNER | HAS_SHARE)) === 0, "a deduplication row has a newer layout");
+  checkStored((bits & ~(HAS_OWNER | HAS_SHARE)) === 0, "a deduplication row has an unknown layout");
   const sequence = reader.varint();
   const index = reader.varint();
   const share = (bits & HAS_SHARE) === 0 ? undefined : reader.varint();

@@ -21,6 +21,7 @@ import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { concatBytes, EMPTY, prefixEnd, readUint64, textOf, utf8 } from "../../base/bytes.ts";
+import { checkStored } from "../../base/storage-damage.ts";
 import type { Backend, BackendReader, BatchWriter } from "../../backend/backend.ts";
 import type { Membership, NodeId } from "../../raft/types.ts";
 import type { MemberCommand } from "../../wire/command.ts";
@@ -76,7 +77,7 @@ function encodeMember(member: Member): Bytes {
 
 function decodeMember(key: Bytes, value: Bytes): Member {
   const reader = new ByteReader(value);
-  assert(reader.byte() === LAYOUT_VERSION, "a member row of a newer version");
+  checkStored(reader.byte() === LAYOUT_VERSION, "a member's row has an unknown layout");
   const isLearner = reader.byte() === 1;
   const name = reader.text();
   const urls = () => Array.from({ length: reader.varint() }, () => reader.text());
@@ -101,7 +102,7 @@ function encodeJoint(joint: Joint): Bytes {
 
 function decodeJoint(value: Bytes): Joint {
   const reader = new ByteReader(value);
-  assert(reader.byte() === LAYOUT_VERSION, "a joint change's row of a newer version");
+  checkStored(reader.byte() === LAYOUT_VERSION, "a joint change's row has an unknown layout");
   const ids = () => Array.from({ length: reader.varint() }, () => reader.uint64());
   return { outgoing: ids(), leaving: ids() };
 }

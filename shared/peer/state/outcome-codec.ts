@@ -16,11 +16,12 @@
  *                modRevision and version, 8-byte lease
  */
 import { isErrorCode } from "../../api/errors.ts";
-import { assert, unreachable } from "../../base/assert.ts";
+import { unreachable } from "../../base/assert.ts";
 import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
+import { checkStored } from "../../base/storage-damage.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
 import type { OpResult } from "../services.ts";
 import type { Outcome } from "./apply-operations.ts";
@@ -58,17 +59,17 @@ export function encodeOutcome(outcome: Outcome): Bytes {
 /** Returns the refusal `writeForgotten` if the result was too large to keep. */
 export function decodeOutcome(bytes: Bytes): Outcome {
   const reader = new ByteReader(bytes);
-  assert(reader.byte() === LAYOUT_VERSION, "a stored outcome has a newer layout");
+  checkStored(reader.byte() === LAYOUT_VERSION, "a stored outcome has an unknown layout");
   const kind = reader.byte();
   if (kind === REFUSED) {
     const code = reader.text();
-    assert(isErrorCode(code), `an outcome names an unknown refusal, ${code}`);
+    checkStored(isErrorCode(code), `an outcome names an unknown refusal, ${code}`);
     return { kind: "refused", code };
   }
   if (kind === APPLIED_TOO_LARGE) {
     return { kind: "refused", code: "writeForgotten", appliedAt: reader.varint() };
   }
-  assert(kind === APPLIED, "a stored outcome has an unknown kind");
+  checkStored(kind === APPLIED, "a stored outcome has an unknown kind");
   const revision = reader.varint();
   const result = reader.byte() === 0 ? undefined : readResult(reader);
   return { kind: "applied", revision, result };

@@ -12,10 +12,10 @@
  *
  * The entry itself is stored because this member's log may not have it after a crash.
  */
-import { assert } from "../../base/assert.ts";
 import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { concatBytes, eightBytes, EMPTY, readUint64, utf8 } from "../../base/bytes.ts";
+import { checkStored } from "../../base/storage-damage.ts";
 import type { BackendReader, BatchWriter } from "../../backend/backend.ts";
 import { UNFINISHED_ROW } from "../../lease/lease-layout.ts";
 import type { Entry } from "../../raft/types.ts";
@@ -60,9 +60,12 @@ export function writeProgress(progress: Progress, to: BatchWriter): void {
 
 export function readProgress(backend: BackendReader): Progress {
   const row = backend.get("meta", PROGRESS_ROW);
-  assert(row !== undefined, "an unfinished entry has its progress");
+  checkStored(row !== undefined, "an unfinished entry lacks its progress");
   const reader = new ByteReader(row);
-  assert(reader.byte() === LAYOUT_VERSION, "an unfinished entry's progress has a newer layout");
+  checkStored(
+    reader.byte() === LAYOUT_VERSION,
+    "an unfinished entry's progress has an unknown layout",
+  );
   const branches = Array.from(reader.bytes(), Boolean);
   const position = reader.varint();
   const from = reader.bytes();

@@ -35,6 +35,8 @@ import { Role, type RoleParts, type VoterApp } from "../role.ts";
 import type { VoterContext } from "../voter-context.ts";
 import { Voter, type VoterSeat } from "./voter.ts";
 import { describeStorage } from "../../../shared/peer/repair/storage-state.ts";
+import { storeVersions } from "./store-versions.ts";
+import { settingsOf } from "../../settings/settings.ts";
 
 export class VoterRole extends Role {
   protected readonly refusal = "the object is a voter";
@@ -72,6 +74,7 @@ export class VoterRole extends Role {
       timers: parts.room.timers,
       tickMilliseconds: settings.tickMilliseconds,
       limits: memberLimits(settings),
+      versions: storeVersions(settings, settingsOf(env)),
       backup: readBackupSettings(env, settings),
       sleep,
       depth: this.#depth,

@@ -1,169 +1,206 @@
 /**
- * Detects corruption by comparing the members' key-value hashes (HashKV) at one revision. If
- * configured, the leader does so periodically and after compactions, and each member does so before
- * it serves. Only hashes with the same compacted revision are comparable, so a member that lags,
- * has compacted further or is unreachable is skipped.
+ * Finds the damage that no client's read finds: in rows that nobody reads, and rows that are missing.
+ * Each member reads all its rows from time to time, and compares its hash with the others'
+ * (`hash-comparison.ts`). The leader also compares before it copies its state to a member or a backup.
  *
- * The hash of a majority of the voters counts as correct. A member with another hash gets the
- * CORRUPT alarm, which blocks writes everywhere until an operator has replaced that member. Without
- * such a majority the alarm names member 0, as in etcd.
+ * The hash of a majority of the voters counts as correct. A member judges only itself: if it has another
+ * hash, it reports its storage as damaged, and so refills. If no hash can have a majority, the CORRUPT
+ * alarm stops all writes, and names member 0, as in etcd.
+ *
+ * etcd's flags add checks. These raise the alarm whenever a difference won't be repaired: also while
+ * the deciding voter is down, and for an odd member whose release can't refill.
  */
-import type { HashResult } from "../../../mvcc/store.ts";
+import { findDamage, StorageDamage } from "../../../base/storage-damage.ts";
+import { openScrub } from "../../../mvcc/scrub.ts";
 import type { PeerCall, PeerReply } from "../../../wire/peer-call.ts";
+import { SINCE } from "../../../wire/versions.ts";
 import type { Duty } from "../../duty.ts";
-import { pauseOn } from "../../host.ts";
 import type { UpkeepConfig } from "../../peer.ts";
-import { hashAt } from "./compaction-hashes.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
+import { type Comparison, HashComparison, type Question, verdictOf } from "./hash-comparison.ts";
 
 type HashCall = Extract<PeerCall, { kind: "hashKv" }>;
 type HashReply = Extract<PeerReply, { kind: "hashKv" }>;
 
-/**
- * The deadline for another member's hash: this long, as in etcd, or a multiple of the time that
- * this member's own hash took. Hashing ten million keys takes minutes.
- */
+/** The least time for another member's hash, as in etcd. */
 const HASH_MILLISECONDS = 30_000;
-const HASH_PATIENCE = 4;
-/** How long a lagging member waits to reach the requested revision. */
-const BEHIND_MILLISECONDS = 1000;
-const POLL_MILLISECONDS = 50;
+/** A quorum may depend on a snapshot, so a member that is down must not delay one for long. */
+const COPY_HASH_MILLISECONDS = 1500;
 /** How long a starting member tries to connect to the others. */
 const CONNECT_MILLISECONDS = 2000;
+/** The background check pauses this many times as long as it works, so that it takes 1 % of a core. */
+const PAUSE_FACTOR = 100;
+/**
+ * A member that may sleep has no timer and no memory for the check. It checks when its revision
+ * passes a multiple of a power of two, which is at least this, and this many for each key.
+ */
+const STRIDE_REVISIONS_MIN = 16_384;
+const STRIDE_REVISIONS_PER_KEY = 16;
 
 export class Corruption implements Duty {
   readonly #context: ServiceContext;
   readonly #config: UpkeepConfig;
+  readonly #comparison: HashComparison;
+  readonly #checksByRevision: boolean;
+  readonly #timers = new Set<() => void>();
   /** The compacted revision that was compared last. */
   #compared = -1;
-  #checking = false;
-  #timers: (() => void)[] = [];
+  /** The revision at which a member that may sleep checks next. */
+  #dueRevision = Infinity;
+  #isStopped = false;
 
   constructor(context: ServiceContext, config: UpkeepConfig) {
     this.#context = context;
     this.#config = config;
+    this.#comparison = new HashComparison(context);
+    this.#checksByRevision = !sleepTraits(context.host).worksWhenIdle;
   }
 
   start(): void {
-    const { corruptCheckMilliseconds, compactHashCheckMilliseconds } = this.#config;
-    this.#every(corruptCheckMilliseconds, () => this.compare(0));
-    this.#every(compactHashCheckMilliseconds, async () => {
+    const config = this.#config;
+    if (this.#checksByRevision) this.#planByRevision();
+    else this.#repeat(config.storageCheckMilliseconds, () => this.#checkInBackground());
+    this.#repeat(config.corruptCheckMilliseconds, async () => {
+      await this.#checkAsAsked(0);
+    });
+    this.#repeat(config.compactHashCheckMilliseconds, async () => {
       const { compactRevision } = this.#context.state.store;
       if (compactRevision <= this.#compared) return;
-      if (await this.compare(compactRevision)) this.#compared = compactRevision;
+      if (await this.#checkAsAsked(compactRevision)) this.#compared = compactRevision;
     });
   }
 
+  applied(): void {
+    this.#comparison.applied();
+    if (this.#context.state.store.revision < this.#dueRevision) return;
+    this.#dueRevision = Infinity;
+    // A sole voter would pay for reading all its rows, and has nobody to refill from.
+    if (this.#context.state.members.members.length === 1) return this.#planByRevision();
+    void this.#checkInBackground()
+      .catch((error: unknown) => this.#failed(error))
+      .then(() => this.#planByRevision());
+  }
+
   stop(): void {
+    this.#isStopped = true;
+    this.#comparison.stop();
     for (const cancel of this.#timers) cancel();
-    this.#timers = [];
+    this.#timers.clear();
   }
 
   /** Serves another member's request for a hash. */
   async respond(call: HashCall): Promise<HashReply> {
-    const { host, state } = this.#context;
-    for (let waited = 0; waited < BEHIND_MILLISECONDS; waited += POLL_MILLISECONDS) {
-      if (call.revision <= state.store.revision) break;
-      await pauseOn(host, POLL_MILLISECONDS);
-    }
-    return { kind: "hashKv", result: await this.#ownHash(call.revision) };
+    return { kind: "hashKv", result: await this.#comparison.respond(call.revision) };
   }
 
   /**
-   * The check at a member's start. Rejects if the others agree on a different hash. Members that
-   * don't respond in time are ignored.
+   * The check at a member's start. If a majority has another hash, it rejects with `StorageDamage`.
+   * It also rejects if hashes differ without a majority. Members that don't respond in time are ignored.
    */
   async checkInitially(): Promise<void> {
-    const { host, state, config } = this.#context;
+    const { host, state } = this.#context;
     if (state.store.revision <= 1) return;
-    const began = host.now();
-    const own = await this.#ownHash(0);
-    if (own === undefined) return;
-    const hashes = await this.#askOthers(own.hashRevision, {
-      began,
-      connectMilliseconds: CONNECT_MILLISECONDS,
-    });
-    const different = [...hashes].filter(
-      ([, each]) => isComparable(each, own) && each.hash !== own.hash,
-    );
-    host.report("info", "the initial corruption check is done", {
-      revision: own.hashRevision,
-      compared: hashes.size,
-    });
-    if (different.length === 0) return;
-    const members = different.map(([member]) => member.toString(16)).join(", ");
-    throw new Error(
-      `member ${config.memberId.toString(16)} found data inconsistency with peers: at revision ${own.hashRevision} ` +
-        `its hash differs from that of ${members}; if it is the corrupt one, remove it and add it again with an empty directory`,
-    );
+    const question = { revision: 0, patienceMilliseconds: HASH_MILLISECONDS };
+    await this.#require({ ...question, connectMilliseconds: CONNECT_MILLISECONDS });
+    host.report("info", "the initial corruption check is done");
   }
 
   /**
-   * On the leader, compares all members at a revision (0: the current one) and raises alarms.
-   * Returns true if every other member could be compared.
+   * Rejects if this member's state must not be copied to `receiver` or to a backup: another member
+   * has a different hash, and no majority has this member's.
    */
-  async compare(revision: number): Promise<boolean> {
-    const { state, host, consensus, config } = this.#context;
-    if (!consensus.leadership.leads || this.#checking) return false;
-    this.#checking = true;
+  async checkBeforeCopy(receiver?: bigint): Promise<void> {
+    const { state, config } = this.#context;
+    const { members } = state.members;
+    if (members.every(({ id }) => id === config.memberId || id === receiver)) return;
+    const patienceMilliseconds = COPY_HASH_MILLISECONDS;
+    await this.#require({ revision: 0, patienceMilliseconds, without: receiver });
+  }
+
+  async #require(question: Question): Promise<void> {
     try {
-      const began = host.now();
-      const own = await this.#ownHash(revision);
-      if (own === undefined) return false;
-      const hashes = await this.#askOthers(own.hashRevision, { began, connectMilliseconds: 0 });
-      const comparable = new Map<bigint, number>([[config.memberId, own.hash]]);
-      for (const [member, each] of hashes) {
-        if (isComparable(each, own)) comparable.set(member, each.hash);
-      }
-      const { members } = state.members;
-      const voters = members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
-      for (const member of oddOnes(comparable, voters)) this.#alarm(member, own);
-      return comparable.size === members.length;
-    } finally {
-      this.#checking = false;
+      const comparison = await this.#comparison.compare(question);
+      if (comparison === undefined || this.#judge(comparison, question.without)) return;
+      throw new Error(
+        `${this.#inconsistency(comparison)}, and no hash has a majority: start all members, or see docs/operate/disasters.md`,
+      );
+    } catch (error) {
+      const damage = findDamage(error);
+      if (damage !== undefined) this.#context.storage.reportDamage(damage);
+      throw error;
     }
   }
 
-  #ownHash(revision: number): Promise<HashResult | undefined> {
-    return hashAt(this.#context.state, this.#context.turns, { revision });
+  /** Returns the pause that keeps the check within its share of the time. */
+  async #checkInBackground(): Promise<number> {
+    const { host, state } = this.#context;
+    const began = host.now();
+    await this.#comparison.read(openScrub(state.backend));
+    const scrubMilliseconds = host.now() - began;
+    const members = state.members.members.length;
+    const question = { revision: 0, patienceMilliseconds: HASH_MILLISECONDS };
+    const comparison = members > 1 ? await this.#comparison.compare(question) : undefined;
+    if (comparison !== undefined) this.#judge(comparison);
+    // This member also computes a hash for the check of each other one.
+    return PAUSE_FACTOR * (scrubMilliseconds + members * (comparison?.milliseconds ?? 0));
   }
 
-  /**
-   * Collects the other members' hashes. An unreachable member is retried for `connectMilliseconds`.
-   * `began` is when this member started its own hash.
-   */
-  async #askOthers(
-    revision: number,
-    {
-      began,
-      connectMilliseconds,
-    }: { readonly began: number; readonly connectMilliseconds: number },
-  ): Promise<Map<bigint, HashResult>> {
-    const { state, host, config } = this.#context;
-    const connectUntil = host.now() + connectMilliseconds;
-    const patience = Math.max(HASH_MILLISECONDS, HASH_PATIENCE * (host.now() - began));
-    const responses = new Map<bigint, HashResult>();
-    const ask = async (member: bigint): Promise<void> => {
-      for (;;) {
-        try {
-          const call = { kind: "hashKv", revision } as const;
-          const reply = await host.transport.call(String(member), call, patience);
-          if (reply.kind === "hashKv" && reply.result !== undefined) {
-            responses.set(member, reply.result);
-          }
-          return;
-        } catch {
-          if (host.now() >= connectUntil) return;
-          await pauseOn(host, POLL_MILLISECONDS);
-        }
+  /** A check of etcd's flags. Returns true if every member could be compared. */
+  async #checkAsAsked(revision: number): Promise<boolean> {
+    const { host, state, consensus } = this.#context;
+    const question = { revision, patienceMilliseconds: HASH_MILLISECONDS };
+    const comparison = await this.#comparison.compare(question);
+    if (comparison === undefined) return false;
+    this.#judge(comparison);
+    if (consensus.leadership.leads) {
+      const verdict = verdictOf(comparison.hashes, this.#voters);
+      if (verdict.kind === "open") this.#alarm(0n, comparison);
+      for (const member of verdict.kind === "majority" ? verdict.odd : []) {
+        const version = host.transport.versionOf(String(member)) ?? Infinity;
+        if (version < SINCE.checksums) this.#alarm(member, comparison);
       }
-    };
-    const others = state.members.members.filter(({ id }) => id !== config.memberId);
-    await Promise.all(others.map(({ id }) => ask(id)));
-    return responses;
+    }
+    return comparison.hashes.size === state.members.members.length;
   }
 
-  #alarm(member: bigint, own: HashResult): void {
+  /** Returns whether this member's state is to be trusted. Throws `StorageDamage` if it is outvoted. */
+  #judge(comparison: Comparison, without?: bigint): boolean {
+    const { host, config } = this.#context;
+    const verdict = verdictOf(comparison.hashes, this.#voters, without);
+    const { revision } = comparison;
+    if (verdict.kind === "equal") return true;
+    if (verdict.kind === "majority") {
+      if (verdict.odd.includes(config.memberId)) {
+        throw new StorageDamage(
+          `${this.#inconsistency(comparison)}, and a majority agrees on another`,
+        );
+      }
+      const members = verdict.odd.map((member) => member.toString(16));
+      host.report("warn", "the data of other members differ from the majority's", {
+        members,
+        revision,
+      });
+      return true;
+    }
+    if (verdict.kind === "split") this.#alarm(0n, comparison);
+    else host.report("error", "data of members differ: a missing member must decide", { revision });
+    return false;
+  }
+
+  get #voters(): bigint[] {
+    const { members } = this.#context.state.members;
+    return members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+  }
+
+  #inconsistency({ hashes, revision }: Comparison): string {
+    const { memberId } = this.#context.config;
+    const different = [...hashes].filter(([, hash]) => hash !== hashes.get(memberId));
+    const members = different.map(([member]) => member.toString(16)).join(", ");
+    return `member ${memberId.toString(16)} found data inconsistency with peers: at revision ${revision} its hash differs from that of ${members}`;
+  }
+
+  #alarm(member: bigint, { revision }: Comparison): void {
     const { state, host, consensus } = this.#context;
     const known = state.members.alarms.some(
       (each) => each.alarm === "corrupt" && each.member === member,
@@ -171,45 +208,36 @@ export class Corruption implements Duty {
     if (known) return;
     host.report("error", "data of members differ: raising the CORRUPT alarm", {
       member: member.toString(16),
-      revision: own.hashRevision,
+      revision,
     });
     const ignore = { applied: () => {}, failed: () => {} }; // The next check raises it again.
     consensus.propose({ kind: "alarm", action: "activate", member, alarm: "corrupt" }, ignore);
   }
 
-  #every(milliseconds: number, check: () => Promise<unknown>): void {
-    if (milliseconds <= 0) return;
-    const { host } = this.#context;
-    const place = this.#timers.length;
-    const run = (): void => {
-      this.#timers[place] = host.schedule(milliseconds, run);
-      check().catch((error: unknown) => {
-        host.report("warn", "a corruption check failed", { error });
-      });
-    };
-    this.#timers.push(host.schedule(milliseconds, run));
+  #planByRevision(): void {
+    if (this.#isStopped || this.#config.storageCheckMilliseconds <= 0) return;
+    const { revision, keysAlive } = this.#context.state.store;
+    const least = Math.max(STRIDE_REVISIONS_MIN, STRIDE_REVISIONS_PER_KEY * keysAlive);
+    const stride = 2 ** Math.ceil(Math.log2(least));
+    this.#dueRevision = (Math.floor(revision / stride) + 1) * stride;
   }
-}
 
-function isComparable(a: HashResult, b: HashResult): boolean {
-  return a.hashRevision === b.hashRevision && a.compactRevision === b.compactRevision;
-}
-
-/**
- * Returns the members whose hash differs from the majority's, or only member 0 if hashes differ and
- * none has a majority.
- */
-export function oddOnes(
-  hashes: ReadonlyMap<bigint, number>,
-  voters: readonly bigint[],
-): readonly bigint[] {
-  if (new Set(hashes.values()).size <= 1) return [];
-  const votes = new Map<number, number>();
-  for (const voter of voters) {
-    const hash = hashes.get(voter);
-    if (hash !== undefined) votes.set(hash, (votes.get(hash) ?? 0) + 1);
+  /** Runs a check again and again. It may return a longer pause than `interval`, which is 0 for never. */
+  #repeat(interval: number, check: () => Promise<number | undefined>, pause = interval): void {
+    if (interval <= 0 || this.#isStopped) return;
+    const cancel = this.#context.host.schedule(pause, () => {
+      this.#timers.delete(cancel);
+      void check()
+        .catch((error: unknown) => this.#failed(error))
+        .then((wanted) => this.#repeat(interval, check, Math.max(interval, wanted ?? 0)));
+    });
+    this.#timers.add(cancel);
   }
-  const right = [...votes].find(([, count]) => count > voters.length / 2)?.[0];
-  if (right === undefined) return [0n];
-  return [...hashes].filter(([, hash]) => hash !== right).map(([member]) => member);
+
+  #failed(error: unknown): undefined {
+    const { host, storage } = this.#context;
+    const damage = findDamage(error);
+    if (damage !== undefined) storage.reportDamage(damage);
+    else host.report("warn", "a corruption check failed", { error });
+  }
 }

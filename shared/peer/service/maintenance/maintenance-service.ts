@@ -6,6 +6,7 @@ import { errorText, RpcError, rpcError } from "../../../api/errors.ts";
 import { BackendError } from "../../../backend/backend.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { LIMITS } from "../../../base/limits.ts";
+import { findDamage } from "../../../base/storage-damage.ts";
 import type { Cursor, HashResult } from "../../../mvcc/store.ts";
 import { openTableHash } from "../../../mvcc/table-hash.ts";
 import { etcdDatabaseOf } from "../../backup/etcd-database.ts";
@@ -30,6 +31,7 @@ import { runCursor } from "../kv/range-reader.ts";
 import type { LeaseClock } from "../lease/lease-clock.ts";
 import { whenWhole } from "../../whole-state.ts";
 import { describeStorage } from "../../repair/storage-state.ts";
+import { boundedPin } from "./bounded-pin.ts";
 
 /** How long Status waits for a woken store to elect a leader before it reports that there is none. */
 const WAKE_MILLISECONDS = 1000;
@@ -175,7 +177,7 @@ export class MemberMaintenance implements MaintenanceService {
     try {
       await observed(host.observer?.began("defragmentation"), state.backend.defragment());
     } catch (cause) {
-      if (!(cause instanceof BackendError)) throw cause;
+      if (!(cause instanceof BackendError) || findDamage(cause) !== undefined) throw cause;
       throw new RpcError("unknown", cause.message, { cause });
     }
     host.report("info", "defragmentation is done", { ...state.backend.sizes() });
@@ -191,7 +193,7 @@ export class MemberMaintenance implements MaintenanceService {
         throw new RpcError("resourceExhausted", text);
       }
       this.#saves += 1;
-      return state.backend.pin();
+      return boundedPin(host, state.backend, this.#quota.limitBytes);
     });
     const ended = host.observer?.began("save");
     let saved = false;
