@@ -16,7 +16,7 @@
  * every put a delete, and the rows of users' values are never replaced.
  */
 import type { Transaction } from "lmdb";
-import { type Bytes, compareBytes, concatBytes } from "../../../shared/base/bytes.ts";
+import { type Bytes, compareBytes, concatBytes, equalBytes } from "../../../shared/base/bytes.ts";
 import { checkStored } from "../../../shared/base/storage-damage.ts";
 import { RowChecksums, STUB } from "./row-checksums.ts";
 import { lookUp, nextOf, TreeScans } from "./tree.ts";
@@ -66,10 +66,6 @@ export class CheckedTree implements Tree {
   }
 
   scan(range: TreeRange, keysOnly: boolean): TreeScan {
-    const { start, reverse, exclusiveStart, transaction } = range;
-    if (start !== undefined) {
-      checkNeighbour(this.#scans, onwardsFrom(start, !reverse, !exclusiveStart, transaction));
-    }
     return new CheckedScan(this.#scans, range, keysOnly ? undefined : this);
   }
 
@@ -102,12 +98,16 @@ class CheckedScan implements TreeScan {
   readonly #rows: Rows;
   /** Resolves stubs; undefined if only keys are wanted. */
   readonly #values: CheckedTree | undefined;
+  /** The key with which the scan must begin, if a look in the other direction has found it. */
+  readonly #firstKey: Bytes | undefined;
   #count = 0;
 
   constructor(scans: TreeScans, range: TreeRange, values: CheckedTree | undefined) {
     this.#scans = scans;
     this.#range = range;
     this.#values = values;
+    const hasStart = lookBehind(scans, range);
+    this.#firstKey = hasStart && !range.exclusiveStart ? range.start : undefined;
     this.#endless = onwardsFrom(
       range.start,
       range.reverse,
@@ -120,11 +120,11 @@ class CheckedScan implements TreeScan {
   next(lent: boolean): StoredRow | undefined {
     const range = this.#range;
     const row = nextOf(this.#rows, lent);
+    if (this.#count === 0) checkStored(this.#mayBeginWith(row?.key), OUT_OF_ORDER);
     if (row === undefined) {
       checkEnd(this.#scans, this.#endless, this.#count);
       return undefined;
     }
-    if (this.#count === 0) checkStored(!isBeforeStart(row.key, range), OUT_OF_ORDER);
     this.#count += 1;
     if (isPastEnd(row.key, range)) return undefined;
     if (row.value !== STUB || this.#values === undefined) return row;
@@ -135,6 +135,11 @@ class CheckedScan implements TreeScan {
 
   close(): void {
     this.#scans.close(this.#rows);
+  }
+
+  #mayBeginWith(key: Bytes | undefined): boolean {
+    if (this.#firstKey !== undefined) return key !== undefined && equalBytes(key, this.#firstKey);
+    return key === undefined || !isBeforeStart(key, this.#range);
   }
 }
 
@@ -147,8 +152,10 @@ function onwardsFrom(
   return { start, end: undefined, reverse, exclusiveStart, inclusiveEnd: false, transaction };
 }
 
-/** Verifies the first row of a range without an end. */
-function checkNeighbour(scans: TreeScans, range: TreeRange): void {
+/** Verifies the row at a range's start, or else the one before it. Returns true in the first case. */
+function lookBehind(scans: TreeScans, { start, reverse, transaction }: TreeRange): boolean {
+  if (start === undefined) return false;
+  const range = onwardsFrom(start, !reverse, false, transaction);
   const rows = scans.open(range);
   let row: StoredRow | undefined;
   try {
@@ -158,6 +165,7 @@ function checkNeighbour(scans: TreeScans, range: TreeRange): void {
   }
   if (row === undefined) checkEnd(scans, range, 0);
   else checkStored(!isBeforeStart(row.key, range), OUT_OF_ORDER);
+  return row !== undefined && equalBytes(row.key, start);
 }
 
 /** lmdb-js takes a zeroed row for the tree's end, but it does count such a row. */

@@ -36,7 +36,7 @@ function changed(value: SqlValue): SqlValue {
   if (typeof value === "number") return value ^ 4096;
   if (!(value instanceof ArrayBuffer)) return `${value}0`;
   const bytes = new Uint8Array(value);
-  return bytes.with(-1, (bytes.at(-1) ?? 0) ^ 1).buffer;
+  return bytes.with(0, (bytes[0] ?? 0) ^ 1).buffer;
 }
 
 test("old rows gain checksums in steps, across a restart, and then every changed column is noticed", async () => {

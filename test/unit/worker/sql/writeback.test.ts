@@ -166,13 +166,10 @@ test.for(Object.keys(SHAPES))("no turn writes many rows: %s", async (name, { ski
 
   skip(!hasLastRelease(), NEEDS_HISTORY);
   const released = new Driven(await releasedCode());
+  released.backend.startBackground(released.timers);
   play(released);
-  // Each step adds a row of the journal, and a branch for each level, of which long keys make about
-  // ten. Scattered changes more than make up for that, because they move many pages to a new id,
-  // which the last release did with two rows each.
-  const addedRowsMax = name === "long keys" ? 12 : 6;
-  const ratioMax = name.startsWith("scattered") ? 1 : 1 + addedRowsMax / PAGE_LIMITS.stepRows;
-  expect(driven.totalRows / released.totalRows).toBeLessThanOrEqual(ratioMax);
+  released.settle();
+  expect(driven.totalRows).toBeLessThanOrEqual(released.totalRows);
 });
 
 test("under writes that leave no pause, the journal and a turn's rows stay bounded", () => {
