@@ -1,14 +1,12 @@
 /**
  * Tests the corruption checks on real members, by modifying a stopped member's database. With the
- * initial check it refuses to start. Without it, the leader detects the mismatch and raises
- * CORRUPT.
+ * initial check it finds the difference before it serves, and the others keep taking writes.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { NodeFiles } from "../../../node-runner/system/files/node-files.ts";
 import { LmdbBackend } from "../../../node-runner/storage/lmdb/lmdb-backend.ts";
 import {
   AlarmRequest_AlarmAction as Action,
-  AlarmType,
   Maintenance,
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../../shared/base/bytes.ts";
@@ -43,7 +41,7 @@ async function damage(member: Member): Promise<void> {
   await backend.close();
 }
 
-test("a changed row keeps a member from starting, or raises CORRUPT for it", async () => {
+test("a changed row with a right checksum takes only its own member out", async () => {
   const [first, , odd] = cluster.members as [Member, Member, Member];
   const client = new EtcdClient(new GrpcChannel(first.address));
   try {
@@ -52,18 +50,11 @@ test("a changed row keeps a member from starting, or raises CORRUPT for it", asy
     await odd.start(); // Sound, it passes its check.
     await odd.stop();
     await damage(odd);
-    await expect(odd.start()).rejects.toThrow("found data inconsistency with peers");
-    const place = odd.flags.findIndex((flag) => flag.startsWith("--feature-gates="));
-    (odd.flags as string[])[place] = "--feature-gates=";
-    await odd.start();
-    const alarms = async () =>
-      (await client.channel.unary(Maintenance.method.alarm, { action: Action.GET })).alarms;
-    await expect.poll(alarms, { timeout: 60_000 }).toMatchObject([{ alarm: AlarmType.CORRUPT }]);
-    const { members } = await client.memberList();
-    const id = members.find(({ name }) => name === odd.name)?.ID;
-    expect((await alarms())[0]?.memberID).toBe(id);
-    await expect(client.put({ key: utf8("a") })).rejects.toThrow("corrupt cluster");
-    expect((await client.range({ key: utf8("a") })).kvs.length).toBe(1);
+    await odd.launch();
+    await odd.child.logged("found data inconsistency with peers");
+    await client.put({ key: utf8("b") });
+    const { alarms } = await client.channel.unary(Maintenance.method.alarm, { action: Action.GET });
+    expect(alarms).toEqual([]);
   } finally {
     client.close();
   }

@@ -44,6 +44,12 @@ describe("health", () => {
     ["bad", "no leader", { status: { ...STATUS, leader: 0n, errors: ["etcdserver: no leader"] } }],
     ["bad", "store is full", { status: { ...STATUS, errors: ["memberID:1 alarm:NOSPACE "] } }],
     ["bad", "CORRUPT", { status: { ...STATUS, errors: ["memberID:1 alarm:CORRUPT "] } }],
+    [
+      "warn",
+      "m2 had damaged storage, and refills from the others. It lacks 9,000",
+      { scrapes: [scrape("2", "quorate_storage_refilling 1")], progress },
+    ],
+    ["warn", "member m2 hangs", { scrapes: [scrape("2", "quorate_storage_stalled_seconds 3")] }],
     ["warn", "85% of its quota", { status: { ...STATUS, dbSizeInUse: 850 } }],
     ["warn", "m2 is unreachable", { scrapes: [scrape("1", peer(0))] }],
     ["warn", "m2 is 9,000 log entries behind", { scrapes: [scrape("1", peer(1))], progress }],

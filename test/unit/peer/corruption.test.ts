@@ -2,10 +2,11 @@
 import { expect, test, vi } from "vitest";
 import { findDamage, StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { DEFAULT_UPKEEP, type UpkeepConfig } from "../../../shared/peer/peer.ts";
-import { verdictOf } from "../../../shared/peer/service/maintenance/hash-comparison.ts";
+import { verdictOf } from "../../../shared/peer/service/maintenance/hash-verdict.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { InProcessMember, InProcessOptions } from "../../support/peers/in-process-cluster.ts";
 import { put, startDriven } from "./driven-cluster.ts";
+import { MemoryBucket } from "../../support/backup/memory-bucket.ts";
 
 const CHECKED_MILLISECONDS = DEFAULT_UPKEEP.storageCheckMilliseconds + 1000;
 const STOPPED = [{ member: 0n, alarm: "corrupt" }];
@@ -28,11 +29,11 @@ async function start(upkeep: Partial<UpkeepConfig> = {}, options: InProcessOptio
 }
 
 /** Changes the value of "key" behind the member's back, in a way that no checksum shows. */
-function damage({ backend }: InProcessMember, mask = 1): void {
+function damage({ backend }: InProcessMember, added = 1): void {
   const rows: [Uint8Array, Uint8Array][] = [];
   backend.scan("key", {}, (row, value) => rows.push([row, value]) < 1);
   const [[row, value]] = rows as [[Uint8Array, Uint8Array]];
-  const changed = value.with(-1, (value.at(-1) ?? 0) ^ mask);
+  const changed = Uint8Array.of(...value, added);
   backend.apply(backend.visibleIndex, (writer) => writer.put("key", row, changed));
 }
 
@@ -121,6 +122,28 @@ test("a leader whose state is disputed sends no snapshot", async () => {
   await clock.advance(5000);
   expect(odd.backend.visibleIndex).toBeLessThan(50);
   expect(await alarms()).toEqual(STOPPED);
+});
+
+test("an outvoted leader doubts itself instead of uploading a base", async () => {
+  const bucket = new MemoryBucket();
+  const sizes = { objectBytes: 100_000, logBytesPerBase: 1000 };
+  const config = { backup: { bucket, sizes, retentionMilliseconds: 86_400_000 } };
+  const { clock, settled, leader, doubters } = await start(
+    { storageCheckMilliseconds: 0 },
+    { config },
+  );
+  await clock.advance(10_000);
+  const bases = bucket.names("/base/");
+  damage(leader);
+  await settled(put(leader, "z", "x".repeat(50_000)));
+  const { revision } = (await settled(put(leader, "z", "x"))).header;
+  await settled(leader.peer.services.kv.compact({ revision, physical: true }, OWN_CALL));
+  for (let round = 0; round < 100 && doubters().length === 0; round += 1) {
+    put(leader, "z", "x").catch(() => {});
+    await clock.advance(300);
+  }
+  expect(doubters()).toEqual([leader.id]);
+  expect(bucket.names("/base/")).toEqual(bases);
 });
 
 test("the background check reads the tables that no hash covers", async () => {

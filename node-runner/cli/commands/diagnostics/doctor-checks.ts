@@ -7,6 +7,8 @@ import type { ReplyOf } from "../../../network/client/messages.ts";
 import type { ListedQuota } from "../../../network/client/quota-usage.ts";
 import { durationText, quote } from "../../output/go-text.ts";
 import { sizeText } from "../../output/show.ts";
+import { STORAGE_PROBLEM } from "../../../../shared/peer/repair/storage-state.ts";
+import { verdictOf } from "../../../../shared/peer/service/maintenance/hash-verdict.ts";
 
 export interface Finding {
   readonly level: "ok" | "warning" | "problem";
@@ -62,10 +64,14 @@ const LAG_ENTRIES_MAX = 5000n;
 const BACKUP_LAG_SECONDS_MAX = 30;
 const SLOW_RESPONSE_MILLISECONDS = 500;
 
+const DISASTERS = "docs/operate/disasters.md";
+const NO_MAJORITY_ADVICE = `No hash has a majority, so delete nothing. Start the members that are down, or see ${DISASTERS}.`;
+
 export function findingsOf(cluster: ClusterReport): Finding[] {
   return [
     voterFindings,
     reachability,
+    storage,
     leadership,
     membership,
     hashes,
@@ -267,14 +273,55 @@ function membership({ members, mode }: ClusterReport): Finding[] {
   return [...findings, { level: "warning", text, advice: "Add one, or remove one." }];
 }
 
+/** Returns what a member says about its storage, unless that is healthy. */
+export function storageProblem({ status }: MemberReport): string | undefined {
+  const line = status?.errors.find((error) => error.startsWith(STORAGE_PROBLEM));
+  return line?.slice(STORAGE_PROBLEM.length);
+}
+
+function storage({ reports }: ClusterReport): Finding[] {
+  return reports.flatMap((report): Finding[] => {
+    const { endpoint, metrics } = report;
+    const problem = storageProblem(report);
+    if (problem !== undefined) {
+      const advice = problem.startsWith("stalled")
+        ? "Check its disk. The member continues by itself once the write ends."
+        : `It repairs itself while a majority of the voters is healthy, so keep the others running. Otherwise see ${DISASTERS}.`;
+      return [{ level: "problem", text: `the storage of ${endpoint} is ${problem}`, advice }];
+    }
+    if ((metrics?.sum("quorate_storage_repairs_total") ?? 0) === 0) return [];
+    const text = `${endpoint} has repaired damaged storage`;
+    return [{ level: "warning", text, advice: "Its log names the damage. Check its disk." }];
+  });
+}
+
+interface MemberHash {
+  readonly endpoint: string;
+  readonly id: bigint;
+  readonly hash: number;
+}
+
+function differentData(cluster: ClusterReport, group: readonly MemberHash[]): Finding {
+  const list = group.map(({ endpoint, hash }) => `${endpoint} has ${hash}`).join(", ");
+  const text = `the members hold different data, by their hashes: ${list}`;
+  const voters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ ID }) => ID);
+  const verdict = verdictOf(new Map(group.map(({ id, hash }) => [id, hash])), voters);
+  if (verdict.kind !== "majority") return { level: "problem", text, advice: NO_MAJORITY_ADVICE };
+  const odd = group.filter(({ id }) => verdict.odd.includes(id)).map(({ endpoint }) => endpoint);
+  const advice = `The majority outvotes ${odd.join(", ")}, which refills at its next background check. If that can't wait: ${replaceAdvice(cluster)}`;
+  return { level: "problem", text, advice };
+}
+
 /** Two hashes are comparable if they cover the same revisions. */
 function hashes(cluster: ClusterReport): Finding[] {
   if (differentClusters(cluster) !== undefined) return [];
   const findings: Finding[] = [];
-  const groups = new Map<string, { endpoint: string; hash: number }[]>();
-  for (const { endpoint, hash } of cluster.reports) {
+  const groups = new Map<string, MemberHash[]>();
+  for (const report of cluster.reports) {
+    const { endpoint, hash, status } = report;
     if (hash === undefined) continue;
     if ("problem" in hash) {
+      if (storageProblem(report) !== undefined || status === undefined) continue;
       const text = `the data of ${endpoint} wasn't compared: ${hash.problem}`;
       const advice =
         accessAdvice(cluster, hash.problem) ??
@@ -283,16 +330,13 @@ function hashes(cluster: ClusterReport): Finding[] {
       continue;
     }
     const span = `${hash.compact_revision} ${hash.hash_revision}`;
-    groups.set(span, [...(groups.get(span) ?? []), { endpoint, hash: hash.hash }]);
+    const id = status?.header?.member_id ?? 0n;
+    groups.set(span, [...(groups.get(span) ?? []), { endpoint, id, hash: hash.hash }]);
   }
   const differing = [...groups.values()].find(
     (group) => new Set(group.map(({ hash }) => hash)).size > 1,
   );
-  if (differing !== undefined) {
-    const list = differing.map(({ endpoint, hash }) => `${endpoint} has ${hash}`).join(", ");
-    const text = `the members hold different data, by their hashes: ${list}`;
-    return [{ level: "problem", text, advice: replaceAdvice(cluster) }, ...findings];
-  }
+  if (differing !== undefined) return [differentData(cluster, differing), ...findings];
   if (groups.size > 1) {
     const text = "the members' data wasn't compared: they have compacted different revisions";
     const advice =
@@ -491,7 +535,7 @@ function alarmFindings(cluster: ClusterReport): Finding[] {
       advice:
         ALARMS[alarm] === "NOSPACE"
           ? `Writes are refused. ${spaceAdvice(cluster)}${mode === "serverless" ? "" : disarm}`
-          : `${replaceAdvice(cluster)}${disarm}`,
+          : `${memberID === 0n ? NO_MAJORITY_ADVICE : replaceAdvice(cluster)}${disarm}`,
     }),
     "no alarms",
   );

@@ -10,7 +10,7 @@ import { readMetrics } from "../../../network/client/member-metrics.ts";
 import { listQuotas } from "../../../network/client/quota-usage.ts";
 import { EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";
-import { areTwins, certificateFinding, findingsOf } from "./doctor-checks.ts";
+import { areTwins, certificateFinding, findingsOf, storageProblem } from "./doctor-checks.ts";
 import type { ClusterReport, Finding, MemberReport } from "./doctor-checks.ts";
 import { jsonText } from "../../output/go-text.ts";
 import { formatOf, show } from "../../output/show.ts";
@@ -102,7 +102,9 @@ async function releaseOf(client: ClusterClient): Promise<string | undefined> {
 
 /** Has the voters hash their history, up to the newest revision that all of them have. */
 async function withHashes(all: readonly Examined[]): Promise<MemberReport[]> {
-  const voters = all.filter(({ report }) => report.status?.isLearner === false);
+  const voters = all.filter(
+    ({ report }) => report.status?.isLearner === false && storageProblem(report) === undefined,
+  );
   if (voters.length < 2) return all.map(({ report }) => report);
   const revision = voters
     .map(({ report }) => report.status?.header?.revision ?? 0n)
@@ -116,7 +118,10 @@ async function withHashes(all: readonly Examined[]): Promise<MemberReport[]> {
   return Promise.all(
     all.map(async (each) => {
       if (!voters.includes(each)) return each.report;
-      return { ...each.report, hash: await withClientAt(each.address, hashOf).catch(problemOf) };
+      const hash = await withClientAt(each.address, hashOf).catch(problemOf);
+      // The hash reads every row, so it may be what makes the member find its damage.
+      const { report } = "problem" in hash ? await examine(each.address) : each;
+      return { ...report, hash };
     }),
   );
 }

@@ -97,11 +97,19 @@ export function findProblems(cluster: ClusterState, report: VotersReport | undef
         "bad",
         "The store is full and refuses writes. Delete keys, compact, and disarm the alarm.",
       );
+    } else if (error.startsWith("storage: ")) {
+      add("warn", `The member that serves this page reports on its ${error}`);
     } else if (!error.endsWith("no leader")) add("bad", `An alarm is raised: ${error}`);
   }
   for (const text of report?.problems ?? []) add(report?.available === true ? "warn" : "bad", text);
-  for (const { name, state, lag = 0 } of memberRows(cluster, report)) {
-    if (state === "up" && lag > LAG_ENTRIES_MAX) {
+  for (const { id, name, state, lag = 0 } of memberRows(cluster, report)) {
+    const storage = cluster.scrapes.find(({ member }) => member === id)?.storage;
+    if (storage === "refilling") {
+      const progress = lag > 0 ? ` It lacks ${formatCount(lag)} log entries.` : "";
+      add("warn", `Member ${name} had damaged storage, and refills from the others.${progress}`);
+    } else if (storage === "stalled") {
+      add("warn", `A disk write of member ${name} hangs. Check its disk.`);
+    } else if (state === "up" && lag > LAG_ENTRIES_MAX) {
       add("warn", `Member ${name} is ${formatCount(lag)} log entries behind the leader.`);
     } else if (state === "unreachable" && report === undefined) {
       add("warn", `Member ${name} is unreachable. Check its process and its network.`);

@@ -12,6 +12,8 @@ export interface Scrape {
   readonly watchers: number;
   /** Undefined without a backup. */
   readonly backupLagSeconds: number | undefined;
+  /** Undefined while the member's storage is healthy. */
+  readonly storage?: "stalled" | "refilling" | undefined;
   /** The billed rows of a serverless store's voter, and for how long they have been counted. */
   readonly rows?:
     | { readonly read: number; readonly written: number; readonly seconds: number }
@@ -48,10 +50,16 @@ export function parseScrape(text: string): Scrape | undefined {
     keys: values.get("etcd_debugging_mvcc_keys_total") ?? 0,
     watchers: values.get("etcd_debugging_mvcc_watcher_total") ?? 0,
     backupLagSeconds: values.get("quorate_backup_lag_seconds"),
+    storage: storageOf(values),
     rows: seconds === undefined ? undefined : { read, written, seconds },
     durations,
     connections,
   };
+}
+
+function storageOf(values: ReadonlyMap<string, number>): Scrape["storage"] {
+  if (values.get("quorate_storage_refilling") === 1) return "refilling";
+  return (values.get("quorate_storage_stalled_seconds") ?? 0) > 0 ? "stalled" : undefined;
 }
 
 /** What members have served between two rounds of scrapes. */

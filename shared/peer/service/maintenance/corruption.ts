@@ -3,7 +3,7 @@
  * Each member reads all its rows from time to time, and compares its hash with the others'
  * (`hash-comparison.ts`). The leader also compares before it copies its state to a member or a backup.
  *
- * The hash of a majority of the voters counts as correct. A member judges only itself: if it has another
+ * The hash of a majority of the voters counts as correct. A member checks only itself: if it has another
  * hash, it reports its storage as damaged, and so refills. If no hash can have a majority, the CORRUPT
  * alarm stops all writes, and names member 0, as in etcd.
  *
@@ -18,7 +18,8 @@ import type { Duty } from "../../duty.ts";
 import type { UpkeepConfig } from "../../peer.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
-import { type Comparison, HashComparison, type Question, verdictOf } from "./hash-comparison.ts";
+import { type Comparison, HashComparison, type Question } from "./hash-comparison.ts";
+import { verdictOf } from "./hash-verdict.ts";
 
 type HashCall = Extract<PeerCall, { kind: "hashKv" }>;
 type HashReply = Extract<PeerReply, { kind: "hashKv" }>;
@@ -121,7 +122,7 @@ export class Corruption implements Duty {
   async #require(question: Question): Promise<void> {
     try {
       const comparison = await this.#comparison.compare(question);
-      if (comparison === undefined || this.#judge(comparison, question.without)) return;
+      if (comparison === undefined || this.#evaluate(comparison, question.without)) return;
       throw new Error(
         `${this.#inconsistency(comparison)}, and no hash has a majority: start all members, or see docs/operate/disasters.md`,
       );
@@ -141,7 +142,7 @@ export class Corruption implements Duty {
     const members = state.members.members.length;
     const question = { revision: 0, patienceMilliseconds: HASH_MILLISECONDS };
     const comparison = members > 1 ? await this.#comparison.compare(question) : undefined;
-    if (comparison !== undefined) this.#judge(comparison);
+    if (comparison !== undefined) this.#evaluate(comparison);
     // This member also computes a hash for the check of each other one.
     return PAUSE_FACTOR * (scrubMilliseconds + members * (comparison?.milliseconds ?? 0));
   }
@@ -152,7 +153,7 @@ export class Corruption implements Duty {
     const question = { revision, patienceMilliseconds: HASH_MILLISECONDS };
     const comparison = await this.#comparison.compare(question);
     if (comparison === undefined) return false;
-    this.#judge(comparison);
+    this.#evaluate(comparison);
     if (consensus.leadership.leads) {
       const verdict = verdictOf(comparison.hashes, this.#voters);
       if (verdict.kind === "open") this.#alarm(0n, comparison);
@@ -165,7 +166,7 @@ export class Corruption implements Duty {
   }
 
   /** Returns whether this member's state is to be trusted. Throws `StorageDamage` if it is outvoted. */
-  #judge(comparison: Comparison, without?: bigint): boolean {
+  #evaluate(comparison: Comparison, without?: bigint): boolean {
     const { host, config } = this.#context;
     const verdict = verdictOf(comparison.hashes, this.#voters, without);
     const { revision } = comparison;

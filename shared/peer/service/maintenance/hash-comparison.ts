@@ -36,38 +36,6 @@ export interface Comparison {
   readonly milliseconds: number;
 }
 
-export type Verdict =
-  /** No two hashes differ. */
-  | { readonly kind: "equal" }
-  /** A majority of the voters has one hash, and the `odd` members have another. */
-  | { readonly kind: "majority"; readonly odd: readonly bigint[] }
-  /** Hashes differ, and the voters that are missing could still make a majority. */
-  | { readonly kind: "open" }
-  /** No hash can have a majority. */
-  | { readonly kind: "split" };
-
-export function verdictOf(
-  hashes: ReadonlyMap<bigint, number>,
-  voters: readonly bigint[],
-  without?: bigint,
-): Verdict {
-  if (new Set(hashes.values()).size <= 1) return { kind: "equal" };
-  const votes = new Map<number, number>();
-  let missing = 0;
-  for (const voter of voters) {
-    const hash = hashes.get(voter);
-    if (hash !== undefined) votes.set(hash, (votes.get(hash) ?? 0) + 1);
-    else if (voter !== without) missing += 1;
-  }
-  const right = [...votes].find(([, count]) => count > voters.length / 2)?.[0];
-  if (right !== undefined) {
-    const odd = [...hashes].filter(([, hash]) => hash !== right).map(([member]) => member);
-    return { kind: "majority", odd };
-  }
-  const isOpen = Math.max(0, ...votes.values()) + missing > voters.length / 2;
-  return { kind: isOpen ? "open" : "split" };
-}
-
 export class HashComparison {
   readonly #context: ServiceContext;
   /** The readers of the hashes in progress, with the compacted revision at their start. */

@@ -59,6 +59,27 @@ test("nothing is wrong with three members that agree", () => {
   expect(found({})).toEqual([]);
 });
 
+test("a member that refills is named with its step, and its refused hash is no finding", () => {
+  const errors = ["storage: refilling from the other members (catching up): a wrong checksum"];
+  expect(found(one({ status: { ...status, errors }, hash: { problem: "unavailable" } }))).toEqual([
+    "problem: the storage of b is refilling from the other members (catching up): a wrong checksum",
+  ]);
+});
+
+test.each([
+  [[7, 8, 7], "The majority outvotes m1,"],
+  [[7, 8], "delete nothing"],
+])("of three voters with the hashes %j, only one that is outvoted is accused", (hashes, advice) => {
+  const members = [0n, 1n, 2n].map((ID) => ({ ...member, ID, name: `m${ID}` }));
+  const reports = hashes.map((hash, id): MemberReport => {
+    const header = { cluster_id: 1n, member_id: BigInt(id), revision: 5n, raft_term: 1n };
+    const reply = { header, hash, compact_revision: 0n, hash_revision: 5n };
+    return { endpoint: `m${id}`, status: { ...status, header }, hash: reply };
+  });
+  const findings = findingsOf({ members, alarms: [], reports, now: NOW, mode: "members" });
+  expect(findings.find(({ level }) => level === "problem")?.advice).toContain(advice);
+});
+
 test.each([
   "certificate has expired",
   "Hostname/IP does not match certificate's altnames: Host: b. is not in the cert's altnames: DNS:c",
