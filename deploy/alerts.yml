@@ -39,3 +39,34 @@ groups:
           severity: critical
         annotations:
           summary: "The backup of {{ $labels.instance }} lacks recent writes; the leader's log says why"
+
+      - alert: QuorateMemberDown
+        expr: etcd_network_active_peers == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} can't reach member {{ $labels.Remote }}"
+
+      - alert: QuorateNotScraped
+        expr: up == 0 and on (job, instance) last_over_time(quorate_protocol_version[1d])
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} doesn't respond"
+
+      - alert: QuorateAlarm
+        expr: etcd_debugging_server_alarms > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The alarm {{ $labels.alarm_type }} blocks writes; quorate doctor says what to do"
+
+      - alert: QuorateDiskAlmostFull
+        expr: quorate_disk_available_bytes / quorate_disk_size_bytes < 0.15
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is over 85% full; a member stops at 100%"

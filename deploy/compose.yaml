@@ -25,6 +25,8 @@ x-member-environment: &member-environment
   ETCD_MEMBER_SET_URL: http://quorate-{n}:2380
   ETCD_MEMBER_SET_SIZE: "3"
   ETCD_MEMBER_SET_RECOVER_FROM: ${QUORATE_RECOVER_FROM:-}
+  ETCD_BUMP_REVISION: ${QUORATE_RECOVER_BUMP_REVISION:-0}
+  ETCD_MARK_COMPACTED: ${QUORATE_RECOVER_MARK_COMPACTED:-false}
   ETCD_AUTO_COMPACTION_RETENTION: 1h
   # Continuous backup is on if this names a bucket, such as s3://backups/quorate.
   ETCD_BACKUP_URL: ${QUORATE_BACKUP_URL:-}

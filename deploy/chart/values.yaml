@@ -68,6 +68,8 @@ serviceAccount:
 
 # After the loss of quorum: the id of the member whose data the cluster continues with, in quotes.
 recoverFrom: ""
+# Added to the revision by that recovery, so that fencing tokens grow and clients reload.
+recoverBumpRevision: 0
 
 # "required" never puts two members on one node. "preferred" does if there are too few nodes.
 antiAffinity: preferred

@@ -27,4 +27,16 @@ export const CLUSTER_FLAGS: readonly Flag[] = [
     "false",
     "Forms a one-member cluster from this member's data, after quorum is lost for good.",
   ),
+  flag(
+    "bump-revision",
+    "integer",
+    "0",
+    "Added to the revision by --force-new-cluster or --member-set-recover-from, so that none is given out twice.",
+  ),
+  flag(
+    "mark-compacted",
+    "boolean",
+    "false",
+    "Makes watchers reload after such a recovery; goes with --bump-revision.",
+  ),
 ];

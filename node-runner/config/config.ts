@@ -56,6 +56,8 @@ export interface Config extends TlsConfig, MaintenanceSettings, LogSettings, Sto
   readonly leaseReads: boolean;
   readonly followsWrites: boolean;
   readonly forceNewCluster: boolean;
+  /** What a recovery from the loss of quorum adds to the revision. Any other start ignores it. */
+  readonly bumpRevision: number;
   readonly strictReconfigCheck: boolean;
   readonly learnersMax: number;
   readonly snapshotCount: number;
@@ -223,6 +225,7 @@ function check(
     leaseReads: values.boolean("experimental-lease-reads"),
     followsWrites: values.boolean("leader-follows-writes"),
     forceNewCluster: values.boolean("force-new-cluster"),
+    bumpRevision: parseBump(values),
     strictReconfigCheck: values.boolean("strict-reconfig-check"),
     learnersMax: values.integer("max-learners", { min: 0, max: 1000 }),
     snapshotCount: values.integer("snapshot-count", { min: 1, max: COUNT_MAX }),
@@ -385,4 +388,13 @@ function clusterOf(
         ? discovery.token
         : values.text("initial-cluster-token"),
   };
+}
+
+/** The two flags go together, as in a restore. */
+function parseBump(values: Values): number {
+  const bump = values.integer("bump-revision", { min: 0, max: 1e15 - 1 });
+  const marks = values.boolean("mark-compacted");
+  if (bump > 0 && !marks) throw new ConfigError("--bump-revision needs --mark-compacted too");
+  if (bump === 0 && marks) throw new ConfigError("--mark-compacted needs --bump-revision too");
+  return bump;
 }

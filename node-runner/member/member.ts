@@ -212,6 +212,7 @@ async function openMember(options: StartOptions, opened: CleanupStack): Promise<
     quotaBytes: quotaWithinAddressSpace(config, logger),
     ...members,
     forceNewCluster,
+    bumpRevision: config.bumpRevision,
     signIn,
     version: options.peerVersion,
   });

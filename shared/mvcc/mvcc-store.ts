@@ -220,6 +220,14 @@ class BackendStore implements MvccStore, TransactionOwner {
     return undefined;
   }
 
+  bump(revisions: number, writer: BatchWriter): void {
+    assert(revisions > 0 && !this.#inTransaction, "a bump advances a published revision");
+    this.#revision += revisions;
+    this.compact(this.#revision, writer);
+    this.watches.reload();
+    this.watches.isCatchUpDue = true;
+  }
+
   compaction(): Compaction | undefined {
     if (this.#owed === undefined) return undefined;
     let removedRows = 0;

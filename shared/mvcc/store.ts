@@ -177,6 +177,12 @@ export interface MvccStore extends KeyReader {
    * `compaction()` removes the rows later.
    */
   compact(revision: number, writer: BatchWriter): MvccRefusal | undefined;
+
+  /**
+   * Advances the revision without a change, and compacts at the new one, so that every watcher of an
+   * earlier revision is cancelled. The watchers must have been notified of all earlier changes.
+   */
+  bump(revisions: number, writer: BatchWriter): void;
   /** Returns the pending removal, if there is one. It resumes after a restart. */
   compaction(): Compaction | undefined;
 

@@ -48,6 +48,8 @@ export interface PeerConfig {
    * members must be stopped.
    */
   readonly forceNewCluster: boolean;
+  /** With `forceNewCluster`: advances the revision by this, and marks all earlier ones as compacted. */
+  readonly bumpRevision?: number | undefined;
   /** Rejects membership changes that would endanger the quorum. */
   readonly strictReconfigCheck: boolean;
   /** If the host manages the members, clients' changes are refused with this text. Only `OWN_CALL` may make them. */

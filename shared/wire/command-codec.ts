@@ -12,7 +12,7 @@
  *             12 memberPromote, 13 memberUpdate, 14 memberChange, 15 auth,
  *             16 leaseRevoke with a revision, 17 leaseCheckpoint, 18 leaseCheckpointDrop,
  *             20 quotaCount, 29 backupPosition
- *             26 dedupTrim, 41 txn with a receipt
+ *             26 dedupTrim, 30 revisionBump, 41 txn with a receipt
  *   byte      flags: 1 a request id follows, 2 an idempotency key follows, 4 an author follows,
  *             8 the idempotency key names a tenant, 16 the command uses the quota's reserve
  *   [request  24 bytes: member, incarnation, sequence, 8 bytes each, big-endian]
@@ -73,6 +73,7 @@ const FEATURES: Readonly<Record<Command["kind"], Feature>> = {
   leaseCheckpoint: "storedExpiry",
   leaseCheckpointDrop: "storedExpiry",
   dedupTrim: "dedupTrim",
+  revisionBump: "revisionBump",
   quotaCount: "quotas",
   backupPosition: "backup",
 };
@@ -107,6 +108,7 @@ const KINDS = {
   dedupTrim: 26,
   quotaCount: 20,
   backupPosition: 29,
+  revisionBump: 30,
 } as const satisfies Record<Command["kind"], number>;
 /**
  * A `leaseRevoke` with a revision. It has its own kind, so that a truncated one can't pass for a
@@ -386,6 +388,8 @@ function writeCommand(to: ByteWriter, command: Command): void {
       to.varint(command.ids.length);
       for (const id of command.ids) to.fixed64(id);
       return;
+    case "revisionBump":
+      return to.varint(command.revisions);
     case "dedupTrim":
       return to.varint(command.bytesMax);
     case "alarm":
@@ -464,6 +468,8 @@ function readCommand(from: ByteReader, kind: number): Command {
         bytes: from.varint(),
         keys: from.varint(),
       };
+    case KINDS.revisionBump:
+      return { kind: "revisionBump", revisions: from.varint() };
     case KINDS.dedupTrim:
       return { kind: "dedupTrim", bytesMax: from.varint() };
     case KINDS.alarm: {

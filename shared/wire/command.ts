@@ -110,6 +110,8 @@ export type Command =
     }
   /** Takes leases out of the checkpoint, because they are being renewed. */
   | { readonly kind: "leaseCheckpointDrop"; readonly ids: readonly bigint[] }
+  /** Advances the revision by so many, and marks all earlier ones as compacted. Only a recovery writes it. */
+  | { readonly kind: "revisionBump"; readonly revisions: number }
   /** Evicts the oldest rows of the deduplication table, one step towards this size. */
   | { readonly kind: "dedupTrim"; readonly bytesMax: number }
   | {

@@ -53,6 +53,8 @@ export const SINCE = {
   merges: 8,
   /** Members add checksums to their stored rows, and refill if they are damaged. */
   checksums: 9,
+  /** A recovery from the loss of quorum can advance the revision. */
+  revisionBump: 9,
 } as const;
 
 export type Feature = keyof typeof SINCE;

@@ -76,6 +76,10 @@ spec:
             - --member-set-size=statefulset
             {{- with .Values.recoverFrom }}
             - --member-set-recover-from={{ . }}
+            {{- with $.Values.recoverBumpRevision }}
+            - --bump-revision={{ int64 . }}
+            - --mark-compacted
+            {{- end }}
             {{- end }}
             - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
             - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380

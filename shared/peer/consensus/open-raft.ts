@@ -10,7 +10,7 @@ import { assertVersion, baseVersionOf } from "./version-keeper.ts";
 import { MemberRemovedError } from "./membership-keeper.ts";
 import type { PeerConfig } from "../peer.ts";
 import { sleepTraits } from "../sleep-traits.ts";
-import { forcedLog } from "./force-new-cluster.ts";
+import { forcedLog, REVISIONS_REUSED } from "./force-new-cluster.ts";
 import { clusterIdOf } from "../state/member-table.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 
@@ -155,6 +155,7 @@ function joinLogAndState(
     host.report("warn", "made this member a cluster of its own: the others are removed", {
       others: forced.removed,
     });
+    if ((config.bumpRevision ?? 0) === 0) host.report("warn", REVISIONS_REUSED);
   }
   assert(
     log.firstIndex <= applied + 1,

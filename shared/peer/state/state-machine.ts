@@ -232,6 +232,8 @@ export class StateMachine {
     this.backend.apply(reached, (writer) => {
       for (let position = 0; position < count; position += 1) {
         if (position > 0 && isLate()) break;
+        // The watchers must get the events before a bump, and they get them at the end of a batch.
+        if (position > 0 && commands[position]?.kind === "revisionBump") break;
         const entry = entries[position] as Entry;
         const expected = first + position;
         assert(entry.index === expected, "entry {} where {} is due", entry.index, expected);
@@ -351,6 +353,9 @@ export class StateMachine {
         const refusal = this.store.compact(command.revision, writer);
         return refusal === undefined ? this.#done() : refused(refusal.code);
       }
+      case "revisionBump":
+        this.store.bump(command.revisions, writer);
+        return this.#done();
       case "leaseGrant": {
         const { id, ttlSeconds } = command;
         const owner = this.#hasShares ? this.userTag(authorOf(entry.data)) : undefined;

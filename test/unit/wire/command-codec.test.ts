@@ -89,6 +89,7 @@ describe("golden bytes (a change here breaks every log that was ever written)", 
       "0114000170020301",
     ],
     ["backupPosition", entry({ kind: "backupPosition", position: utf8("p") }, false), "011d000170"],
+    ["revisionBump", entry({ kind: "revisionBump", revisions: 1000 }, false), "011e00e807"],
     ["dedupTrim", entry({ kind: "dedupTrim", bytesMax: 1000 }, false), "011a00e807"],
     [
       "put for an edge's tenant",
