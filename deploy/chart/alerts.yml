@@ -70,3 +70,26 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is over 85% full; a member stops at 100%"
+
+      - alert: QuorateDiskStalled
+        expr: quorate_storage_stalled_seconds > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A disk write of {{ $labels.instance }} hangs"
+
+      - alert: QuorateStorageDamaged
+        expr: increase(quorate_storage_repairs_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found its storage damaged; check its disk"
+
+      - alert: QuorateRepairStuck
+        expr: quorate_storage_refilling + quorate_storage_unrepairable > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} still has damaged storage; a repair needs a healthy majority"

@@ -88,7 +88,7 @@ export class BaseKeeper {
       host.report("info", "uploaded a base of the backup", { base: base.name, bytes: base.bytes });
     } catch (error) {
       const damage = findDamage(error);
-      if (damage !== undefined) context.storage.reportDamage(damage);
+      if (damage !== undefined) context.storage.noticeDamage(damage);
       const pause = RETRY_MILLISECONDS_MIN * 2 ** this.#failures;
       this.#retryAt = host.now() + Math.min(pause, RETRY_MILLISECONDS_MAX);
       this.#failures += 1;

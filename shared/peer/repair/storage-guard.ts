@@ -87,6 +87,12 @@ export class StorageGuard implements Duty {
     return isAffected || damage !== undefined ? rpcError("stopped", { outcome }) : error;
   }
 
+  /** Takes damage that a background read has met. A member that nobody can refill keeps serving its intact rows. */
+  noticeDamage(damage: StorageDamage): void {
+    if (this.#hasMajorityOfOthers) this.reportDamage(damage);
+    else this.#giveUp(damage);
+  }
+
   /** Returns whether Raft may see this message. */
   admits(message: Message): boolean {
     if (message.type === "timeoutNow" && this.#deadlines.declinesLeadership) return false;

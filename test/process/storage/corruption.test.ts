@@ -1,6 +1,6 @@
 /**
  * Tests the corruption checks on real members, by modifying a stopped member's database. With the
- * initial check it finds the difference before it serves, and the others keep taking writes.
+ * initial check it finds the difference and refills before it serves, and the others keep taking writes.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { NodeFiles } from "../../../node-runner/system/files/node-files.ts";
@@ -9,7 +9,7 @@ import {
   AlarmRequest_AlarmAction as Action,
   Maintenance,
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
-import { utf8 } from "../../../shared/base/bytes.ts";
+import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { startQuorate, type Cluster, type Member } from "../../support/processes/cluster.ts";
 import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
@@ -55,6 +55,10 @@ test("a changed row with a right checksum takes only its own member out", async 
     await client.put({ key: utf8("b") });
     const { alarms } = await client.channel.unary(Maintenance.method.alarm, { action: Action.GET });
     expect(alarms).toEqual([]);
+    await odd.ready();
+    const repaired = new EtcdClient(new GrpcChannel(odd.address));
+    const { kvs } = await repaired.range({ key: utf8("a") }).finally(() => repaired.close());
+    expect(kvs.map(({ value }) => textOf(value))).toEqual(["value"]);
   } finally {
     client.close();
   }

@@ -3,7 +3,6 @@
  * No client may get a wrong value, no acknowledged write may be lost, and the member must return with
  * no more help than a supervisor's restart. `DAMAGES` sets the count, and `SEED` the choices.
  */
-import { existsSync } from "node:fs";
 import { expect, onTestFailed, onTestFinished, test } from "vitest";
 import { checkLinearizable } from "../../../node-runner/cli/commands/diagnostics/consistency/linearizability.ts";
 import { Maintenance } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
@@ -18,8 +17,8 @@ import { type Member, startQuorate } from "../../support/processes/cluster.ts";
 
 const DAMAGES = Number(process.env["DAMAGES"] ?? 3);
 const SEED = freshSeed();
-/** A member limits its repairs, so each cluster gets two damages per member. */
-const DAMAGES_PER_CLUSTER = 6;
+/** The checker needs a short history, so a long run uses several clusters. */
+const DAMAGES_PER_CLUSTER = 10;
 const PATIENCE = { timeout: 60_000, interval: 100 };
 const CALL = { timeoutMilliseconds: 3000 };
 /** These keys are written before the load, and lie outside its range, so only the disk has them. */
@@ -54,6 +53,11 @@ async function readCold(client: EtcdClient, wrong: string[]): Promise<void> {
     });
     await Promise.all(reads);
   }
+}
+
+async function repairsOf({ address }: Member): Promise<string | undefined> {
+  const metrics = await (await fetch(`http://${address}/metrics`)).text();
+  return /^quorate_storage_repairs_total (\d+)/m.exec(metrics)?.[1];
 }
 
 async function damageOneCluster(seed: number, count: number): Promise<void> {
@@ -123,7 +127,7 @@ async function damageOneCluster(seed: number, count: number): Promise<void> {
     }
     await victim.launch();
     await returned(victim);
-    if (existsSync(`${victim.dataDir}/member/damaged`)) story.push("  it has files set aside");
+    story.push(`  its repairs so far: ${await repairsOf(victim)}`);
     expect(wrong).toEqual([]);
   }
 

@@ -1,12 +1,13 @@
 /** Members compare their hashes: the odd one doubts itself, and only a lack of a majority stops the cluster. */
 import { expect, test, vi } from "vitest";
-import { findDamage, StorageDamage } from "../../../shared/base/storage-damage.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { DEFAULT_UPKEEP, type UpkeepConfig } from "../../../shared/peer/peer.ts";
 import { verdictOf } from "../../../shared/peer/service/maintenance/hash-verdict.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { InProcessMember, InProcessOptions } from "../../support/peers/in-process-cluster.ts";
 import { put, startDriven } from "./driven-cluster.ts";
 import { MemoryBucket } from "../../support/backup/memory-bucket.ts";
+import { RestartForRepair } from "../../../shared/peer/repair/repair-record.ts";
 
 const CHECKED_MILLISECONDS = DEFAULT_UPKEEP.storageCheckMilliseconds + 1000;
 const STOPPED = [{ member: 0n, alarm: "corrupt" }];
@@ -24,7 +25,9 @@ async function start(upkeep: Partial<UpkeepConfig> = {}, options: InProcessOptio
   const [odd, other] = driven.cluster.followers as [InProcessMember, InProcessMember];
   const alarms = async () => (await leader.peer.services.maintenance.status(OWN_CALL)).alarms;
   const doubters = (): bigint[] =>
-    driven.cluster.members.filter(({ fatal }) => findDamage(fatal)).map(({ id }) => id);
+    driven.cluster.members
+      .filter(({ fatal }) => fatal instanceof RestartForRepair)
+      .map(({ id }) => id);
   return { ...driven, leader, odd, other, write, alarms, doubters };
 }
 
@@ -104,7 +107,8 @@ test("the initial check fails only at the member that differs", async () => {
   const { settled, odd, other, doubters } = await start();
   damage(odd);
   await settled(other.peer.checkInitially());
-  await expect(settled(odd.peer.checkInitially())).rejects.toThrow(
+  await expect(settled(odd.peer.checkInitially())).rejects.toThrow("stopped");
+  expect(odd.fatal?.message).toContain(
     `member ${odd.id} found data inconsistency with peers`,
   );
   expect(doubters()).toEqual([odd.id]);

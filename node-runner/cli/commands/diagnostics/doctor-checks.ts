@@ -286,12 +286,13 @@ function storage({ reports }: ClusterReport): Finding[] {
     if (problem !== undefined) {
       const advice = problem.startsWith("stalled")
         ? "Check its disk. The member continues by itself once the write ends."
-        : `It repairs itself while a majority of the voters is healthy, so keep the others running. Otherwise see ${DISASTERS}.`;
-      return [{ level: "problem", text: `the storage of ${endpoint} is ${problem}`, advice }];
+        : `It repairs itself if the other voters are a healthy majority, so keep them running. Otherwise see ${DISASTERS}.`;
+      return [{ level: "problem", text: `${endpoint} has a storage problem: ${problem}`, advice }];
     }
-    if ((metrics?.sum("quorate_storage_repairs_total") ?? 0) === 0) return [];
-    const text = `${endpoint} has repaired damaged storage`;
-    return [{ level: "warning", text, advice: "Its log names the damage. Check its disk." }];
+    // The count never falls, so a warning would stay for good.
+    const repairs = metrics?.sum("quorate_storage_repairs_total") ?? 0;
+    const text = `${endpoint} has repaired damaged storage (repairs so far: ${repairs})`;
+    return repairs === 0 ? [] : [ok(text)];
   });
 }
 

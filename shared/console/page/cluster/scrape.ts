@@ -13,7 +13,7 @@ export interface Scrape {
   /** Undefined without a backup. */
   readonly backupLagSeconds: number | undefined;
   /** Undefined while the member's storage is healthy. */
-  readonly storage?: "stalled" | "refilling" | undefined;
+  readonly storage?: "stalled" | "refilling" | "unrepairable" | undefined;
   /** The billed rows of a serverless store's voter, and for how long they have been counted. */
   readonly rows?:
     | { readonly read: number; readonly written: number; readonly seconds: number }
@@ -59,6 +59,7 @@ export function parseScrape(text: string): Scrape | undefined {
 
 function storageOf(values: ReadonlyMap<string, number>): Scrape["storage"] {
   if (values.get("quorate_storage_refilling") === 1) return "refilling";
+  if (values.get("quorate_storage_unrepairable") === 1) return "unrepairable";
   return (values.get("quorate_storage_stalled_seconds") ?? 0) > 0 ? "stalled" : undefined;
 }
 

@@ -42,7 +42,7 @@ export class ChecksumUpgrade implements Duty {
       if (isDone && !isNew) host.report("info", "all stored rows have checksums now");
     } catch (error) {
       const damage = findDamage(error);
-      if (damage !== undefined) storage.reportDamage(damage);
+      if (damage !== undefined) storage.noticeDamage(damage);
       else host.report("warn", "can't add checksums to the stored rows yet", { error });
     }
     this.#retryAt = host.now() + RETRY_MILLISECONDS;

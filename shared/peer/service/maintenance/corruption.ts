@@ -128,7 +128,7 @@ export class Corruption implements Duty {
       );
     } catch (error) {
       const damage = findDamage(error);
-      if (damage !== undefined) this.#context.storage.reportDamage(damage);
+      if (damage !== undefined) this.#context.storage.noticeDamage(damage);
       throw error;
     }
   }
@@ -238,7 +238,7 @@ export class Corruption implements Duty {
   #failed(error: unknown): undefined {
     const { host, storage } = this.#context;
     const damage = findDamage(error);
-    if (damage !== undefined) storage.reportDamage(damage);
+    if (damage !== undefined) storage.noticeDamage(damage);
     else host.report("warn", "a corruption check failed", { error });
   }
 }

@@ -62,7 +62,7 @@ test("nothing is wrong with three members that agree", () => {
 test("a member that refills is named with its step, and its refused hash is no finding", () => {
   const errors = ["storage: refilling from the other members (catching up): a wrong checksum"];
   expect(found(one({ status: { ...status, errors }, hash: { problem: "unavailable" } }))).toEqual([
-    "problem: the storage of b is refilling from the other members (catching up): a wrong checksum",
+    "problem: b has a storage problem: refilling from the other members (catching up): a wrong checksum",
   ]);
 });
 
