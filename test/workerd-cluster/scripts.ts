@@ -19,14 +19,28 @@ export function hasLastRelease(): boolean {
   return spawnSync("git", ["cat-file", "-e", RELEASE_0_3], { cwd: ROOT }).status === 0;
 }
 
-export async function releasedScript(entry: string, release = LAST_RELEASE): Promise<string> {
+/** Returns a new folder with a release's sources, which the caller must remove. */
+export function checkOut(release: string): string {
   const folder = makeTempDir("release");
   const archive = join(folder, "sources.tar");
-  const paths = ["shared", "worker", "test/worker", "test/support", "tsconfig.base.json"];
+  const paths = [
+    "shared",
+    "worker",
+    "node-runner",
+    "test/worker",
+    "test/support",
+    "tsconfig.base.json",
+    "package.json",
+  ];
+  execFileSync("git", ["archive", "--output", archive, release, ...paths], { cwd: ROOT });
+  execFileSync("tar", ["-xf", archive], { cwd: folder });
+  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+  return folder;
+}
+
+export async function releasedScript(entry: string, release = LAST_RELEASE): Promise<string> {
+  const folder = checkOut(release);
   try {
-    execFileSync("git", ["archive", "--output", archive, release, ...paths], { cwd: ROOT });
-    execFileSync("tar", ["-xf", archive], { cwd: folder });
-    symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
     copyFileSync(join(ROOT, entry), join(folder, entry));
     return await bundle(join(folder, entry));
   } finally {
