@@ -5,8 +5,8 @@
 import type { IncomingMessage } from "node:http";
 import type { ConnectionOptions } from "node:tls";
 import { WebSocket } from "ws";
-import { ResponseError } from "../../shared/sdk/client/transport/unary-call.ts";
-import type { SocketLike } from "../../shared/sdk/client/platform.ts";
+import { ResponseError } from "../../shared/transport/unary-call.ts";
+import type { SocketLike } from "../../shared/transport/platform.ts";
 
 /** The default close timeout would keep a program alive for 30 s after a member goes silent. */
 const SOCKET_OPTIONS = { closeTimeout: 1000 };

@@ -1,10 +1,10 @@
 /** A call's arguments: their size, which is measured before anything is decoded, and their decoding. */
 import type { Bytes } from "../base/bytes.ts";
-import { invalid } from "../sdk/client/arguments.ts";
+import { invalid } from "../api/arguments.ts";
 import type { FunctionDefinition } from "../sdk/client/functions/definitions.ts";
 import { argumentError } from "../sdk/client/functions/outcome.ts";
-import type { RunMeter } from "../sdk/client/recipes/atomically/run-host.ts";
-import { json } from "../sdk/client/values.ts";
+import type { RunMeter } from "../sdk/client/transactions/run-host.ts";
+import { json } from "../sdk/client/data/values.ts";
 import type { LinkRequestOf } from "../wire/link.ts";
 
 /** The arguments of a call, and the result of a read-only one. */

@@ -24,19 +24,19 @@ import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkResponseOf, LinkHeader } from "../wire/link.ts";
 import type { LinkRequest, LinkRequestOf } from "../wire/link.ts";
 import { RECEIPT_BYTES_MAX, receiptIn } from "../wire/receipt.ts";
-import { invalid, refuse } from "../sdk/client/arguments.ts";
+import { invalid, refuse } from "../api/arguments.ts";
 import { encodeArguments } from "../sdk/client/functions/encode-arguments.ts";
-import type { Caller } from "../sdk/client/transport/caller.ts";
-import { Connection } from "../sdk/client/connection.ts";
-import { SessionMark } from "../sdk/client/consistency.ts";
-import { KeySpace } from "../sdk/client/keys.ts";
-import { JobQueue } from "../sdk/client/recipes/jobs/job-queue.ts";
-import { hostedRun } from "../sdk/client/recipes/atomically/stm.ts";
-import type { StmRun } from "../sdk/client/recipes/atomically/stm.ts";
-import type { RunQueues } from "../sdk/client/recipes/atomically/run-host.ts";
-import { IndexPendingError } from "../sdk/client/recipes/collection/declaration.ts";
-import { Store } from "../sdk/client/store.ts";
-import { json, text } from "../sdk/client/values.ts";
+import type { Caller } from "../transport/caller.ts";
+import { Connection } from "../transport/connection.ts";
+import { SessionMark } from "../sdk/client/data/consistency.ts";
+import { KeySpace } from "../sdk/client/data/keys.ts";
+import { JobQueue } from "../sdk/client/jobs/job-queue.ts";
+import { hostedRun } from "../sdk/client/transactions/stm.ts";
+import type { StmRun } from "../sdk/client/transactions/stm.ts";
+import type { RunQueues } from "../sdk/client/transactions/run-host.ts";
+import { IndexPendingError } from "../sdk/client/collections/declaration.ts";
+import { Store } from "../sdk/client/store/store.ts";
+import { json, text } from "../sdk/client/data/values.ts";
 import type {
   FunctionDefinition,
   FunctionTx,

@@ -8,8 +8,8 @@
 import { RpcError } from "../api/errors.ts";
 import { deferred } from "../base/deferred.ts";
 import type { RangeResult } from "../base/key-value.ts";
-import type { Pending, RunMeter } from "../sdk/client/recipes/atomically/run-host.ts";
-import { isResponseTooLarge } from "../sdk/client/shrink-page.ts";
+import type { Pending, RunMeter } from "../sdk/client/transactions/run-host.ts";
+import { isResponseTooLarge } from "../transport/shrink-page.ts";
 import { countDecodedValues } from "./arguments.ts";
 import type { ArgumentSize } from "./arguments.ts";
 import { LARGE_RUNS_BYTES_MAX, RUN_BYTES_MAX } from "./scheduler.ts";

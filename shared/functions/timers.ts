@@ -2,8 +2,8 @@
  * The clock and the timers that a host gives to its functions. Nothing in this folder uses the
  * runtime's own, because in a Durable Object a pending runtime timer holds the object's clock back.
  */
-import * as client from "../sdk/client/platform.ts";
-import type { Schedule } from "../sdk/client/platform.ts";
+import * as client from "../transport/platform.ts";
+import type { Schedule } from "../transport/platform.ts";
 
 export interface HostTimers {
   /** A monotonic clock in milliseconds. */

@@ -17,7 +17,7 @@ import { type Bytes, equalBytes, toBinaryString } from "../base/bytes.ts";
 import type { Event, KeyValue, RevisionEvents } from "../mvcc/types.ts";
 import type { Resumption, WatchBatch, Watcher, WatcherOptions } from "../mvcc/watch-registry.ts";
 import type { WatcherSink, WatchRegistry } from "../mvcc/watch-registry.ts";
-import type { Caller, WatchHandle } from "../sdk/client/transport/caller.ts";
+import type { Caller, WatchHandle } from "../transport/caller.ts";
 import type { LinkWatchResponse } from "../wire/link.ts";
 import { bytesOfEvent, cutBatch } from "./batch-cut.ts";
 import type { EventWindow } from "./event-window.ts";

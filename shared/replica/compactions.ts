@@ -8,7 +8,7 @@ import { EMPTY } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
 import { messageOf } from "../base/message-of.ts";
 import { FIRST_KEY } from "../mvcc/types.ts";
-import type { Caller } from "../sdk/client/transport/caller.ts";
+import type { Caller } from "../transport/caller.ts";
 import type { LinkRequestOf, WatchCreate } from "../wire/link.ts";
 import { probeRead } from "./probe-read.ts";
 import type { ReplicaHost } from "./replica-host.ts";

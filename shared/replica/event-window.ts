@@ -15,7 +15,7 @@ import { changeOfRevisionRow, encodeValueRow, findRow, keyRow } from "../mvcc/ke
 import { mainOfKeyRow, revisionRow } from "../mvcc/key-layout.ts";
 import { FIRST_KEY, type Event, type RevisionEvents } from "../mvcc/types.ts";
 import { Watchers, type WatchSource } from "../mvcc/watchers.ts";
-import type { Caller } from "../sdk/client/transport/caller.ts";
+import type { Caller } from "../transport/caller.ts";
 import type { LinkWatchResponse } from "../wire/link.ts";
 import type { FedState, Loading, Taken } from "./feed.ts";
 import { byRevision, endOf, TAKEN } from "./intake.ts";

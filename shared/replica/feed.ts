@@ -8,8 +8,8 @@
 import type { RpcError } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
-import type { Caller, WatchHandle } from "../sdk/client/transport/caller.ts";
-import { backoff } from "../sdk/client/transport/retry-loop.ts";
+import type { Caller, WatchHandle } from "../transport/caller.ts";
+import { backoff } from "../transport/retry-loop.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../wire/link.ts";
 import type { LinkWelcome, WatchCreate } from "../wire/link.ts";
 import { probeRead } from "./probe-read.ts";

@@ -12,7 +12,7 @@ import { LIMITS } from "../base/limits.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { ReplicaStore } from "../mvcc/replica-store.ts";
 import type { Event, RevisionEvents } from "../mvcc/types.ts";
-import type { Caller } from "../sdk/client/transport/caller.ts";
+import type { Caller } from "../transport/caller.ts";
 import type { LinkWatchResponse, WatchedEvent } from "../wire/link.ts";
 import { copyRange } from "./copy.ts";
 import type { FedState, Loading, Taken } from "./feed.ts";

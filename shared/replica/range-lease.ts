@@ -16,7 +16,7 @@ import { RpcError } from "../api/errors.ts";
 import { EMPTY, concatBytes, utf8 } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { messageOf } from "../base/message-of.ts";
-import type { Caller, WatchHandle } from "../sdk/client/transport/caller.ts";
+import type { Caller, WatchHandle } from "../transport/caller.ts";
 import {
   READ_LEASES,
   READ_LEASE_SECONDS,

@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { newKeySet } from "../../node-runner/cli/project/signing-keys.ts";
-import { inTurns } from "../../shared/sdk/client/concurrent-map.ts";
+import { inTurns } from "../../shared/sdk/client/store/concurrent-map.ts";
 import { LiveFunction, LiveRange, connect, functionsOf } from "../../shared/sdk/client/index.ts";
 import type { Store } from "../../shared/sdk/client/index.ts";
 import { signToken } from "../../worker/auth/sign-token.ts";

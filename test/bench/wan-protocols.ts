@@ -7,12 +7,12 @@ import {
   Compare_CompareTarget,
 } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { utf8 } from "../../shared/base/bytes.ts";
-import { endpointsAt } from "../../shared/sdk/client/transport/endpoints.ts";
+import { endpointsAt } from "../../shared/transport/endpoints.ts";
 import { connect, key as keyOf, put as putOf } from "../../shared/sdk/client/index.ts";
 import type { Store } from "../../shared/sdk/client/index.ts";
-import { LinkCaller } from "../../shared/sdk/client/transport/link-caller.ts";
-import { defaultPlatform } from "../../shared/sdk/client/platform.ts";
-import { WriteLanes } from "../../shared/sdk/client/transport/write-lanes.ts";
+import { LinkCaller } from "../../shared/transport/link-caller.ts";
+import { defaultPlatform } from "../../shared/transport/platform.ts";
+import { WriteLanes } from "../../shared/transport/write-lanes.ts";
 import { EventSourceReader } from "../edge/event-source.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";

@@ -9,7 +9,7 @@ import { DatabaseSync } from "node:sqlite";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect } from "../../shared/sdk/client/index.ts";
-import { bytes } from "../../shared/sdk/client/values.ts";
+import { bytes } from "../../shared/sdk/client/data/values.ts";
 import { Child } from "../support/processes/child.ts";
 import { MAIN } from "../support/processes/cluster.ts";
 import { runQuorate } from "../support/processes/command.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { rpcError, RpcError } from "../../shared/api/errors.ts";
 import type { Services } from "../../shared/peer/services.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
-import type { SocketLike } from "../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../shared/transport/platform.ts";
 import { clientCalls } from "../support/clients/entry-calls.ts";
 import type { AppCall, Calls, Failure } from "../support/clients/entry-calls.ts";
 import { attachLink } from "../support/peers/attach-link.ts";

@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from "vitest";
 import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import { connect, get } from "../../shared/sdk/client/index.ts";
-import { ONE_RESPONSE } from "../../shared/sdk/client/shrink-page.ts";
+import { ONE_RESPONSE } from "../../shared/transport/shrink-page.ts";
 import type { Edit } from "../sim/mutants/mutants.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { FREE_PLAN, ISOLATE_BYTES, type Rules } from "../worker/platform/rules.ts";

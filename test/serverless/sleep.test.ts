@@ -8,7 +8,7 @@ import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { jsonOf, PATIENT, startServerless, type StrictEdge, untilHealthy } from "../edge/edge.ts";
-import { BULK_PATIENCE_MILLISECONDS } from "../../shared/sdk/client/transport/failure-detector.ts";
+import { BULK_PATIENCE_MILLISECONDS } from "../../shared/transport/failure-detector.ts";
 
 describe.each([1, 3])("a store of %i voters", (voters) => {
   const dataDir = makeTempDir("sleep");

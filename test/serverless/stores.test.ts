@@ -8,7 +8,7 @@ import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import type { StoreInfo, StoreOptions, StorePage } from "../../shared/api/stores.ts";
 import { connect, type ConnectOptions, type Store } from "../../shared/sdk/client/index.ts";
 import { idleLease, type SocketLike } from "../../shared/sdk/client/index.ts";
-import type { ClientPlatform } from "../../shared/sdk/client/platform.ts";
+import type { ClientPlatform } from "../../shared/transport/platform.ts";
 import { CLOSE_GIVEN_UP } from "../../shared/wire/idle-lease.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";

@@ -19,7 +19,7 @@ const FUNCTION_CLIENT = ["quorate/client functionsOf()", "quorate/client Functio
 
 /**
  * Types that were changed on purpose after a release. A query's bounds have got their index's types, and
- * `client/recipes/collection/bounds.test.ts` has the programs that must still compile.
+ * `client/collections/bounds.test.ts` has the programs that must still compile.
  */
 const RETYPED: Readonly<Record<string, readonly string[]>> = {
   f892446: [

@@ -31,16 +31,18 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared/auth",
     "shared/api",
   ],
-  "shared/sdk/client": ["shared/base", "shared/api", "shared/wire"],
-  "shared/console": ["shared/base", "shared/api", "shared/sdk/client"],
-  "shared/sdk/adapters": ["shared/base", "shared/sdk/client"],
-  "shared/sdk/react": ["shared/base", "shared/api", "shared/sdk/client"],
+  "shared/transport": ["shared/base", "shared/api", "shared/wire"],
+  "shared/sdk/client": ["shared/base", "shared/api", "shared/wire", "shared/transport"],
+  "shared/console": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
+  "shared/sdk/adapters": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
+  "shared/sdk/react": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
   "shared/functions": [
     "shared/base",
     "shared/wire",
     "shared/auth",
     "shared/api",
     "shared/peer",
+    "shared/transport",
     "shared/sdk/client",
   ],
   "shared/replica": [
@@ -51,7 +53,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared/auth",
     "shared/api",
     "shared/peer",
-    "shared/sdk/client",
+    "shared/transport",
   ],
   "shared/sdk/replica": [
     "shared/base",
@@ -61,6 +63,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared/auth",
     "shared/api",
     "shared/peer",
+    "shared/transport",
     "shared/sdk/client",
     "shared/replica",
   ],
@@ -69,7 +72,9 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared/raft",
     "shared/backend",
     "shared/wire",
+    "shared/api",
     "shared/peer",
+    "shared/transport",
     "shared/sdk/client",
     "shared/functions",
   ],
@@ -86,8 +91,19 @@ const UPWARD_IMPORT = {
   target: "shared/functions/runner.ts",
 };
 
-/** The layers inside the two hosts, bottom up. Entry points stand above all of them. */
-const HOST_LAYERS = {
+/** The layers inside the client and the two hosts, bottom up. Entry points stand above all of them. */
+const INNER_LAYERS = {
+  "shared/sdk/client": [
+    "data",
+    "transactions",
+    "store",
+    "live",
+    "coordination",
+    "limits",
+    "jobs",
+    "collections",
+    "functions",
+  ],
   worker: ["http", "settings", "auth", "sql", "cluster", "host", "upstream", "objects", "api"],
   "node-runner": ["system", "network", "storage", "config", "member", "proxy", "cli"],
 };
@@ -102,6 +118,9 @@ const REPLICATED = ["base", "raft", "backend", "mvcc", "lease", "wire", "auth", 
 /** The names that they must not use: clock, randomness, concurrency and the runtime are passed in. */
 const IMPURE =
   /\b(async|await|Promise|setTimeout|setInterval|setImmediate|queueMicrotask|Date\.now|new Date|Math\.random|performance|crypto|console|process)\b/;
+
+/** The timers of hosts and clients, which the replicated logic must not import. */
+const TIME = "shared/base/time/";
 
 /** Interfaces that speak of a promise, for hosts; they hold no logic. */
 const IMPURE_EXCEPTIONS: Readonly<Record<string, string>> = {
@@ -194,11 +213,11 @@ describe("layers", () => {
     expectNone(wrong);
   });
 
-  test.each(Object.entries(HOST_LAYERS))(
+  test.each(Object.entries(INNER_LAYERS))(
     "a layer of %s imports only those below it",
     (top, layers) => {
       const rankOf = (path: string): number => {
-        const rank = layers.indexOf(path.split("/")[1] ?? "");
+        const rank = layers.indexOf(path.slice(top.length).split("/")[1] ?? "");
         return rank === -1 ? layers.length : rank;
       };
       const wrong = production
@@ -213,7 +232,7 @@ describe("layers", () => {
   );
 
   test("everything in node-runner is in a layer, or is an entry point", () => {
-    const known = [...HOST_LAYERS["node-runner"], ...NODE_ENTRY_POINTS];
+    const known = [...INNER_LAYERS["node-runner"], ...NODE_ENTRY_POINTS];
     const paths = production
       .map(({ path }) => path)
       .filter((path) => layerOf(path) === "node-runner");
@@ -248,9 +267,11 @@ describe("layers", () => {
 
 test("the replicated logic names no clock, chance, concurrency or runtime", () => {
   const wrong: string[] = [];
-  for (const { path, lines } of sources) {
+  for (const source of sources) {
+    const { path, lines } = source;
     if (!REPLICATED.some((folder) => path.startsWith(folder))) continue;
-    if (path in IMPURE_EXCEPTIONS) continue;
+    if (path in IMPURE_EXCEPTIONS || path.startsWith(TIME)) continue;
+    if (importsOf(source).some((target) => target.startsWith(TIME))) wrong.push(`${path}: ${TIME}`);
     for (const [position, line] of lines.entries()) {
       const code = line.replace(/\/\/.*|^\s*\*.*|\/\*.*?\*\//g, "").replace(/"[^"]*"|`[^`]*`/g, "");
       if (IMPURE.test(code)) wrong.push(`${path}:${position + 1}: ${line.trim()}`);
@@ -261,7 +282,7 @@ test("the replicated logic names no clock, chance, concurrency or runtime", () =
 
 test("the code that runs functions takes its clock and timers from its host", () => {
   const runtimeTime =
-    /\b(setTimeout|setInterval|setImmediate|Date\.now|new Date|performance|AbortSignal\.timeout)\b|client\/(platform|real-time|recipes\/signals)\.ts/;
+    /\b(setTimeout|setInterval|setImmediate|Date\.now|new Date|performance|AbortSignal\.timeout)\b|\/(platform|real-time|signals)\.ts|\bruntimeTimer\b/;
   const wrong = production
     .filter(({ path }) => layerOf(path) === "shared/functions")
     .filter(({ path, text }) => path !== "shared/functions/timers.ts" && runtimeTime.test(text))

@@ -7,7 +7,7 @@
 import { EMPTY, utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { wholeRange } from "../../shared/mvcc/types.ts";
-import { realTimer } from "../../shared/sdk/client/real-time.ts";
+import { realTimer } from "../../shared/base/time/real-time.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
 import { LINK_VERSION, type LinkRequest } from "../../shared/wire/link.ts";
 import { packCalls, packOutcomes, readParts } from "../../worker/cluster/call-group.ts";

@@ -26,7 +26,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { errorJson } from "../../shared/base/log-json.ts";
-import { checkOptions, invalid, refuse } from "../../shared/sdk/client/arguments.ts";
+import { checkOptions, invalid, refuse } from "../../shared/api/arguments.ts";
 import { HttpError } from "../http/problem.ts";
 import { misconfigured } from "../settings/parsers.ts";
 import { parseStorePatterns, PATTERNS_EXPECTED } from "./store-patterns.ts";

@@ -9,7 +9,7 @@
  */
 import { RpcError } from "../../shared/api/errors.ts";
 import { EMPTY, toBinaryString } from "../../shared/base/bytes.ts";
-import { invalid } from "../../shared/sdk/client/arguments.ts";
+import { invalid } from "../../shared/api/arguments.ts";
 import type { Op, PutOp } from "../../shared/wire/command.ts";
 import type { LinkRequest } from "../../shared/wire/link.ts";
 import { covers, type Grant } from "./grant.ts";

@@ -6,7 +6,7 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { concatBytes, hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { clientIdBytes } from "../../shared/base/link-limits.ts";
-import type { Lanes } from "../../shared/sdk/client/transport/write-lanes.ts";
+import type { Lanes } from "../../shared/transport/write-lanes.ts";
 import { callerTag } from "../../shared/wire/caller-tag.ts";
 import type { WriteIdentity, WriteName } from "../../shared/wire/command.ts";
 import type { Grant } from "./grant.ts";

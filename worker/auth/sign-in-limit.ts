@@ -9,7 +9,7 @@ import { sha256 } from "@noble/hashes/sha2.js";
 import { RpcError } from "../../shared/api/errors.ts";
 import { hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { GuessBudget, type GuessRates, type Payment } from "../../shared/base/guess-budget.ts";
-import { realTimer } from "../../shared/sdk/client/real-time.ts";
+import { realTimer } from "../../shared/base/time/real-time.ts";
 
 const SIGN_IN_RATES: GuessRates = {
   address: { everySeconds: 60, burst: 20 },

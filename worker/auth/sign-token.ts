@@ -4,7 +4,7 @@ import { SignJWT } from "jose/jwt/sign";
 import { importJWK } from "jose/key/import";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { checkObject, invalid, refuse } from "../../shared/sdk/client/arguments.ts";
+import { checkObject, invalid, refuse } from "../../shared/api/arguments.ts";
 import { misconfigured } from "../settings/parsers.ts";
 import { settingsOf } from "../settings/settings.ts";
 import { importKeys, KEY_TYPES, JwtSettingsError, parseKeys } from "./jwt-keys.ts";

@@ -3,7 +3,7 @@
  * setting and clearing a timer costs about as much as passing a read on, and a cancelled wait here costs neither.
  * The runtime's timer stays set until it fires, so only a request that stays open anyway should use this.
  */
-import { timer } from "../../shared/sdk/client/platform.ts";
+import { timer } from "../../shared/transport/platform.ts";
 import type { After } from "./timers.ts";
 
 interface Wait {

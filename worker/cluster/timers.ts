@@ -1,6 +1,6 @@
 /** The type of a cancelable timer, and timeouts for a request and a promise. */
-import { isWorkerd, timer } from "../../shared/sdk/client/platform.ts";
-import { realTimer } from "../../shared/sdk/client/real-time.ts";
+import { isWorkerd, timer } from "../../shared/transport/platform.ts";
+import { realTimer } from "../../shared/base/time/real-time.ts";
 
 /** Runs `run` once after the delay. The returned function cancels it. */
 export type After = (milliseconds: number, run: () => void) => () => void;

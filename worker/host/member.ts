@@ -10,7 +10,7 @@
  * is added again.
  */
 import { LIMITS } from "../../shared/base/limits.ts";
-import type { SocketLike } from "../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../shared/transport/platform.ts";
 import type { Host } from "../../shared/peer/host.ts";
 import { CLOSE } from "../../shared/peer/member-links/frame-link.ts";
 import { checkHello } from "../../shared/peer/member-links/hello-check.ts";

@@ -18,8 +18,8 @@
 import { Heap } from "../../shared/base/heap.ts";
 import { monotonicNow } from "../../shared/base/monotonic-now.ts";
 import { timerDelay } from "../../shared/base/timer-delay.ts";
-import { isWorkerd } from "../../shared/sdk/client/platform.ts";
-import { realTimer, unfaked, withFakeAdvances } from "../../shared/sdk/client/real-time.ts";
+import { isWorkerd } from "../../shared/transport/platform.ts";
+import { realTimer, unfaked, withFakeAdvances } from "../../shared/base/time/real-time.ts";
 import type { Sql, SqlCursor } from "../sql/sql.ts";
 
 /** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */

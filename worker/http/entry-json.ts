@@ -1,6 +1,6 @@
 /** The JSON form of an entry in listings, transactions and watches. */
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { Entry } from "../../shared/sdk/client/values.ts";
+import type { Entry } from "../../shared/sdk/client/data/values.ts";
 import { jsonBytes } from "./encoding.ts";
 import type { Encoding } from "./encoding.ts";
 

@@ -5,7 +5,7 @@
 import { strictText } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { RangeSelector } from "../../shared/sdk/client/cursor.ts";
+import type { RangeSelector } from "../../shared/sdk/client/data/cursor.ts";
 import { ENCODINGS, decodeText, percentDecode } from "./encoding.ts";
 import type { Encoding } from "./encoding.ts";
 import { HttpError } from "./problem.ts";

@@ -7,8 +7,8 @@
  * - bounded: at most `maxAge=` milliseconds behind the cluster;
  * - serializable: whatever the member has.
  */
-import { readLevel } from "../../shared/sdk/client/consistency.ts";
-import type { Consistency } from "../../shared/sdk/client/consistency.ts";
+import { readLevel } from "../../shared/sdk/client/data/consistency.ts";
+import type { Consistency } from "../../shared/sdk/client/data/consistency.ts";
 import type { LinkRequestOf } from "../../shared/wire/link.ts";
 import type { Params } from "./params.ts";
 import { HttpError } from "./problem.ts";

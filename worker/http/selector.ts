@@ -4,7 +4,7 @@
  * meant.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { RangeSelector } from "../../shared/sdk/client/cursor.ts";
+import type { RangeSelector } from "../../shared/sdk/client/data/cursor.ts";
 import { HttpError } from "./problem.ts";
 
 /** The fields as given. An absent one is undefined. */

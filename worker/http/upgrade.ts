@@ -4,7 +4,7 @@
  */
 import { socketTokenIn } from "../../shared/api/socket-token.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { SocketLike } from "../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../shared/transport/platform.ts";
 import { PendingSocket, Upgraded, areSocketsOffered } from "./pending-socket.ts";
 import { workerd } from "./workerd.ts";
 import type { ServerSocket } from "./workerd.ts";

@@ -1,6 +1,6 @@
 /** Types for workerd's WebSocket extensions: `WebSocketPair`, and a response that carries a socket. */
 import type { Bytes } from "../../shared/base/bytes.ts";
-import type { SocketLike } from "../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../shared/transport/platform.ts";
 
 /** The server end of a WebSocket. Frames are text or binary. */
 export interface ServerSocket extends Omit<SocketLike, "send"> {

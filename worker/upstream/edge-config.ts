@@ -2,8 +2,8 @@
  * What the requests of an isolate share for one store: the settings, the route to its members, and the
  * counts and caches that outlive a request. None of it holds a socket, a stream or a timer.
  */
-import { defaultPlatform, type ClientPlatform } from "../../shared/sdk/client/platform.ts";
-import { WriteLanes } from "../../shared/sdk/client/transport/write-lanes.ts";
+import { defaultPlatform, type ClientPlatform } from "../../shared/transport/platform.ts";
+import { WriteLanes } from "../../shared/transport/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
 import { CallerCounts } from "../auth/caller-limits.ts";
 import type { KeySource } from "../auth/jwks.ts";

@@ -5,7 +5,7 @@
  */
 import { errorJson } from "../../shared/base/log-json.ts";
 import type { FunctionService } from "../../shared/peer/services.ts";
-import { refuse } from "../../shared/sdk/client/arguments.ts";
+import { refuse } from "../../shared/api/arguments.ts";
 import { ErrorLog } from "../../shared/functions/error-log.ts";
 import { ShareScope } from "../../shared/functions/live/share-scope.ts";
 import { RunCounts } from "../../shared/functions/run-counts.ts";

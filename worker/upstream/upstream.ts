@@ -7,21 +7,17 @@
  * beyond that limit every dial fails. So after too many consecutive dials the watch ends with an
  * error, and its reader resumes in a new request.
  */
-import type {
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../../shared/sdk/client/transport/caller.ts";
-import { backoff, type SendOptions } from "../../shared/sdk/client/transport/retry-loop.ts";
-import type { LinkCaller } from "../../shared/sdk/client/transport/link-caller.ts";
-import { Connection } from "../../shared/sdk/client/connection.ts";
-import { SessionMark } from "../../shared/sdk/client/consistency.ts";
-import { pause } from "../../shared/sdk/client/platform.ts";
-import type { ClientPlatform, Endpoint, SocketLike } from "../../shared/sdk/client/platform.ts";
-import { KeySpace } from "../../shared/sdk/client/keys.ts";
-import { LeaseKeeper } from "../../shared/sdk/client/lease.ts";
-import { Store } from "../../shared/sdk/client/store.ts";
-import { forwardedBytes } from "../../shared/sdk/client/values.ts";
+import type { Caller, WatchHandle, WatchListener } from "../../shared/transport/caller.ts";
+import { backoff, type SendOptions } from "../../shared/transport/retry-loop.ts";
+import type { LinkCaller } from "../../shared/transport/link-caller.ts";
+import { Connection } from "../../shared/transport/connection.ts";
+import { SessionMark } from "../../shared/sdk/client/data/consistency.ts";
+import { pause } from "../../shared/transport/platform.ts";
+import type { ClientPlatform, Endpoint, SocketLike } from "../../shared/transport/platform.ts";
+import { KeySpace } from "../../shared/sdk/client/data/keys.ts";
+import { LeaseKeeper } from "../../shared/sdk/client/store/lease.ts";
+import { Store } from "../../shared/sdk/client/store/store.ts";
+import { forwardedBytes } from "../../shared/sdk/client/data/values.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { RpcError, rpcError } from "../../shared/api/errors.ts";
 import type {

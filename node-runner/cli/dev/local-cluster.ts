@@ -7,7 +7,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { ResponseError } from "../../../shared/sdk/client/transport/unary-call.ts";
+import { ResponseError } from "../../../shared/transport/unary-call.ts";
 import { executablePath, isCheckout, packageRoot } from "../../system/package-root.ts";
 import { onParentGone } from "../../system/parent-pipe.ts";
 import { readLocalSecrets } from "../project/local-secrets.ts";

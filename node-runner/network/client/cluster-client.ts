@@ -2,8 +2,8 @@
  * The client interface that every command uses, in etcd's messages. `member-client.ts` implements it
  * for members and `edge-client.ts` for an edge. Every failure is an `RpcError`.
  */
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
-import { ResponseError } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
+import { ResponseError } from "../../../shared/transport/unary-call.ts";
 import type { LinkHeader } from "../../../shared/wire/link.ts";
 import type { HttpRequest, HttpResult } from "./http-request.ts";
 import type { MethodName, ReplyHeader, ReplyOf, RequestOf, SnapshotReply } from "./messages.ts";

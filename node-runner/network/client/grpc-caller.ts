@@ -7,15 +7,15 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type * as stored from "../../../shared/base/key-value.ts";
-import { cancelledError, closedError } from "../../../shared/sdk/client/transport/caller.ts";
+import { cancelledError, closedError } from "../../../shared/transport/caller.ts";
 import type {
   CallOptions,
   Caller,
   WatchHandle,
   WatchListener,
-} from "../../../shared/sdk/client/transport/caller.ts";
-import { within } from "../../../shared/sdk/client/platform.ts";
-import { isOutage } from "../../../shared/sdk/client/recipes/signals.ts";
+} from "../../../shared/transport/caller.ts";
+import { within } from "../../../shared/transport/platform.ts";
+import { isOutage } from "../../../shared/transport/signals.ts";
 import type { Compare, DeleteRangeOp, Op, PutOp, RangeOp } from "../../../shared/wire/command.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type * as link from "../../../shared/wire/link.ts";

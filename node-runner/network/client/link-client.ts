@@ -3,11 +3,11 @@
  * leases and the member list.
  */
 import type { ConnectionOptions } from "node:tls";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
-import { endpointsAt } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { UnaryCaller } from "../../../shared/sdk/client/transport/unary-caller.ts";
-import type { Token } from "../../../shared/sdk/client/transport/token.ts";
-import { WriteLanes } from "../../../shared/sdk/client/transport/write-lanes.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
+import { endpointsAt } from "../../../shared/transport/endpoints.ts";
+import { UnaryCaller } from "../../../shared/transport/unary-caller.ts";
+import type { Token } from "../../../shared/transport/token.ts";
+import { WriteLanes } from "../../../shared/transport/write-lanes.ts";
 import type { LinkHeader } from "../../../shared/wire/link.ts";
 import type { Link, LinkPut, Transport } from "./cluster-client.ts";
 import { urlOf } from "./endpoint.ts";

@@ -4,8 +4,8 @@
  */
 import type { ConnectionOptions } from "node:tls";
 import { bufferOf } from "../../../shared/base/bytes.ts";
-import { defaultPlatform } from "../../../shared/sdk/client/platform.ts";
-import type { ClientPlatform } from "../../../shared/sdk/client/platform.ts";
+import { defaultPlatform } from "../../../shared/transport/platform.ts";
+import type { ClientPlatform } from "../../../shared/transport/platform.ts";
 import { NoEndpointError } from "./connection.ts";
 import { parseEndpoint } from "./endpoint.ts";
 import { readBody, sendHttp } from "./http-request.ts";

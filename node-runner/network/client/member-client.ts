@@ -11,7 +11,7 @@ import { errorText, RpcError } from "../../../shared/api/errors.ts";
 import type { ErrorCode } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { isOutage } from "../../../shared/sdk/client/recipes/signals.ts";
+import { isOutage } from "../../../shared/transport/signals.ts";
 import type { ClusterClient, Link, Transport } from "./cluster-client.ts";
 import { ConnectionPool } from "./connection-pool.ts";
 import { NotProcessedError, NoEndpointError } from "./connection.ts";

@@ -4,7 +4,7 @@
  * idle store sleeps.
  */
 import type { RpcError } from "../../../shared/api/errors.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 
 /** The pause between probes. One that the edge refuses ends at once, and is a billed request. */
 const PROBE_INTERVAL_MILLISECONDS = 1000;

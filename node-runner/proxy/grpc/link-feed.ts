@@ -3,7 +3,7 @@
  * their watches, and reports nothing once it is closed.
  */
 import type { Header } from "../../../shared/peer/services.ts";
-import type { WatchHandle } from "../../../shared/sdk/client/transport/caller.ts";
+import type { WatchHandle } from "../../../shared/transport/caller.ts";
 import { PROMPT_PROGRESS_ID, type LinkWatchResponse } from "../../../shared/wire/link.ts";
 import type { Link } from "./links.ts";
 import type { ProxiedWatch } from "./proxied-watch.ts";

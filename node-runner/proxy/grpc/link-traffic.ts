@@ -1,5 +1,5 @@
 /** Counts the connections and the received bytes of all of a proxy's links. */
-import type { SocketLike } from "../../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../../shared/transport/platform.ts";
 
 export class LinkTraffic {
   /** The handshakes that have succeeded, and those among them that replaced a link's earlier connection. */

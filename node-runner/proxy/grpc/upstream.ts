@@ -5,7 +5,7 @@
 import { rpcError, type RpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { CallContext, Credentials, Header } from "../../../shared/peer/services.ts";
-import type { CallOptions } from "../../../shared/sdk/client/transport/caller.ts";
+import type { CallOptions } from "../../../shared/transport/caller.ts";
 import type { LinkMethod, LinkRequestOf, LinkResponseOf } from "../../../shared/wire/link.ts";
 import { Availability } from "./availability.ts";
 import { etcdErrorOf } from "./link-errors.ts";

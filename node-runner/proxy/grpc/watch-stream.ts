@@ -18,7 +18,7 @@ import type {
   WatchSink,
   WatchStream,
 } from "../../../shared/peer/services.ts";
-import { backoff } from "../../../shared/sdk/client/transport/retry-loop.ts";
+import { backoff } from "../../../shared/transport/retry-loop.ts";
 import type { LinkWatchResponse } from "../../../shared/wire/link.ts";
 import { etcdErrorOf } from "./link-errors.ts";
 import type { Link } from "./links.ts";

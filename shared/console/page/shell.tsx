@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { storePath } from "../../api/stores.ts";
-import { isOutage } from "../../sdk/client/recipes/signals.ts";
+import { isOutage } from "../../transport/signals.ts";
 import { ChangesView } from "./changes/changes-view.tsx";
 import { ClusterView } from "./cluster/cluster-view.tsx";
 import { CollectionView } from "./collections/collection-view.tsx";

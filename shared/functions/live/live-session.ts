@@ -13,9 +13,9 @@
 import { RpcError } from "../../api/errors.ts";
 import * as LIMITS from "../../base/link-limits.ts";
 import type { FunctionService } from "../../peer/services.ts";
-import { backoff } from "../../sdk/client/transport/retry-loop.ts";
-import { closedError } from "../../sdk/client/transport/caller.ts";
-import type { Caller, WatchHandle, WatchListener } from "../../sdk/client/transport/caller.ts";
+import { backoff } from "../../transport/retry-loop.ts";
+import { closedError } from "../../transport/caller.ts";
+import type { Caller, WatchHandle, WatchListener } from "../../transport/caller.ts";
 import type { LinkRequestOf, LinkResponse, LinkResponseOf } from "../../wire/link.ts";
 import { pause, settledWithin } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";

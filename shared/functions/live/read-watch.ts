@@ -6,7 +6,7 @@ import { RpcError, rpcError } from "../../api/errors.ts";
 import { KeyRanges, rangesMeet } from "../../auth/key-ranges.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyRange } from "../../base/key-value.ts";
-import type { Caller, WatchHandle } from "../../sdk/client/transport/caller.ts";
+import type { Caller, WatchHandle } from "../../transport/caller.ts";
 import type { LinkWatchResponse } from "../../wire/link.ts";
 import { pause } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";

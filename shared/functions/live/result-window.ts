@@ -3,7 +3,7 @@
  * none starts while earlier results wait for the client. So a hundred large results leave one after the
  * other, as fast as the client reads them.
  */
-import { isResponseTooLarge } from "../../sdk/client/shrink-page.ts";
+import { isResponseTooLarge } from "../../transport/shrink-page.ts";
 import { VALUE_BYTES_MAX } from "../arguments.ts";
 import { pause } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";

@@ -14,7 +14,7 @@ import { EMPTY, equalBytes } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { isRevisionError } from "./live-port.ts";
-import type { WatchListener } from "../../sdk/client/transport/caller.ts";
+import type { WatchListener } from "../../transport/caller.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../../wire/link.ts";
 import { ReadSet } from "./read-set.ts";
 import { ReadWatch } from "./read-watch.ts";

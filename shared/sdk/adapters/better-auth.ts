@@ -3,7 +3,7 @@
  * limits. A one-time code is read and deleted atomically, and each request counts once in a rate
  * limit, on whichever server it arrives.
  */
-import { checkOptions } from "../client/arguments.ts";
+import { checkOptions } from "../../api/arguments.ts";
 import { text } from "../client/index.ts";
 import type { CallOptions, Store } from "../client/index.ts";
 

@@ -4,11 +4,11 @@
  * A client's second limiter with the same prefix, window and limit uses WINDOW-LIMIT-2, and so on.
  */
 import { hexOf } from "../../base/bytes.ts";
-import { checkOptions, nameFrom } from "../client/arguments.ts";
+import { checkOptions, nameFrom } from "../../api/arguments.ts";
 import { key as keyIs, put, text } from "../client/index.ts";
 import type { CallOptions, OutagePolicy, Store } from "../client/index.ts";
-import { COUNT_BASE, fixedWindow } from "../client/recipes/rate-limiter/fixed-window.ts";
-import { OUTAGE_POLICIES, SharedLimit } from "../client/recipes/rate-limiter/shared-limit.ts";
+import { COUNT_BASE, fixedWindow } from "../client/limits/fixed-window.ts";
+import { OUTAGE_POLICIES, SharedLimit } from "../client/limits/shared-limit.ts";
 
 /** The `store` interface of hono-rate-limiter. */
 export interface RateLimitStore {

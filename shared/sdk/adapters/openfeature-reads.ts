@@ -4,10 +4,10 @@
  */
 import { toBinaryString } from "../../base/bytes.ts";
 import { messageOf } from "../../base/message-of.ts";
-import { OVERHEAD_BYTES } from "../client/cache/slots.ts";
-import type { Slot } from "../client/cache/slots.ts";
+import { OVERHEAD_BYTES } from "../client/store/cache/slots.ts";
+import type { Slot } from "../client/store/cache/slots.ts";
 import type { Entry, Store } from "../client/index.ts";
-import { isUnserved } from "../client/recipes/signals.ts";
+import { isUnserved } from "../../transport/signals.ts";
 
 /** The default time that an evaluation waits for newer flags before it uses the last known ones. */
 const REFRESH_MILLISECONDS = 1000;

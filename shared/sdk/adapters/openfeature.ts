@@ -9,11 +9,11 @@
 import { deferred } from "../../base/deferred.ts";
 import type { Deferred } from "../../base/deferred.ts";
 import { messageOf } from "../../base/message-of.ts";
-import { checkOptions, refuse } from "../client/arguments.ts";
-import { closedError } from "../client/transport/caller.ts";
+import { checkOptions, refuse } from "../../api/arguments.ts";
+import { closedError } from "../../transport/caller.ts";
 import { LiveRange, text } from "../client/index.ts";
 import type { CallOptions, Entry, Store } from "../client/index.ts";
-import { isWorkerd, markRequest, pause } from "../client/platform.ts";
+import { isWorkerd, markRequest, pause } from "../../transport/platform.ts";
 import { ProviderEvents } from "./openfeature-events.ts";
 import { FlagReads } from "./openfeature-reads.ts";
 import type { Flags, FlagsRead } from "./openfeature-reads.ts";

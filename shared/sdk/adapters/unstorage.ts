@@ -3,12 +3,12 @@
  * describes its keys.
  */
 import { textOf } from "../../base/bytes.ts";
-import { bytesFrom } from "../client/arguments.ts";
-import { isClosed } from "../client/transport/caller.ts";
+import { bytesFrom } from "../../api/arguments.ts";
+import { isClosed } from "../../transport/caller.ts";
 import { CompactedError, RpcError, connect } from "../client/index.ts";
 import type { Bytes, ConnectOptions, Entry, Store, Watch } from "../client/index.ts";
-import { ownRequest } from "../client/own-request.ts";
-import { pause } from "../client/platform.ts";
+import { ownRequest } from "../client/store/own-request.ts";
+import { pause } from "../../transport/platform.ts";
 import { isItemName, itemsAt } from "./unstorage-items.ts";
 
 /** The delay before a denied watch is retried. */

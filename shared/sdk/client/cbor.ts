@@ -5,8 +5,8 @@
  */
 import { Encoder } from "cbor-x/index-no-eval";
 import { concatBytes, utf8 } from "../../base/bytes.ts";
-import { invalid, kindOf } from "./arguments.ts";
-import type { Codec } from "./values.ts";
+import { invalid, kindOf } from "../../api/arguments.ts";
+import type { Codec } from "./data/values.ts";
 
 const MARK = utf8("\uFEFF");
 

@@ -4,12 +4,12 @@
  * rejoin.
  */
 import type { RpcError } from "../../api/errors.ts";
-import { pause } from "../client/platform.ts";
-import { stayPresent } from "../client/recipes/coordination/session.ts";
-import type { Session, SessionOptions } from "../client/recipes/coordination/session.ts";
-import { isOutage, isTransient } from "../client/recipes/signals.ts";
-import type { Store } from "../client/store.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../client/transport/retry-loop.ts";
+import { pause } from "../../transport/platform.ts";
+import { stayPresent } from "../client/coordination/session.ts";
+import type { Session, SessionOptions } from "../client/coordination/session.ts";
+import { isOutage, isTransient } from "../../transport/signals.ts";
+import type { Store } from "../client/store/store.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
 
 /**
  * A closed page revokes its lease, so the TTL only bounds how long a crashed or offline page stays

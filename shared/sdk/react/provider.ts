@@ -11,10 +11,10 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import { invalid } from "../client/arguments.ts";
-import { connect } from "../client/connect.ts";
-import type { ConnectOptions } from "../client/connect.ts";
-import type { Store } from "../client/store.ts";
+import { invalid } from "../../api/arguments.ts";
+import { connect } from "../client/store/connect.ts";
+import type { ConnectOptions } from "../client/store/connect.ts";
+import type { Store } from "../client/store/store.ts";
 import { LINGER_MILLISECONDS } from "./shared-range.ts";
 
 /** The props of `StoreProvider`: these, and the options of `connect`. */

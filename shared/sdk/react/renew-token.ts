@@ -2,8 +2,8 @@
  * Gets a new token after a denial. A socket keeps the token that it was opened with, so a permission
  * that the user has gained since would otherwise arrive only when that token expires.
  */
-import type { ClientCore } from "../client/core.ts";
-import { withToken } from "../client/transport/token.ts";
+import type { ClientCore } from "../client/store/core.ts";
+import { withToken } from "../../transport/token.ts";
 
 /** The renewal in flight on each link. Hooks that are denied together share it. */
 const renewals = new WeakMap<object, Promise<boolean>>();

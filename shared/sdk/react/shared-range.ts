@@ -4,10 +4,10 @@
  */
 import type { RpcError } from "../../api/errors.ts";
 import { deferred } from "../../base/deferred.ts";
-import { isClosed } from "../client/transport/caller.ts";
-import type { LiveRange } from "../client/recipes/live/live.ts";
-import type { Store } from "../client/store.ts";
-import type { Entry } from "../client/values.ts";
+import { isClosed } from "../../transport/caller.ts";
+import type { LiveRange } from "../client/live/live.ts";
+import type { Store } from "../client/store/store.ts";
+import type { Entry } from "../client/data/values.ts";
 import { renewToken } from "./renew-token.ts";
 
 /**

@@ -3,8 +3,8 @@
  * They write their ref only in an effect, so a render that React discards leaves no trace.
  */
 import { useEffect, useRef } from "react";
-import { kindOf } from "../client/arguments.ts";
-import { Entry } from "../client/values.ts";
+import { kindOf } from "../../api/arguments.ts";
+import { Entry } from "../client/data/values.ts";
 
 /** Returns what `derive` makes of its own result in the last committed render. */
 export function useDerived<Value>(derive: (committed: Value | undefined) => Value): Value {

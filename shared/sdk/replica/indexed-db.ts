@@ -13,7 +13,7 @@
 import type { Table } from "../../backend/backend.ts";
 import { ownBytes } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import { invalid, textFrom } from "../client/arguments.ts";
+import { invalid, textFrom } from "../../api/arguments.ts";
 import type { CopyStorage, OpenStorage, StoredRow } from "./copy-storage.ts";
 import { deletePageDatabase, ended, hasIndexedDb, openPageDatabase } from "./page-database.ts";
 import type { PageDatabase, PageRows } from "./page-database.ts";

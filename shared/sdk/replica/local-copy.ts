@@ -13,17 +13,12 @@ import type { Bytes } from "../../base/bytes.ts";
 import { deferred } from "../../base/deferred.ts";
 import type { KeyValue } from "../../base/key-value.ts";
 import { messageOf } from "../../base/message-of.ts";
-import { cancelledError, deadlineError } from "../client/transport/caller.ts";
-import type {
-  CallOptions,
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../client/transport/caller.ts";
-import type { Connection } from "../client/connection.ts";
+import { cancelledError, deadlineError } from "../../transport/caller.ts";
+import type { CallOptions, Caller, WatchHandle, WatchListener } from "../../transport/caller.ts";
+import type { Connection } from "../../transport/connection.ts";
 import type { KeyRange } from "../../base/key-value.ts";
-import { within } from "../client/platform.ts";
-import { isOutage } from "../client/recipes/signals.ts";
+import { within } from "../../transport/platform.ts";
+import { isOutage } from "../../transport/signals.ts";
 import { wholeRange } from "../../mvcc/types.ts";
 import { OWN_CALL } from "../../peer/services.ts";
 import type { ReadLevel, WatchResponse } from "../../peer/services.ts";

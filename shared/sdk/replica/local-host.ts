@@ -1,7 +1,7 @@
 /** The runtime services of a local replica: clocks, randomness and timers. */
 import { timerDelay } from "../../base/timer-delay.ts";
 import type { ReplicaHost } from "../../replica/replica-host.ts";
-import { defaultPlatform } from "../client/platform.ts";
+import { defaultPlatform } from "../../transport/platform.ts";
 import { MACHINE_CLOCKS, localClock } from "./local-clock.ts";
 
 export interface LocalHost extends Omit<ReplicaHost, "report"> {

@@ -4,15 +4,10 @@
  */
 import { RpcError } from "../../api/errors.ts";
 import { equalBytes } from "../../base/bytes.ts";
-import type {
-  CallOptions,
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../client/transport/caller.ts";
-import { closedError } from "../client/transport/caller.ts";
-import type { SendOptions } from "../client/transport/retry-loop.ts";
-import type { Connection } from "../client/connection.ts";
+import type { CallOptions, Caller, WatchHandle, WatchListener } from "../../transport/caller.ts";
+import { closedError } from "../../transport/caller.ts";
+import type { SendOptions } from "../../transport/retry-loop.ts";
+import type { Connection } from "../../transport/connection.ts";
 import type { KeyRange } from "../../base/key-value.ts";
 import { wholeRange } from "../../mvcc/types.ts";
 import type { LinkResponseOf, LinkMethod, LinkRequestOf, WatchCreate } from "../../wire/link.ts";

@@ -4,14 +4,9 @@
  */
 import { LIMITS } from "../../base/limits.ts";
 import { readsUsage } from "../../wire/quota-keys.ts";
-import type {
-  CallOptions,
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../client/transport/caller.ts";
-import type { SessionMark } from "../client/consistency.ts";
-import { isOutage } from "../client/recipes/signals.ts";
+import type { CallOptions, Caller, WatchHandle, WatchListener } from "../../transport/caller.ts";
+import type { SessionMark } from "../client/data/consistency.ts";
+import { isOutage } from "../../transport/signals.ts";
 import type { KeyRange } from "../../base/key-value.ts";
 import type {
   LinkResponseOf,

@@ -1,6 +1,6 @@
 /** A `Store` that serves some prefixes from copies in the app's own process. */
-import { KeySpace } from "../client/keys.ts";
-import { Store } from "../client/store.ts";
+import { KeySpace } from "../client/data/keys.ts";
+import { Store } from "../client/store/store.ts";
 import type { CopyStatus, LocalCopy } from "./local-copy.ts";
 import { NearCaller } from "./near-caller.ts";
 

@@ -1,6 +1,6 @@
 /** An in-memory WebSocket: the client's end of a connection to a member in the same process. */
 import type { Bytes } from "../../base/bytes.ts";
-import type { SocketLike } from "../client/platform.ts";
+import type { SocketLike } from "../../transport/platform.ts";
 import type { LinkPort } from "../../peer/link/link-service.ts";
 import { LINK_PONG } from "../../wire/link.ts";
 import { defer } from "./real-clock.ts";

@@ -1,5 +1,5 @@
 /** A real-time clock for test hosts, whose timers can all be cancelled at once. */
-import { realTimer, unfaked, withFakeAdvances } from "../client/real-time.ts";
+import { realTimer, unfaked, withFakeAdvances } from "../../base/time/real-time.ts";
 
 /** Runs the callback after the pending I/O. */
 export function defer(callback: () => void): void {

@@ -3,7 +3,7 @@
  * connections and expired leases. It runs in real time with shorter timeouts, so an election takes
  * about 200 ms.
  */
-import { checkOptions, refuse } from "../client/arguments.ts";
+import { checkOptions, refuse } from "../../api/arguments.ts";
 import { connect } from "../client/index.ts";
 import type {
   ConnectOptions,
@@ -12,7 +12,7 @@ import type {
   Functions,
   Store,
 } from "../client/index.ts";
-import { defaultPlatform } from "../client/platform.ts";
+import { defaultPlatform } from "../../transport/platform.ts";
 import { Scheduler } from "../../functions/scheduler.ts";
 import { RUNTIME_TIMERS } from "../../functions/timers.ts";
 import { exchangeLink } from "../../peer/link/link-exchange.ts";

@@ -5,7 +5,7 @@ import type { LinkPort, LinkSession } from "../../peer/link/link-service.ts";
 import type { FunctionService, Services } from "../../peer/services.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../wire/link-codec.ts";
 import type { FunctionCaller, LinkCallFrame } from "../../wire/link.ts";
-import { checkOptions, kindOf, refuse, textFrom } from "../client/arguments.ts";
+import { checkOptions, kindOf, refuse, textFrom } from "../../api/arguments.ts";
 
 /** Who calls a function in a test, as a token would say. */
 export interface TestCaller {

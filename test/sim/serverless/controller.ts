@@ -9,7 +9,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseStoreCluster, storeCluster, storePath } from "../../../shared/api/stores.ts";
 import type { StoreOptions, StorePage } from "../../../shared/api/stores.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import type { StoreEntry } from "../../../worker/cluster/store-entry.ts";
 import { DELAY_MILLISECONDS_MAX, type Aim } from "./faults.ts";
 import type { Call } from "./platform.ts";

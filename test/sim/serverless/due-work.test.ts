@@ -12,7 +12,7 @@ import {
   json,
 } from "../../../shared/sdk/client/index.ts";
 import type { Definitions, Store, Ticks } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import type { Run } from "./run.ts";
 import { playStory, worker } from "./story.ts";
 

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { RpcError, defineFunctions, defineJob } from "../../../shared/sdk/client/index.ts";
 import { defineSchedule, functionsOf, json } from "../../../shared/sdk/client/index.ts";
 import type { FunctionTx, Job } from "../../../shared/sdk/client/index.ts";
-import { readyKey } from "../../../shared/sdk/client/recipes/jobs/job-layout.ts";
+import { readyKey } from "../../../shared/sdk/client/jobs/job-layout.ts";
 import { OPENING_BALANCE, transfer } from "../../support/bank-functions.ts";
 import type { Run, Scenario } from "./run.ts";
 import { worker } from "./worker-module.ts";

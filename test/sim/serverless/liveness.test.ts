@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { LiveFunction, LiveValue, connect, functionsOf } from "../../../shared/sdk/client/index.ts";
-import { FailureDetector } from "../../../shared/sdk/client/transport/failure-detector.ts";
+import { FailureDetector } from "../../../shared/transport/failure-detector.ts";
 import { releaseOf, type Release } from "./page-app.ts";
 import type { LineShape } from "./page-line.ts";
 import type { Run } from "./run.ts";

@@ -4,7 +4,7 @@
  * abandoned it.
  */
 import { setMaxListeners } from "node:events";
-import type { ClientPlatform, SocketLike } from "../../../shared/sdk/client/platform.ts";
+import type { ClientPlatform, SocketLike } from "../../../shared/transport/platform.ts";
 import type { Isolate } from "./isolates.ts";
 import type { Run } from "./run.ts";
 import { SOCKET_EDGES } from "./socket-client.ts";

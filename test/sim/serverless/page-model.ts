@@ -7,7 +7,7 @@
  *   resolved. While views may be apart, each still shows a state that existed, and never an older one.
  * - Indexes: at every revision, a ready index has one current copy of each record, and no slug is taken twice.
  */
-import type { Catalog } from "../../../shared/sdk/client/recipes/collection/layout.ts";
+import type { Catalog } from "../../../shared/sdk/client/collections/layout.ts";
 import type { ObservedEvent } from "../../../node-runner/cli/commands/diagnostics/consistency/history.ts";
 import type { Card } from "./page-app.ts";
 import { RECORDS, cardsIn, entriesBelow, stampOfNote } from "./page-views.ts";

@@ -1,7 +1,7 @@
 /** The live views that a page can mount, each with the model of what it must show for a state of the store. */
 import { LiveFunction, LiveRange, functionsOf } from "../../../shared/sdk/client/index.ts";
 import type { LiveResult } from "../../../shared/sdk/client/index.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import { COLUMNS, CORNERS, type Card, type Release } from "./page-app.ts";
 
 /** The store's values by key. */

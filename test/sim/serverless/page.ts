@@ -1,7 +1,7 @@
 /** A web page with the production client. It writes without `await`, shows live views, and records both. */
 import { clientTimeoutMilliseconds } from "../../../shared/base/link-limits.ts";
 import { RpcError, connect, functionsOf } from "../../../shared/sdk/client/index.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import { CARD_IDS, COLUMNS, SLUGS, type Card, type Release } from "./page-app.ts";
 import { PageLine } from "./page-line.ts";
 import type { PageCall, PageRecord, Render } from "./page-model.ts";

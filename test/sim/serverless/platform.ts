@@ -3,7 +3,7 @@
  * calls between them. As on the platform, a call arrives at most once, the calls of one stub arrive in
  * order, a stub that has failed stays broken, and only copies cross it.
  */
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import { currentProcess } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import { checkMessage, checkReasons } from "../../worker/platform/invariants.ts";

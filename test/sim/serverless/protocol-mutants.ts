@@ -464,7 +464,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     failsWith: /a get of .*maxAgeMilliseconds.* found /,
     edits: [
       {
-        file: "shared/sdk/client/cache/client-cache.ts",
+        file: "shared/sdk/client/store/cache/client-cache.ts",
         find: " && age < maxAgeMilliseconds",
         replace: "",
       },
@@ -512,7 +512,7 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     failsWith: /the ready index byCode is wrong/,
     edits: [
       {
-        file: "shared/sdk/client/recipes/collection/writer.ts",
+        file: "shared/sdk/client/collections/writer.ts",
         find: 'if (added.some(({ state }) => state === "building")) run.delete(BUILD);',
         replace: "",
       },

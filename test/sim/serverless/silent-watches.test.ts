@@ -1,7 +1,7 @@
 /** No watch stays open and silent on a voter that can't serve it. The production Worker runs in virtual time. */
 import { expect, test } from "vitest";
 import { connect } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import type { Run } from "./run.ts";
 import type { SimObject } from "./sim-object.ts";
 import type { SimSocket } from "./sockets.ts";

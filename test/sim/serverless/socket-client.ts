@@ -1,8 +1,8 @@
 /** A client of `connect` that writes, reads and watches through the edge, and records what it sees. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { CompactedError, connect } from "../../../shared/sdk/client/index.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Watch } from "../../../shared/sdk/client/watch.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { Watch } from "../../../shared/sdk/client/store/watch.ts";
 import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
 import type {
   Answer,

@@ -1,6 +1,6 @@
 /** Clients that write and read one store through `openStore`, and record a history for the checker. */
 import { RpcError } from "../../../shared/api/errors.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import { observedKv } from "../../../node-runner/cli/commands/diagnostics/consistency/register-workload.ts";
 import type {
   Answer,

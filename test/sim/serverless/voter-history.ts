@@ -3,8 +3,8 @@
  * of what other clients have seen against it. Only revisions that it already has may be compacted.
  */
 import { connect } from "../../../shared/sdk/client/index.ts";
-import type { SocketLike } from "../../../shared/sdk/client/platform.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { SocketLike } from "../../../shared/transport/platform.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import { objectUrl } from "../../../worker/cluster/object-url.ts";
 import {
   inSpan,

@@ -1,7 +1,7 @@
 /** Loads the production Worker on Node, with stand-ins for the base classes of `cloudflare:workers`. */
 import { registerHooks } from "node:module";
 import type { Functions } from "../../../shared/sdk/client/index.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 
 /** An object's methods, by name. */
 export type ObjectMethods = Readonly<Record<string, (...args: unknown[]) => unknown>>;

@@ -4,7 +4,7 @@
  */
 import { vi } from "vitest";
 import { connect, type SocketLike, type Store } from "../../../shared/sdk/client/index.ts";
-import { pause, whenOpen } from "../../../shared/sdk/client/platform.ts";
+import { pause, whenOpen } from "../../../shared/transport/platform.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
 import { SimulatedLinks } from "../../../shared/sdk/testing/simulation/simulated-links.ts";

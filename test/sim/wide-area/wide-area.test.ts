@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { Mutex, type Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import { inRegions, REGIONS, type Path } from "./regions.ts";
 
 const TRIP = 100;

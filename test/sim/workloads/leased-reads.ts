@@ -5,9 +5,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import { EMPTY, prefixEnd, utf8 } from "../../../shared/base/bytes.ts";
-import { endpointsAt } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { LinkCaller } from "../../../shared/sdk/client/transport/link-caller.ts";
-import { WriteLanes } from "../../../shared/sdk/client/transport/write-lanes.ts";
+import { endpointsAt } from "../../../shared/transport/endpoints.ts";
+import { LinkCaller } from "../../../shared/transport/link-caller.ts";
+import { WriteLanes } from "../../../shared/transport/write-lanes.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { RangeResponse } from "../../../shared/peer/services.ts";

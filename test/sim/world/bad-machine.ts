@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { RpcError } from "../../../shared/api/errors.ts";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
 import { localClock } from "../../../shared/sdk/replica/local-clock.ts";
 import type { ReplicaHost } from "../../../shared/replica/replica-host.ts";
 

@@ -1,7 +1,7 @@
 /** Connects another release's client to a simulated cluster. */
 import { expect } from "vitest";
 import type { Store, connect } from "../../../shared/sdk/client/index.ts";
-import { endpointsOf } from "../../../shared/sdk/client/transport/endpoints.ts";
+import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 
 export function connectBeside(
   store: Store<string>,

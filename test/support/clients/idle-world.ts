@@ -6,17 +6,17 @@
  */
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import type { BatchWriter } from "../../../shared/backend/backend.ts";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
-import { SessionMark } from "../../../shared/sdk/client/consistency.ts";
-import { endpointsAt } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
-import { LeaseKeeper } from "../../../shared/sdk/client/lease.ts";
-import type { Lease } from "../../../shared/sdk/client/lease.ts";
-import { defaultPlatform } from "../../../shared/sdk/client/platform.ts";
-import type { ClientPlatform, SocketLike } from "../../../shared/sdk/client/platform.ts";
-import { idleLease } from "../../../shared/sdk/client/recipes/coordination/idle-lease.ts";
-import { Store } from "../../../shared/sdk/client/store.ts";
-import { text } from "../../../shared/sdk/client/values.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
+import { SessionMark } from "../../../shared/sdk/client/data/consistency.ts";
+import { endpointsAt } from "../../../shared/transport/endpoints.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
+import { LeaseKeeper } from "../../../shared/sdk/client/store/lease.ts";
+import type { Lease } from "../../../shared/sdk/client/store/lease.ts";
+import { defaultPlatform } from "../../../shared/transport/platform.ts";
+import type { ClientPlatform, SocketLike } from "../../../shared/transport/platform.ts";
+import { idleLease } from "../../../shared/sdk/client/coordination/idle-lease.ts";
+import { Store } from "../../../shared/sdk/client/store/store.ts";
+import { text } from "../../../shared/sdk/client/data/values.ts";
 import { LeaseGroups } from "../../../shared/lease/lease-groups.ts";
 import { Lessor } from "../../../shared/lease/lessor.ts";
 import { PING, pongText } from "../../../shared/wire/idle-lease.ts";

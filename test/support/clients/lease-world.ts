@@ -4,9 +4,9 @@
  * Subclasses add the cluster and the hubs. Vitest's fake timers are the true time.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
-import { deadlineError } from "../../../shared/sdk/client/transport/caller.ts";
-import type { CallOptions, Caller } from "../../../shared/sdk/client/transport/caller.ts";
-import type { Lease } from "../../../shared/sdk/client/lease.ts";
+import { deadlineError } from "../../../shared/transport/caller.ts";
+import type { CallOptions, Caller } from "../../../shared/transport/caller.ts";
+import type { Lease } from "../../../shared/sdk/client/store/lease.ts";
 import type {
   LinkResponseOf,
   LinkMethod,

@@ -1,6 +1,6 @@
 /** Calls a member in a Durable Object by POST, as the edge does, without workerd. */
 import { utf8 } from "../../../shared/base/bytes.ts";
-import { unaryCall } from "../../../shared/sdk/client/transport/unary-call.ts";
+import { unaryCall } from "../../../shared/transport/unary-call.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../../../shared/wire/link.ts";
 import { serveDurableLink } from "../../../worker/host/link/durable-link.ts";

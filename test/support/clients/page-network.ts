@@ -2,7 +2,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ConnectOptions, Store } from "../../../shared/sdk/client/index.ts";
-import { pause, type SocketLike } from "../../../shared/sdk/client/platform.ts";
+import { pause, type SocketLike } from "../../../shared/transport/platform.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type {
   TestCluster,

@@ -4,8 +4,8 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { defaultPlatform } from "../../../shared/sdk/client/platform.ts";
-import type { ClientPlatform, SocketLike } from "../../../shared/sdk/client/platform.ts";
+import { defaultPlatform } from "../../../shared/transport/platform.ts";
+import type { ClientPlatform, SocketLike } from "../../../shared/transport/platform.ts";
 import { ClientSocket } from "../../../worker/api/link/client-socket.ts";
 import { EVERYTHING } from "../../../worker/auth/grant.ts";
 import { Params } from "../../../worker/http/params.ts";

@@ -5,12 +5,8 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { errorOf } from "../../../shared/sdk/client/transport/caller.ts";
-import type {
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../../../shared/sdk/client/transport/caller.ts";
+import { errorOf } from "../../../shared/transport/caller.ts";
+import type { Caller, WatchHandle, WatchListener } from "../../../shared/transport/caller.ts";
 import { serveLink } from "../../../shared/peer/link/link-service.ts";
 import type { LinkSession } from "../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../shared/peer/services.ts";

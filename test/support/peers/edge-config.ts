@@ -1,6 +1,6 @@
 /** The configuration of an edge in front of members that a test provides. */
-import { FixedRing } from "../../../shared/sdk/client/transport/endpoints.ts";
-import type { ClientPlatform } from "../../../shared/sdk/client/platform.ts";
+import { FixedRing } from "../../../shared/transport/endpoints.ts";
+import type { ClientPlatform } from "../../../shared/transport/platform.ts";
 import type { MemberNetwork } from "../../../worker/upstream/bindings.ts";
 import { configOf, type EdgeConfig } from "../../../worker/upstream/edge-config.ts";
 import { urlMembers } from "../../../worker/upstream/members/members.ts";

@@ -2,8 +2,8 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { serveLink } from "../../../shared/peer/link/link-service.ts";
 import { WindowReplica } from "../../../shared/replica/window-replica.ts";
-import { realTimer } from "../../../shared/sdk/client/real-time.ts";
-import { FixedRing } from "../../../shared/sdk/client/transport/endpoints.ts";
+import { realTimer } from "../../../shared/base/time/real-time.ts";
+import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import type { TestMember } from "../../../shared/sdk/testing/index.ts";
 import { MemorySocket } from "../../../shared/sdk/testing/memory-socket.ts";
 import { withLiveFunctions } from "../../../shared/sdk/testing/test-edge.ts";

@@ -5,11 +5,7 @@
 import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
-import type {
-  Caller,
-  WatchHandle,
-  WatchListener,
-} from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller, WatchHandle, WatchListener } from "../../../shared/transport/caller.ts";
 import { createStore } from "../../../shared/mvcc/mvcc-store.ts";
 import type { MvccStore, WriteTransaction } from "../../../shared/mvcc/store.ts";
 import type { WatchBatch, Watcher } from "../../../shared/mvcc/watch-registry.ts";

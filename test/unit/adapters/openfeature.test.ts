@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OpenFeature, ProviderEvents } from "@openfeature/server-sdk";
 import { expect, test, vi } from "vitest";
 import { QuorateProvider } from "../../../shared/sdk/adapters/openfeature.ts";
-import { takeSlot } from "../../../shared/sdk/client/cache/slots.ts";
+import { takeSlot } from "../../../shared/sdk/client/store/cache/slots.ts";
 import { RpcError } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 

@@ -2,7 +2,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareBytes } from "../../../shared/base/bytes.ts";
-import { countIn, cutPage, decodeCursor } from "../../../shared/sdk/client/cursor.ts";
+import { countIn, cutPage, decodeCursor } from "../../../shared/sdk/client/data/cursor.ts";
 
 /** Keys of zeros and ones often extend each other, which leaves little room between them. */
 const key = fc.uint8Array({ min: 0, max: 1, minLength: 1, maxLength: 4 });

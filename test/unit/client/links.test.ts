@@ -8,7 +8,7 @@ import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts
 import { failureOf } from "../../support/failure-of.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
-import { BULK_PATIENCE_MILLISECONDS } from "../../../shared/sdk/client/transport/failure-detector.ts";
+import { BULK_PATIENCE_MILLISECONDS } from "../../../shared/transport/failure-detector.ts";
 
 let services: MemoryServices;
 let a: Endpoint;

@@ -1,6 +1,6 @@
 /** The client's bounded wait and its clock. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { defaultPlatform, within } from "../../../shared/sdk/client/platform.ts";
+import { defaultPlatform, within } from "../../../shared/transport/platform.ts";
 
 test("a wait fails at its timeout, and when its signal aborts", async () => {
   const late = (aborted: boolean): Error => new Error(aborted ? "given up" : "late");

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ClientPlatform, ConnectOptions } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 

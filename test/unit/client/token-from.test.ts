@@ -1,7 +1,7 @@
 /** `tokenFrom`: what a client makes of each response of an app's token route. */
 import { afterEach, expect, test, vi } from "vitest";
 import { tokenFrom } from "../../../shared/sdk/client/index.ts";
-import { withToken } from "../../../shared/sdk/client/transport/token.ts";
+import { withToken } from "../../../shared/transport/token.ts";
 
 afterEach(() => vi.unstubAllGlobals());
 

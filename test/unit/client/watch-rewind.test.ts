@@ -2,12 +2,12 @@
 import * as fc from "fast-check";
 import { afterEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
-import type { Caller, WatchListener } from "../../../shared/sdk/client/transport/caller.ts";
-import { Connection } from "../../../shared/sdk/client/connection.ts";
-import { SessionMark } from "../../../shared/sdk/client/consistency.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
-import { text } from "../../../shared/sdk/client/values.ts";
-import { Watch } from "../../../shared/sdk/client/watch.ts";
+import type { Caller, WatchListener } from "../../../shared/transport/caller.ts";
+import { Connection } from "../../../shared/transport/connection.ts";
+import { SessionMark } from "../../../shared/sdk/client/data/consistency.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
+import { text } from "../../../shared/sdk/client/data/values.ts";
+import { Watch } from "../../../shared/sdk/client/store/watch.ts";
 
 afterEach(() => void vi.useRealTimers());
 

@@ -12,8 +12,8 @@ import {
   put,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
-import { AbandonedWrites } from "../../../shared/sdk/client/transport/send-order.ts";
+import { pause } from "../../../shared/transport/platform.ts";
+import { AbandonedWrites } from "../../../shared/transport/send-order.ts";
 import { replicate } from "../../../shared/sdk/replica/index.ts";
 import type { TestCluster, TestMember } from "../../../shared/sdk/testing/index.ts";
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";

@@ -2,7 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";
 import { failureOf } from "../../support/failure-of.ts";
 

@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findQueues } from "../../../shared/console/page/queues/find-queues.ts";
 import type { ReadKeys } from "../../../shared/console/page/keys/folder-page.ts";
-import { formatJobName, readyKey } from "../../../shared/sdk/client/recipes/jobs/job-layout.ts";
+import { formatJobName, readyKey } from "../../../shared/sdk/client/jobs/job-layout.ts";
 
 const JOB = {
   time: 1,

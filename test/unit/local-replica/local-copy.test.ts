@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { EMPTY, prefixEnd, textOf, utf8 } from "../../../shared/base/bytes.ts";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
 import { LocalCopy } from "../../../shared/sdk/replica/local-copy.ts";
 import { machineHost } from "../../../shared/sdk/replica/local-host.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";

@@ -16,7 +16,7 @@ import {
   json,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import { useLive, useLiveValue } from "../../../shared/sdk/react/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";

@@ -10,7 +10,7 @@ import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { Prng } from "../../../shared/base/prng.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
 import type { LinkWatchResponse } from "../../../shared/wire/link.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { watchRequest } from "../../support/clients/watch-request.ts";

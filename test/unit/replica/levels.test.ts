@@ -3,7 +3,7 @@
  * The tests count what the extra level costs and saves.
  */
 import { expect, test } from "vitest";
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
 import type { Services } from "../../../shared/peer/services.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { GATHER_MILLISECONDS } from "../../../shared/replica/read-points.ts";

@@ -4,10 +4,10 @@ import { utf8 } from "../../../shared/base/bytes.ts";
 import type { KeyValue } from "../../../shared/base/key-value.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
 import { pointReadsBy } from "../../../shared/replica/point-reads.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
-import { get, key, put, txnOp } from "../../../shared/sdk/client/operations.ts";
-import type { Transaction } from "../../../shared/sdk/client/operations.ts";
-import { text } from "../../../shared/sdk/client/values.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
+import { get, key, put, txnOp } from "../../../shared/sdk/client/data/operations.ts";
+import type { Transaction } from "../../../shared/sdk/client/data/operations.ts";
+import { text } from "../../../shared/sdk/client/data/values.ts";
 
 /** Runs a transaction on a replica that advances by a revision with each read. */
 async function served(transaction: Transaction<string>, value = utf8("v")) {

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
-import type { Caller, WatchListener } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller, WatchListener } from "../../../shared/transport/caller.ts";
 import { RangeLease } from "../../../shared/replica/range-lease.ts";
 import { decodeReadLease, encodeReadLease } from "../../../shared/wire/read-lease.ts";
 import type { ReadLease } from "../../../shared/wire/read-lease.ts";

@@ -6,12 +6,12 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { clientTimeoutMilliseconds } from "../../../shared/base/link-limits.ts";
-import { checkOptions } from "../../../shared/sdk/client/arguments.ts";
-import { ClientCache } from "../../../shared/sdk/client/cache/client-cache.ts";
-import { rootStore } from "../../../shared/sdk/client/connect.ts";
-import type { ConnectOptions } from "../../../shared/sdk/client/connect.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { CallOptions } from "../../../shared/sdk/client/transport/caller.ts";
+import { checkOptions } from "../../../shared/api/arguments.ts";
+import { ClientCache } from "../../../shared/sdk/client/store/cache/client-cache.ts";
+import { rootStore } from "../../../shared/sdk/client/store/connect.ts";
+import type { ConnectOptions } from "../../../shared/sdk/client/store/connect.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { CallOptions } from "../../../shared/transport/caller.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import type {
   LinkResponseOf,
@@ -20,7 +20,7 @@ import type {
   LinkRequestOf,
   WatchCreate,
 } from "../../../shared/wire/link.ts";
-import { UnaryCaller, type WatchLink } from "../../../shared/sdk/client/transport/unary-caller.ts";
+import { UnaryCaller, type WatchLink } from "../../../shared/transport/unary-caller.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { LiveSocket, ownHost } from "../../upstream/live-functions.ts";
 import { checkFunctions } from "../../upstream/edge-functions.ts";

@@ -1,8 +1,8 @@
 /** Entries and events as plain data, which RPC over a service binding can carry. */
 import { ownBytes } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { text } from "../../../shared/sdk/client/values.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+import { text } from "../../../shared/sdk/client/data/values.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import type { Message } from "../watch/watch-feed.ts";
 
 export interface StoredEntry {

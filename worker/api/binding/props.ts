@@ -5,7 +5,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { refuse } from "../../../shared/sdk/client/arguments.ts";
+import { refuse } from "../../../shared/api/arguments.ts";
 import { bindingCaller } from "../../auth/caller-name.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import type { Grant } from "../../auth/grant.ts";

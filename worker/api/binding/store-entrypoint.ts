@@ -17,16 +17,16 @@
  */
 import { RpcTarget, WorkerEntrypoint } from "cloudflare:workers";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { bytesFrom, checkOptions, refuse } from "../../../shared/sdk/client/arguments.ts";
-import type { Consistency } from "../../../shared/sdk/client/consistency.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
-import type { Selector } from "../../../shared/sdk/client/keys.ts";
-import { compare, put } from "../../../shared/sdk/client/operations.ts";
-import type { Seen } from "../../../shared/sdk/client/recipes/one-key.ts";
-import type { PageOptions } from "../../../shared/sdk/client/recipes/pages.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Codec } from "../../../shared/sdk/client/values.ts";
-import { checkWatchOptions } from "../../../shared/sdk/client/watch.ts";
+import { bytesFrom, checkOptions, refuse } from "../../../shared/api/arguments.ts";
+import type { Consistency } from "../../../shared/sdk/client/data/consistency.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
+import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
+import { compare, put } from "../../../shared/sdk/client/data/operations.ts";
+import type { Seen } from "../../../shared/sdk/client/store/one-key.ts";
+import type { PageOptions } from "../../../shared/sdk/client/store/pages.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { Codec } from "../../../shared/sdk/client/data/values.ts";
+import { checkWatchOptions } from "../../../shared/sdk/client/store/watch.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { checkStoreName, storeConfig } from "../../upstream/named-stores/store-config.ts";

@@ -5,7 +5,7 @@
  */
 import { Encoding } from "../../../shared/api/gen/denokv/datapath_pb.js";
 import { type Bytes, concatBytes, eightBytes } from "../../../shared/base/bytes.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import { HttpError } from "../../http/problem.ts";
 
 /** The pattern of a database's name. */

@@ -5,7 +5,7 @@ import {
   MutationType,
 } from "../../../shared/api/gen/denokv/datapath_pb.js";
 import { type Bytes, EMPTY, hexOf } from "../../../shared/base/bytes.ts";
-import { type View, putOp } from "../../../shared/sdk/client/operations.ts";
+import { type View, putOp } from "../../../shared/sdk/client/data/operations.ts";
 import type { Op } from "../../../shared/wire/command.ts";
 import { type MergeStep, encodeMerge, mergeStep } from "../../../shared/wire/merge.ts";
 import { HttpError } from "../../http/problem.ts";

@@ -9,7 +9,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { ReadStatus, WatchOutputSchema } from "../../../shared/api/gen/denokv/datapath_pb.js";
 import { type Bytes, EMPTY, concatBytes } from "../../../shared/base/bytes.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import type { Exchange } from "../exchange.ts";
 import { HttpError } from "../../http/problem.ts";
 import { type CarrierParts, carry } from "../watch/watch-carrier.ts";

@@ -16,7 +16,7 @@ import { protobufExceeds } from "../../../shared/api/protobuf-items.ts";
 import { tooManyItems } from "../../../shared/api/request-items.ts";
 import { type Bytes, hexOf, utf8 } from "../../../shared/base/bytes.ts";
 import { errorJson } from "../../../shared/base/log-json.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody, readJson } from "../../http/body.ts";
 import { refuseIdempotencyKey } from "../../http/idempotency-key.ts";

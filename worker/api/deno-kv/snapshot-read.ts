@@ -2,10 +2,10 @@
 import type { ReadRange } from "../../../shared/api/gen/denokv/datapath_pb.js";
 import { type Bytes, compareBytes, equalBytes, keyAfter } from "../../../shared/base/bytes.ts";
 import { clientPageBytes } from "../../../shared/base/link-limits.ts";
-import type { Selector } from "../../../shared/sdk/client/keys.ts";
-import { fitting } from "../../../shared/sdk/client/shrink-page.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
+import { fitting } from "../../../shared/transport/shrink-page.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import { HttpError } from "../../http/problem.ts";
 
 /** Deno's own limits, which its clients check too. */

@@ -4,7 +4,7 @@
  */
 import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
-import { FixedRing } from "../../../shared/sdk/client/transport/endpoints.ts";
+import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { voterLabel, voterName } from "../../cluster/roster.ts";
 import { voterId } from "../../cluster/voter-ids.ts";

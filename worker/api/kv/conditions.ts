@@ -5,14 +5,14 @@
  * If-None-Match compares weakly, because compressing proxies turn strong tags into weak ones.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { compare, get } from "../../../shared/sdk/client/operations.ts";
+import { compare, get } from "../../../shared/sdk/client/data/operations.ts";
 import type {
   Condition,
   Operation,
   OperationResult,
-} from "../../../shared/sdk/client/operations.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+} from "../../../shared/sdk/client/data/operations.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import type { StoreAccess } from "../../upstream/named-stores/store-access.ts";
 import { HttpError } from "../../http/problem.ts";
 

@@ -8,15 +8,15 @@
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import type { Selector } from "../../../shared/sdk/client/keys.ts";
-import { compare, get, put, remove } from "../../../shared/sdk/client/operations.ts";
+import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
+import { compare, get, put, remove } from "../../../shared/sdk/client/data/operations.ts";
 import type {
   CompareSign,
   Condition,
   Operation,
   OperationResult,
   Transaction,
-} from "../../../shared/sdk/client/operations.ts";
+} from "../../../shared/sdk/client/data/operations.ts";
 import { decodeBase64, decodeText } from "../../http/encoding.ts";
 import type { Encoding } from "../../http/encoding.ts";
 import { entryJson } from "../../http/entry-json.ts";

@@ -6,9 +6,9 @@
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { KeyValue } from "../../../shared/base/key-value.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
-import { put, remove } from "../../../shared/sdk/client/operations.ts";
-import { Entry, bytes, text } from "../../../shared/sdk/client/values.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
+import { put, remove } from "../../../shared/sdk/client/data/operations.ts";
+import { Entry, bytes, text } from "../../../shared/sdk/client/data/values.ts";
 import { wholeNumberOf } from "../../../shared/base/counters.ts";
 import {
   changeConditionsOf,

@@ -11,10 +11,10 @@ import {
   decodeCursor,
   restOf,
   withNextKey,
-} from "../../../shared/sdk/client/cursor.ts";
-import type { RangeSelector } from "../../../shared/sdk/client/cursor.ts";
-import { fitting } from "../../../shared/sdk/client/shrink-page.ts";
-import type { ReadOptions, Store } from "../../../shared/sdk/client/store.ts";
+} from "../../../shared/sdk/client/data/cursor.ts";
+import type { RangeSelector } from "../../../shared/sdk/client/data/cursor.ts";
+import { fitting } from "../../../shared/transport/shrink-page.ts";
+import type { ReadOptions, Store } from "../../../shared/sdk/client/store/store.ts";
 import { entryJson } from "../../http/entry-json.ts";
 import type { Params } from "../../http/params.ts";
 import { HttpError, problemOf } from "../../http/problem.ts";

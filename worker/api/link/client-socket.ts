@@ -14,7 +14,7 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { batchParts, type BatchPart } from "../../../shared/peer/link/batch-parts.ts";
-import { timer, type SocketLike } from "../../../shared/sdk/client/platform.ts";
+import { timer, type SocketLike } from "../../../shared/transport/platform.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";

@@ -1,6 +1,6 @@
 /** Translates between a link's frames and the call path, for a socket and for a POST. */
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { isLinkWrite, type LinkReplyFrame } from "../../../shared/wire/link.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";
 

@@ -12,7 +12,7 @@ import { utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
-import type { WatchListener } from "../../../shared/sdk/client/transport/caller.ts";
+import type { WatchListener } from "../../../shared/transport/caller.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { decodeCallBatch, encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkRequestOf } from "../../../shared/wire/link.ts";

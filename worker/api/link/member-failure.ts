@@ -3,7 +3,7 @@
  * Their client will retry at the edge, which must have failed over to another member by then.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { errorOf, isEndpointFailure } from "../../../shared/sdk/client/transport/caller.ts";
+import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";

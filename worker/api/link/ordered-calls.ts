@@ -5,7 +5,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { CallSequencer } from "../../../shared/peer/link/call-sequencer.ts";
 import type { FunctionService } from "../../../shared/peer/services.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
 import { knownFrames } from "./member-failure.ts";
 

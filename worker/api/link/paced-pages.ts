@@ -11,7 +11,7 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { repliedCalls } from "../../../shared/peer/link/batch-parts.ts";
 import { LINK_CALLS_MAX } from "../../../shared/peer/link/link-service.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import type { LinkRequestOf } from "../../../shared/wire/link.ts";
 import type { ClientWindow, Turn } from "./client-window.ts";
 

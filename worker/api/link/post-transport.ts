@@ -2,14 +2,10 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { limit, type WaitBounds } from "../../../shared/sdk/client/platform.ts";
-import { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import { deadlineError, isEndpointFailure } from "../../../shared/sdk/client/transport/caller.ts";
-import {
-  brokenError,
-  postedReplies,
-  probingTimer,
-} from "../../../shared/sdk/client/transport/unary-call.ts";
+import { limit, type WaitBounds } from "../../../shared/transport/platform.ts";
+import { Aborter } from "../../../shared/transport/aborter.ts";
+import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { brokenError, postedReplies, probingTimer } from "../../../shared/transport/unary-call.ts";
 import { encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";

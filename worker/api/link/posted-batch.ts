@@ -14,7 +14,7 @@ import type { Exchange } from "../exchange.ts";
 import { readBodyAfter } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
 import { paceRefusal } from "../../http/refusal-backpressure.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { LinkGuard, type Hello } from "../../auth/link-guard.ts";
 
 /** A hello with the largest token ends within this many bytes. */

@@ -9,7 +9,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import {
   beginsWithFailure,
   encodeReplyFrame,

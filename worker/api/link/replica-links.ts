@@ -4,9 +4,9 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { within } from "../../../shared/sdk/client/platform.ts";
-import { isEndpointFailure } from "../../../shared/sdk/client/transport/caller.ts";
-import { LinkConnection } from "../../../shared/sdk/client/transport/link-connection.ts";
+import { within } from "../../../shared/transport/platform.ts";
+import { isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { LinkConnection } from "../../../shared/transport/link-connection.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import type { MemberCaller, Reply } from "../../upstream/members/member-caller.ts";
 import type { Member } from "../../upstream/members/members.ts";

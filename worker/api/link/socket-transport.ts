@@ -12,7 +12,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOutOfSubrequests } from "../../../shared/base/cloudflare-errors.ts";
 import { LiveLink } from "../../../shared/functions/live/live-link.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";

@@ -7,12 +7,12 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { endpointsOf } from "../../../shared/sdk/client/transport/endpoints.ts";
+import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import {
   FailureDetector,
   WATCH_TICK_MILLISECONDS,
-} from "../../../shared/sdk/client/transport/failure-detector.ts";
-import { runtimeTimer, whenOpen, type SocketLike } from "../../../shared/sdk/client/platform.ts";
+} from "../../../shared/transport/failure-detector.ts";
+import { runtimeTimer, whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";
 import { withDeadline } from "../../cluster/timers.ts";

@@ -7,7 +7,7 @@
  */
 import type { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type {
   LinkCallFrame,

@@ -1,6 +1,6 @@
 /** `GET /healthz` and etcd's `GET /health`: whether the store accepts reads and writes. */
 import { RpcError } from "../../../shared/api/errors.ts";
-import { realTimer } from "../../../shared/sdk/client/real-time.ts";
+import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { Upstream } from "../../upstream/upstream.ts";
 import type { Exchange } from "../exchange.ts";

@@ -2,7 +2,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { StoreInfo, StoreOptions } from "../../../shared/api/stores.ts";
 import type { StoreListOptions, StorePage } from "../../../shared/api/stores.ts";
-import { checkOptions } from "../../../shared/sdk/client/arguments.ts";
+import { checkOptions } from "../../../shared/api/arguments.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { checkedEnv } from "../binding/open-store.ts";
 import type { StoreEnv } from "../binding/open-store.ts";

@@ -7,9 +7,9 @@ import type {
   Caller,
   WatchHandle,
   WatchListener,
-} from "../../../shared/sdk/client/transport/caller.ts";
-import type { ClientPlatform } from "../../../shared/sdk/client/platform.ts";
-import type { WatchEvent } from "../../../shared/sdk/client/watch.ts";
+} from "../../../shared/transport/caller.ts";
+import type { ClientPlatform } from "../../../shared/transport/platform.ts";
+import type { WatchEvent } from "../../../shared/sdk/client/store/watch.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type {
   LinkResponseOf,

@@ -4,8 +4,8 @@
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import type { Selector } from "../../../shared/sdk/client/keys.ts";
-import type { Watch, WatchEvent, WatchOptions } from "../../../shared/sdk/client/watch.ts";
+import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
+import type { Watch, WatchEvent, WatchOptions } from "../../../shared/sdk/client/store/watch.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { HeldWatches, takenBytes } from "./held-watches.ts";
 import { tooSlow } from "../../http/slow-readers.ts";

@@ -10,9 +10,9 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { within } from "../../../shared/sdk/client/platform.ts";
-import { CompactedError } from "../../../shared/sdk/client/watch.ts";
-import type { Watch, WatchEvent } from "../../../shared/sdk/client/watch.ts";
+import { within } from "../../../shared/transport/platform.ts";
+import { CompactedError } from "../../../shared/sdk/client/store/watch.ts";
+import type { Watch, WatchEvent } from "../../../shared/sdk/client/store/watch.ts";
 import { checkExpiry } from "../../auth/grant.ts";
 import type { Grant } from "../../auth/grant.ts";
 import { jsonBytes } from "../../http/encoding.ts";

@@ -19,7 +19,7 @@
  */
 import { rpcError } from "../../../shared/api/errors.ts";
 import { storePath } from "../../../shared/api/stores.ts";
-import { KeySpace } from "../../../shared/sdk/client/keys.ts";
+import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
 import { demandSockets, openSocket, upgradedBy, wantsSocket } from "../../http/upgrade.ts";
 import { authorizeWatch } from "../../auth/grant.ts";
 import type { Exchange } from "../exchange.ts";

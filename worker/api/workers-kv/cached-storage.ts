@@ -5,7 +5,12 @@
  * binding.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { dropSlots, ownerId, takeSlot, type Span } from "../../../shared/sdk/client/cache/slots.ts";
+import {
+  dropSlots,
+  ownerId,
+  takeSlot,
+  type Span,
+} from "../../../shared/sdk/client/store/cache/slots.ts";
 import type { KeyPage, KvBody, KvStorage, LargeValue, PageQuery } from "./kv-storage.ts";
 import type { Stored, Wanted, Write } from "./kv-storage.ts";
 

@@ -1,5 +1,5 @@
 /** Copies a Workers KV namespace with its metadata and expiries, one page for each call. */
-import { inTurns } from "../../../shared/sdk/client/concurrent-map.ts";
+import { inTurns } from "../../../shared/sdk/client/store/concurrent-map.ts";
 import { metadataJson } from "./kv-arguments.ts";
 import { WorkersKv, failingAs } from "./kv-namespace.ts";
 import type { KvBody } from "./kv-storage.ts";

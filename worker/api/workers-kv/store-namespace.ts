@@ -1,7 +1,7 @@
 /** `kvNamespace`: Workers KV's interface for code that has a client of the store. */
 import { hexOf } from "../../../shared/base/bytes.ts";
-import type { AnyStore } from "../../../shared/sdk/client/recipes/coordination/session.ts";
-import { forwardedBytes } from "../../../shared/sdk/client/values.ts";
+import type { AnyStore } from "../../../shared/sdk/client/coordination/session.ts";
+import { forwardedBytes } from "../../../shared/sdk/client/data/values.ts";
 import { CachedStorage } from "./cached-storage.ts";
 import { type KvOptions, namespaceOver } from "./kv-namespace.ts";
 import { StoreStorage } from "./store-storage.ts";

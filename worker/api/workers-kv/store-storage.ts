@@ -31,7 +31,7 @@ import {
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { RESERVED } from "../../../shared/base/key-value.ts";
 import { clientTxnOps } from "../../../shared/base/link-limits.ts";
-import type { Selector } from "../../../shared/sdk/client/keys.ts";
+import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
 import {
   deleteOp,
   get,
@@ -40,10 +40,10 @@ import {
   rangeOp,
   remove,
   txnOp,
-} from "../../../shared/sdk/client/operations.ts";
-import { fitting } from "../../../shared/sdk/client/shrink-page.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import type { Entry } from "../../../shared/sdk/client/values.ts";
+} from "../../../shared/sdk/client/data/operations.ts";
+import { fitting } from "../../../shared/transport/shrink-page.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import type { Entry } from "../../../shared/sdk/client/data/values.ts";
 import type { Op } from "../../../shared/wire/command.ts";
 import { isReserved } from "../../../shared/wire/quota-keys.ts";
 import { problemOf } from "../../http/problem.ts";

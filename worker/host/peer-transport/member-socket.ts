@@ -3,7 +3,7 @@
  * outgoing frame passes the fence first, except a pong, which promises nothing.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
-import type { SocketLike } from "../../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../../shared/transport/platform.ts";
 import { CLOSE, type FrameLink } from "../../../shared/peer/member-links/frame-link.ts";
 import type { NodeId } from "../../../shared/raft/types.ts";
 import {

@@ -10,7 +10,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { storeCluster } from "../../../shared/api/stores.ts";
 import { RESTORE_FORMAT, RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
-import { pause } from "../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../shared/transport/platform.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
 import { headWithin } from "../../cluster/timers.ts";

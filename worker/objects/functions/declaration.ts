@@ -2,7 +2,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import { UPKEEP_QUEUE } from "../../../shared/sdk/client/functions/index-upkeep.ts";
-import { holds, type Premise } from "../../../shared/sdk/client/recipes/jobs/schedule-plan.ts";
+import { holds, type Premise } from "../../../shared/sdk/client/jobs/schedule-plan.ts";
 
 export interface Declaration {
   readonly queues: ReadonlySet<string>;

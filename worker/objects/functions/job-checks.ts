@@ -1,6 +1,6 @@
 /** The one call from a voter to its store's job runner: "check these queues, and run what is due". */
 import type { Review } from "../../../shared/sdk/client/functions/index-upkeep.ts";
-import type { Premise } from "../../../shared/sdk/client/recipes/jobs/schedule-plan.ts";
+import type { Premise } from "../../../shared/sdk/client/jobs/schedule-plan.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
 import { stubNamed } from "../../cluster/stubs.ts";
 import type { ObjectTimers } from "../../host/object-timers.ts";

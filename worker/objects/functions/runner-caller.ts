@@ -2,7 +2,7 @@
  * The transport of a job runner's worker. It is a socket, whose messages are not subrequests. But a
  * read on a socket costs the voter a fence row (`sql/fence.ts`), so the first reads are calls.
  */
-import type { Caller } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
 import type { LinkMethod } from "../../../shared/wire/link.ts";
 import type { MemberCaller } from "../../upstream/members/member-caller.ts";
 

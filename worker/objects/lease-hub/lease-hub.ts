@@ -15,7 +15,7 @@ import { IdleSockets } from "./idle-sockets.ts";
 import { RenewalBatcher } from "./renewal-batcher.ts";
 import { ObjectName } from "../object-name.ts";
 import { passedName } from "../../cluster/stubs.ts";
-import { timer } from "../../../shared/sdk/client/platform.ts";
+import { timer } from "../../../shared/transport/platform.ts";
 import { Upstream } from "../../upstream/upstream.ts";
 
 /** The Durable Object that batches the renewals of leases. Bind it as `LEASE_HUB`. */

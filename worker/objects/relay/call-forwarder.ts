@@ -6,7 +6,7 @@
 import { rpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
-import type { Endpoint } from "../../../shared/sdk/client/platform.ts";
+import type { Endpoint } from "../../../shared/transport/platform.ts";
 import { isKeyWrite, isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkRequest, LinkResponse, LinkWelcome } from "../../../shared/wire/link.ts";
 import {

@@ -8,7 +8,7 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { ReplicaTiming } from "../../../shared/replica/replica-host.ts";
 import { WindowReplica } from "../../../shared/replica/window-replica.ts";
-import { ResponseError } from "../../../shared/sdk/client/transport/unary-call.ts";
+import { ResponseError } from "../../../shared/transport/unary-call.ts";
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
 import type { CallGroup, GroupPart } from "../../cluster/call-group.ts";
 import { routeOf } from "../../cluster/object-url.ts";

@@ -7,8 +7,8 @@ import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { deferred, type Deferred } from "../../../shared/base/deferred.ts";
-import type { Endpoint } from "../../../shared/sdk/client/platform.ts";
-import { isEndpointFailure } from "../../../shared/sdk/client/transport/caller.ts";
+import type { Endpoint } from "../../../shared/transport/platform.ts";
+import { isEndpointFailure } from "../../../shared/transport/caller.ts";
 import {
   decodeCallBatch,
   decodeReplyBatch,

@@ -7,7 +7,7 @@ import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
 import type { VoterContext } from "../voter-context.ts";
 import { EXPORT_PATH, serveExport } from "./fork-export.ts";
-import { timer } from "../../../shared/sdk/client/platform.ts";
+import { timer } from "../../../shared/transport/platform.ts";
 import { Coordinator } from "./coordinator.ts";
 import type { RestoreHost } from "./participant.ts";
 import { callerOf, PARTICIPANT_PATH } from "./restore-calls.ts";

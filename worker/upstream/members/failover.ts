@@ -7,8 +7,8 @@
  * keys make it safe to repeat a write.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
-import { isEndpointFailure } from "../../../shared/sdk/client/transport/caller.ts";
-import { brokenError } from "../../../shared/sdk/client/transport/unary-call.ts";
+import { isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { brokenError } from "../../../shared/transport/unary-call.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { Member, Members } from "./members.ts";
 

@@ -9,8 +9,8 @@
  * cluster.
  */
 import { assert } from "../../../shared/base/assert.ts";
-import { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import { timer } from "../../../shared/sdk/client/platform.ts";
+import { Aborter } from "../../../shared/transport/aborter.ts";
+import { timer } from "../../../shared/transport/platform.ts";
 import type { After } from "../../cluster/timers.ts";
 
 /** Consecutive hedges that a member may lose before other members are asked first. */

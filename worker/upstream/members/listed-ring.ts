@@ -3,8 +3,8 @@
  * about distance, so an isolate's first call waits for a race of handshakes. That finds the nearest
  * member, skips a silent one, and replaces the handshake that a first write needs anyway.
  */
-import type { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import { runtimeTimer, type Schedule } from "../../../shared/sdk/client/platform.ts";
+import type { Aborter } from "../../../shared/transport/aborter.ts";
+import { runtimeTimer, type Schedule } from "../../../shared/transport/platform.ts";
 import { MemberCaller, type ClientConfig } from "./member-caller.ts";
 import type { Member } from "./members.ts";
 import { NearestRing, PROBE_MILLISECONDS, type ProbeKind } from "./nearest-ring.ts";

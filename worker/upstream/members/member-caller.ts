@@ -5,27 +5,23 @@
  * `call` retries and fails over, `attempt` tries the current member once, and `send` one given endpoint.
  * A client holds no socket between calls, so it may outlive a request. A link from `openLink` may not.
  */
-import { isEndpointFailure, type Caller } from "../../../shared/sdk/client/transport/caller.ts";
-import { SessionMark } from "../../../shared/sdk/client/consistency.ts";
-import type { ClientCore } from "../../../shared/sdk/client/core.ts";
-import { Endpoints, type Ring } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { LeaseKeeper } from "../../../shared/sdk/client/lease.ts";
-import {
-  heard,
-  LinkCaller,
-  type CallerOptions,
-} from "../../../shared/sdk/client/transport/link-caller.ts";
-import type { Greeting } from "../../../shared/sdk/client/transport/token.ts";
+import { isEndpointFailure, type Caller } from "../../../shared/transport/caller.ts";
+import { SessionMark } from "../../../shared/sdk/client/data/consistency.ts";
+import type { ClientCore } from "../../../shared/sdk/client/store/core.ts";
+import { Endpoints, type Ring } from "../../../shared/transport/endpoints.ts";
+import { LeaseKeeper } from "../../../shared/sdk/client/store/lease.ts";
+import { heard, LinkCaller, type CallerOptions } from "../../../shared/transport/link-caller.ts";
+import type { Greeting } from "../../../shared/transport/token.ts";
 import {
   unaryCall,
   exchangeFrames,
   roundedTimeout,
   type CallFrame,
   type UnaryOptions,
-} from "../../../shared/sdk/client/transport/unary-call.ts";
-import type { ClientPlatform, Endpoint } from "../../../shared/sdk/client/platform.ts";
-import { UnaryCaller } from "../../../shared/sdk/client/transport/unary-caller.ts";
-import type { Lanes } from "../../../shared/sdk/client/transport/write-lanes.ts";
+} from "../../../shared/transport/unary-call.ts";
+import type { ClientPlatform, Endpoint } from "../../../shared/transport/platform.ts";
+import { UnaryCaller } from "../../../shared/transport/unary-caller.ts";
+import type { Lanes } from "../../../shared/transport/write-lanes.ts";
 import type { WriteIdentity } from "../../../shared/wire/command.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkMethod, LinkRequest, LinkRequestOf } from "../../../shared/wire/link.ts";

@@ -8,15 +8,15 @@ import { readableNames } from "../../../shared/api/stores.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { isOriginFailure } from "../../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { baseUrls, socketUrl } from "../../../shared/sdk/client/transport/endpoints.ts";
-import type { Ring } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { acceptedSocket } from "../../../shared/sdk/client/transport/fetcher.ts";
+import { baseUrls, socketUrl } from "../../../shared/transport/endpoints.ts";
+import type { Ring } from "../../../shared/transport/endpoints.ts";
+import { acceptedSocket } from "../../../shared/transport/fetcher.ts";
 import {
   outcomeAfter,
   postedReplies,
   ResponseError,
-} from "../../../shared/sdk/client/transport/unary-call.ts";
-import type { ClientPlatform, Endpoint } from "../../../shared/sdk/client/platform.ts";
+} from "../../../shared/transport/unary-call.ts";
+import type { ClientPlatform, Endpoint } from "../../../shared/transport/platform.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { DECLINED, type GroupedCall, type RpcResult } from "../../cluster/call-group.ts";

@@ -11,9 +11,9 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
-import type { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import { raceEndpoints } from "../../../shared/sdk/client/transport/endpoint-race.ts";
-import type { Endpoint, Schedule } from "../../../shared/sdk/client/platform.ts";
+import type { Aborter } from "../../../shared/transport/aborter.ts";
+import { raceEndpoints } from "../../../shared/transport/endpoint-race.ts";
+import type { Endpoint, Schedule } from "../../../shared/transport/platform.ts";
 import type { Member, Members } from "./members.ts";
 
 /** How long after a failure the ring stays where it is, and the time between its attempts to return. */

@@ -7,9 +7,15 @@
  *     sequence/<name>                    ->  the highest `StoreEntry.sequence`; it outlives the store
  */
 import { RpcError } from "../../../shared/api/errors.ts";
-import { get, key, put, remove, type Operation } from "../../../shared/sdk/client/operations.ts";
-import type { Store } from "../../../shared/sdk/client/store.ts";
-import { text } from "../../../shared/sdk/client/values.ts";
+import {
+  get,
+  key,
+  put,
+  remove,
+  type Operation,
+} from "../../../shared/sdk/client/data/operations.ts";
+import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import { text } from "../../../shared/sdk/client/data/values.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { configOf } from "../edge-config.ts";
 import type { EdgeEnv } from "../bindings.ts";

@@ -1,7 +1,7 @@
 /** Validates the options of a new named store, and fills in the Worker's defaults. */
 import { storeNameFault } from "../../../shared/api/stores.ts";
 import type { ForkSource, StoreOptions } from "../../../shared/api/stores.ts";
-import { invalid } from "../../../shared/sdk/client/arguments.ts";
+import { invalid } from "../../../shared/api/arguments.ts";
 import { missingBucketFault } from "../../settings/backup-settings.ts";
 import { JURISDICTION_NAMES, regionsFault } from "../../settings/location.ts";
 import type { StoreSpec } from "../../cluster/store-entry.ts";

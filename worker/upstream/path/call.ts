@@ -1,6 +1,6 @@
 /** The types of the call path (`call-path.ts`): a call, what can become of it, and how it travels. */
-import type { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import type { CallFrame } from "../../../shared/sdk/client/transport/unary-call.ts";
+import type { Aborter } from "../../../shared/transport/aborter.ts";
+import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import type { LinkResponse } from "../../../shared/wire/link.ts";
 import type { After } from "../../cluster/timers.ts";
 import type { Served } from "../../http/response-headers.ts";

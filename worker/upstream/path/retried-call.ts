@@ -4,9 +4,9 @@
  * idempotency key through all attempts, and the final error accounts for all of them.
  */
 import { assert } from "../../../shared/base/assert.ts";
-import { closedError } from "../../../shared/sdk/client/transport/caller.ts";
-import { callWithRetries } from "../../../shared/sdk/client/transport/retry-loop.ts";
-import type { Attempt, SendOptions } from "../../../shared/sdk/client/transport/retry-loop.ts";
+import { closedError } from "../../../shared/transport/caller.ts";
+import { callWithRetries } from "../../../shared/transport/retry-loop.ts";
+import type { Attempt, SendOptions } from "../../../shared/transport/retry-loop.ts";
 import type { LinkRequest, LinkResponse } from "../../../shared/wire/link.ts";
 import { routeCall } from "./call-path.ts";
 import type { CallRoute } from "./call-route.ts";

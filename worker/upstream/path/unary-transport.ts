@@ -1,5 +1,5 @@
 /** The part of a `Transport` that all entry points without a socket share: each attempt is a POST or an RPC. */
-import type { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
+import type { Aborter } from "../../../shared/transport/aborter.ts";
 import type { Reply } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
 import { timeLeft, type Call, type Forwarded, type Outcome, type Transport } from "./call.ts";

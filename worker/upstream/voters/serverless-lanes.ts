@@ -6,7 +6,7 @@
  * write apply twice (`shared/peer/state/dedup-table.ts`), while a low one is safe. So the floor is the index that a
  * member reported last, and not the highest ever reported.
  */
-import { WriteLanes } from "../../../shared/sdk/client/transport/write-lanes.ts";
+import { WriteLanes } from "../../../shared/transport/write-lanes.ts";
 import type { WriteIdentity } from "../../../shared/wire/command.ts";
 
 export class ServerlessLanes extends WriteLanes {

@@ -10,9 +10,9 @@
  * don't, so they rely on the probes of `nearest-ring.ts`.
  */
 import { assert } from "../../../shared/base/assert.ts";
-import type { Aborter } from "../../../shared/sdk/client/transport/aborter.ts";
-import { endpointsOf } from "../../../shared/sdk/client/transport/endpoints.ts";
-import { runtimeTimer, type Endpoint } from "../../../shared/sdk/client/platform.ts";
+import type { Aborter } from "../../../shared/transport/aborter.ts";
+import { endpointsOf } from "../../../shared/transport/endpoints.ts";
+import { runtimeTimer, type Endpoint } from "../../../shared/transport/platform.ts";
 import { isBusyAt } from "../../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";

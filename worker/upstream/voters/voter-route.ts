@@ -5,7 +5,7 @@
 import { isOverloaded, isMethodMissing } from "../../../shared/base/cloudflare-errors.ts";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
-import { errorOf } from "../../../shared/sdk/client/transport/caller.ts";
+import { errorOf } from "../../../shared/transport/caller.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
 import type { CallFailure, GroupedCall, Outcome } from "../../cluster/call-group.ts";
@@ -14,7 +14,7 @@ import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-cal
 import { packRequest, unpackResponse } from "../../cluster/http-call.ts";
 import { OVERLOAD_WIDTH } from "../../cluster/relay-tree.ts";
 import type { After } from "../../cluster/timers.ts";
-import { realTimer } from "../../../shared/sdk/client/real-time.ts";
+import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { CallerCount } from "../batching/caller-count.ts";
 import { Gatherer, type WaitingCall } from "../batching/gatherer.ts";
 import { GroupSender } from "../batching/group-sender.ts";

@@ -5,8 +5,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { concatBytes, utf8 } from "../../../../shared/base/bytes.ts";
-import type { Store } from "../../../../shared/sdk/client/store.ts";
-import { text } from "../../../../shared/sdk/client/values.ts";
+import type { Store } from "../../../../shared/sdk/client/store/store.ts";
+import { text } from "../../../../shared/sdk/client/data/values.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { storeOf } from "../../../network/client/store-of.ts";
 import { shellWord } from "../../../system/shell-word.ts";

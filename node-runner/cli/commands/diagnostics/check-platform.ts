@@ -7,7 +7,7 @@ import { setMaxListeners } from "node:events";
 import { STORES_PATH } from "../../../../shared/api/stores.ts";
 import { messageOf } from "../../../../shared/base/message-of.ts";
 import { BackupError } from "../../../../shared/peer/backup/bucket.ts";
-import { within } from "../../../../shared/sdk/client/platform.ts";
+import { within } from "../../../../shared/transport/platform.ts";
 import { cipherFrom, openBucket, parseLocation } from "../../../storage/backup/location.ts";
 import { QUORATE_VERSION } from "../../../system/version.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";

@@ -2,7 +2,7 @@
  * Turns a table's cells into values. A column is read as numbers, booleans or JSON if all its cells are
  * plainly that and no identifiers, and otherwise as text. A schema then chooses among each cell's other readings.
  */
-import { NULL_CELLS } from "../../../../shared/sdk/client/recipes/collection/edits.ts";
+import { NULL_CELLS } from "../../../../shared/sdk/client/collections/edits.ts";
 import type { Reporter, Row, Table } from "./csv-table.ts";
 import { areIdentifiers, isRounded } from "./exact-numbers.ts";
 import { parseLossless } from "./json-values.ts";

@@ -5,9 +5,9 @@
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { messageOf } from "../../../../shared/base/message-of.ts";
 import { shortened } from "../../../../shared/base/shortened.ts";
-import { atomically } from "../../../../shared/sdk/client/recipes/atomically/stm.ts";
-import { applyEdits } from "../../../../shared/sdk/client/recipes/collection/edits.ts";
-import type { EditResult, Edits } from "../../../../shared/sdk/client/recipes/collection/edits.ts";
+import { atomically } from "../../../../shared/sdk/client/transactions/stm.ts";
+import { applyEdits } from "../../../../shared/sdk/client/collections/edits.ts";
+import type { EditResult, Edits } from "../../../../shared/sdk/client/collections/edits.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";

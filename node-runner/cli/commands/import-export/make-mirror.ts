@@ -4,7 +4,7 @@
  * continue, 2 wrong usage.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { isOutage } from "../../../../shared/sdk/client/recipes/signals.ts";
+import { isOutage } from "../../../../shared/transport/signals.ts";
 import { noUrlProblem } from "../../../network/url.ts";
 import type { Dial } from "../../../network/client/dial.ts";
 import { CommandFailure, EXIT } from "../../command.ts";

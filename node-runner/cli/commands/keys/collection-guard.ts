@@ -1,12 +1,8 @@
 /** Keeps the commands that write plain keys from writing around a collection's indexes. */
 import { EMPTY, textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import {
-  BUILD,
-  CATALOG,
-  parseCatalog,
-} from "../../../../shared/sdk/client/recipes/collection/layout.ts";
-import { Owners } from "../../../../shared/sdk/client/recipes/collection/owner.ts";
+import { BUILD, CATALOG, parseCatalog } from "../../../../shared/sdk/client/collections/layout.ts";
+import { Owners } from "../../../../shared/sdk/client/collections/owner.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { CommandOutput, ParsedArgs } from "../../command.ts";

@@ -1,8 +1,8 @@
 /** `collection check` compares a collection's index entries with its records, and `collection repair` corrects them. */
 import { messageOf } from "../../../../shared/base/message-of.ts";
 import { UPKEEP_QUEUE } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
-import { check as checkKeys } from "../../../../shared/sdk/client/recipes/collection/check.ts";
-import { CATALOG } from "../../../../shared/sdk/client/recipes/collection/layout.ts";
+import { check as checkKeys } from "../../../../shared/sdk/client/collections/check.ts";
+import { CATALOG } from "../../../../shared/sdk/client/collections/layout.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { storeOf } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";

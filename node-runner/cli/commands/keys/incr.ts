@@ -8,7 +8,7 @@ import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action } from "../../command.ts";
 import { bytesOfArgument } from "../../input/raw-text.ts";
 import { show } from "../../output/show.ts";
-import { STM_ATTEMPTS_MAX } from "../../../../shared/sdk/client/recipes/atomically/stm-retry.ts";
+import { STM_ATTEMPTS_MAX } from "../../../../shared/sdk/client/transactions/stm-retry.ts";
 
 export const incr: Action = async (parsed, output) => {
   const [name, by = "1", ...rest] = parsed.positionals;

@@ -1,10 +1,10 @@
 /** `lease keep-alive` renews a lease until it is gone, or only once with `--once`, and prints each renewal. */
 import { errorText } from "../../../../shared/api/errors.ts";
 import { deferred } from "../../../../shared/base/deferred.ts";
-import type { CallOptions, Caller } from "../../../../shared/sdk/client/transport/caller.ts";
-import { LeaseKeeper } from "../../../../shared/sdk/client/lease.ts";
-import { defaultPlatform } from "../../../../shared/sdk/client/platform.ts";
-import { isOutage } from "../../../../shared/sdk/client/recipes/signals.ts";
+import type { CallOptions, Caller } from "../../../../shared/transport/caller.ts";
+import { LeaseKeeper } from "../../../../shared/sdk/client/store/lease.ts";
+import { defaultPlatform } from "../../../../shared/transport/platform.ts";
+import { isOutage } from "../../../../shared/transport/signals.ts";
 import type { LinkResponseOf } from "../../../../shared/wire/link.ts";
 import type { ReplyOf } from "../../../network/client/messages.ts";
 import { CommandFailure, EXIT } from "../../command.ts";

@@ -5,7 +5,7 @@
  */
 import { prefixEnd } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { inTurns } from "../../../../shared/sdk/client/concurrent-map.ts";
+import { inTurns } from "../../../../shared/sdk/client/store/concurrent-map.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import type { KeyValue } from "../../../network/client/messages.ts";
 import { withClient } from "../../target/target.ts";

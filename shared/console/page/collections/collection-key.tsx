@@ -1,8 +1,8 @@
 /** Keeps the Keys view from writing around a collection's indexes, and leads to the collection instead. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { Owners } from "../../../sdk/client/recipes/collection/owner.ts";
-import type { Owner } from "../../../sdk/client/recipes/collection/owner.ts";
+import { Owners } from "../../../sdk/client/collections/owner.ts";
+import type { Owner } from "../../../sdk/client/collections/owner.ts";
 import { textOfName } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 import type { ConsoleSession } from "../session/session.ts";

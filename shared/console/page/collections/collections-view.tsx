@@ -7,8 +7,8 @@ import {
   RECORDS,
   declaredName,
   parseCatalog,
-} from "../../../sdk/client/recipes/collection/layout.ts";
-import { Places } from "../../../sdk/client/recipes/collection/places.ts";
+} from "../../../sdk/client/collections/layout.ts";
+import { Places } from "../../../sdk/client/collections/places.ts";
 import { adminOf, noneIfUndeclared } from "../functions/admin.ts";
 import { addressOfText } from "../key-name.ts";
 import { problemText } from "../session/session.ts";

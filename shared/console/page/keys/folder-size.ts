@@ -4,7 +4,7 @@
  * large one from its first keys.
  */
 import { Quotas } from "../../../sdk/client/index.ts";
-import type { ReadOptions } from "../../../sdk/client/store.ts";
+import type { ReadOptions } from "../../../sdk/client/store/store.ts";
 import { formatSize } from "../ui/format.ts";
 import { bytesOf, selectorOf } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";

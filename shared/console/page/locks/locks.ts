@@ -2,7 +2,7 @@
  * Loads the leases, and the holders and waiters of locks and elections. The keys of such a queue
  * are `NAME/LEASE`, with the lease in hexadecimal, and the oldest one is the holder.
  */
-import { inTurns } from "../../../sdk/client/concurrent-map.ts";
+import { inTurns } from "../../../sdk/client/store/concurrent-map.ts";
 import { formatId } from "../ui/format.ts";
 import { bytesOf, nameOf } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";

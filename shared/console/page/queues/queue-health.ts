@@ -4,7 +4,7 @@
  * A queue that the store's alarm runs has no worker while it is idle, nor just after a job fell due.
  * So a queue counts as unattended only once a job has been due for a minute without one.
  */
-import { inTurns } from "../../../sdk/client/concurrent-map.ts";
+import { inTurns } from "../../../sdk/client/store/concurrent-map.ts";
 import { RpcError } from "../../../sdk/client/index.ts";
 import type { Finding } from "../cluster/cluster-state.ts";
 import { findQueues } from "./find-queues.ts";

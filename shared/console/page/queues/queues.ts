@@ -1,8 +1,8 @@
 /** Reads the jobs and counts of a job queue, and retries its dead letters, through the client's recipe. */
-import { parseJobName } from "../../../sdk/client/recipes/jobs/job-layout.ts";
-import type { JobName } from "../../../sdk/client/recipes/jobs/job-layout.ts";
-import { DeadLetter, JobQueue } from "../../../sdk/client/recipes/jobs/job-queue.ts";
-import type { JobCounts } from "../../../sdk/client/recipes/jobs/job-queue.ts";
+import { parseJobName } from "../../../sdk/client/jobs/job-layout.ts";
+import type { JobName } from "../../../sdk/client/jobs/job-layout.ts";
+import { DeadLetter, JobQueue } from "../../../sdk/client/jobs/job-queue.ts";
+import type { JobCounts } from "../../../sdk/client/jobs/job-queue.ts";
 import { bytesOf, decoded } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 import type { Bytes, Entry, Store } from "../store.ts";

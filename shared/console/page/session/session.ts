@@ -10,7 +10,7 @@ import type { VotersReport } from "../../../api/voters.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { RpcError, bytes, connect } from "../../../sdk/client/index.ts";
 import type { Consistency, Status } from "../../../sdk/client/index.ts";
-import { isOutage } from "../../../sdk/client/recipes/signals.ts";
+import { isOutage } from "../../../transport/signals.ts";
 import type { Store } from "../store.ts";
 import { claimsOf } from "./token-claims.ts";
 import type { TokenClaims } from "./token-claims.ts";

@@ -1,6 +1,6 @@
 /** Preact hooks that several views share. */
 import { useCallback, useEffect, useReducer, useState } from "preact/hooks";
-import { isOutage } from "../../../sdk/client/recipes/signals.ts";
+import { isOutage } from "../../../transport/signals.ts";
 
 /** The wait before a load without an interval of its own is repeated after an outage. */
 const RETRY_MILLISECONDS = 5000;

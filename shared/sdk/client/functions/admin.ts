@@ -2,8 +2,8 @@
  * The types of the functions that every declaration has for the console and the command line. Only the app's code
  * knows its codecs and indexes, so those tools read and write records through these.
  */
-import type { EditResult, Edits } from "../recipes/collection/edits.ts";
-import type { QueryOptions } from "../recipes/collection/query.ts";
+import type { EditResult, Edits } from "../collections/edits.ts";
+import type { QueryOptions } from "../collections/query.ts";
 import type { FunctionDefinition } from "./definitions.ts";
 
 export interface LoggedError {

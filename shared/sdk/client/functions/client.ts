@@ -1,9 +1,9 @@
 /** The caller's side of functions: a typed object whose methods are calls on the link. */
-import { checkOptions, invalid, isImplicitMethod, refuse } from "../arguments.ts";
-import type { CallOptions } from "../transport/caller.ts";
-import type { AnyStore } from "../recipes/coordination/session.ts";
-import type { Store } from "../store.ts";
-import { json } from "../values.ts";
+import { checkOptions, invalid, isImplicitMethod, refuse } from "../../../api/arguments.ts";
+import type { CallOptions } from "../../../transport/caller.ts";
+import type { AnyStore } from "../coordination/session.ts";
+import type { Store } from "../store/store.ts";
+import { json } from "../data/values.ts";
 import type { FunctionDefinition, FunctionTx } from "./definitions.ts";
 import { encodeArguments } from "./encode-arguments.ts";
 import type { Functions } from "./functions.ts";

@@ -3,15 +3,15 @@
  * was validated. `functions.ts` collects them under their names.
  */
 import type { FunctionCaller } from "../../../wire/link.ts";
-import { checkOptions, invalid, nameFrom, refuse } from "../arguments.ts";
-import type { Job, WorkOptions } from "../recipes/jobs/job.ts";
-import type { JobOptions } from "../recipes/jobs/job-queue.ts";
-import { checkWorkOptions } from "../recipes/jobs/job-worker.ts";
-import type { ScheduleOptions, Tick, Ticks } from "../recipes/jobs/schedule.ts";
-import { checkTicks } from "../recipes/jobs/schedule-plan.ts";
-import type { StmRun } from "../recipes/atomically/stm.ts";
-import type { Store } from "../store.ts";
-import type { Codec, StandardSchema } from "../values.ts";
+import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
+import type { Job, WorkOptions } from "../jobs/job.ts";
+import type { JobOptions } from "../jobs/job-queue.ts";
+import { checkWorkOptions } from "../jobs/job-worker.ts";
+import type { ScheduleOptions, Tick, Ticks } from "../jobs/schedule.ts";
+import { checkTicks } from "../jobs/schedule-plan.ts";
+import type { StmRun } from "../transactions/stm.ts";
+import type { Store } from "../store/store.ts";
+import type { Codec, StandardSchema } from "../data/values.ts";
 
 export type { FunctionCaller };
 

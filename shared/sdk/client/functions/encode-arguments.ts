@@ -1,7 +1,7 @@
 /** The JSON form of the arguments of a call, and of `tx.share`. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { invalid } from "../arguments.ts";
-import { encodeValue, json } from "../values.ts";
+import { invalid } from "../../../api/arguments.ts";
+import { encodeValue, json } from "../data/values.ts";
 
 /** Drops the last arguments if they are undefined, and refuses any other that JSON would turn into null. */
 export function encodeArguments(args: readonly unknown[]): Bytes {

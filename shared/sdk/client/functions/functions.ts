@@ -5,8 +5,8 @@
  */
 import { FunctionRunner } from "../../../functions/runner.ts";
 import type { RunnerOptions } from "../../../functions/runner.ts";
-import { invalid, isImplicitMethod, kindOf, refuse } from "../arguments.ts";
-import type { Collection, CollectionDefinition } from "../recipes/collection/collection.ts";
+import { invalid, isImplicitMethod, kindOf, refuse } from "../../../api/arguments.ts";
+import type { Collection, CollectionDefinition } from "../collections/collection.ts";
 import type { Definition, FunctionDefinition } from "./definitions.ts";
 import type { JobDefinition, ScheduleDefinition } from "./definitions.ts";
 import { IndexUpkeep, UPKEEP_QUEUE } from "./index-upkeep.ts";

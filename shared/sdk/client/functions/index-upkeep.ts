@@ -16,25 +16,19 @@ import { RpcError } from "../../../api/errors.ts";
 import { assert } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { get } from "../operations.ts";
-import { atomically } from "../recipes/atomically/stm.ts";
-import { buildSteps, dropIndex } from "../recipes/collection/build.ts";
-import { clockOf } from "../recipes/collection/collection.ts";
-import type { CollectionDefinition } from "../recipes/collection/collection.ts";
-import {
-  CATALOG,
-  INDEXES,
-  MANIFESTS,
-  RECORDS,
-  parseCatalog,
-} from "../recipes/collection/layout.ts";
-import type { FindOptions } from "../recipes/collection/places.ts";
-import { isRecordError } from "../recipes/collection/writer.ts";
-import { defaultBackoff } from "../recipes/jobs/job.ts";
-import type { Job } from "../recipes/jobs/job.ts";
-import { JobQueue } from "../recipes/jobs/job-queue.ts";
-import type { Store } from "../store.ts";
-import { bytes, json } from "../values.ts";
+import { get } from "../data/operations.ts";
+import { atomically } from "../transactions/stm.ts";
+import { buildSteps, dropIndex } from "../collections/build.ts";
+import { clockOf } from "../collections/collection.ts";
+import type { CollectionDefinition } from "../collections/collection.ts";
+import { CATALOG, INDEXES, MANIFESTS, RECORDS, parseCatalog } from "../collections/layout.ts";
+import type { FindOptions } from "../collections/places.ts";
+import { isRecordError } from "../collections/writer.ts";
+import { defaultBackoff } from "../jobs/job.ts";
+import type { Job } from "../jobs/job.ts";
+import { JobQueue } from "../jobs/job-queue.ts";
+import type { Store } from "../store/store.ts";
+import { bytes, json } from "../data/values.ts";
 import type { FunctionTx, JobContext, JobDefinition } from "./definitions.ts";
 
 export const UPKEEP_QUEUE = "quorate.indexes";

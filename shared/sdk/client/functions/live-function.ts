@@ -1,8 +1,8 @@
 /** `LiveFunction`: the result of a read-only function, kept up to date. `shared/live` is its server. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { cancelable } from "../cancelable-iterator.ts";
-import { LiveRange } from "../recipes/live/live.ts";
-import type { Entry } from "../values.ts";
+import { cancelable } from "../store/cancelable-iterator.ts";
+import { LiveRange } from "../live/live.ts";
+import type { Entry } from "../data/values.ts";
 import { OUTCOME, queryOfCall } from "./live-feed.ts";
 import { FunctionError, decodeOutcome } from "./outcome.ts";
 

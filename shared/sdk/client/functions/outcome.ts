@@ -10,9 +10,9 @@ import { LimitError } from "../../../api/limit-error.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { RECEIPT_BYTES_MAX } from "../../../wire/receipt.ts";
-import { ArgumentError, checkOptions, kindOf } from "../arguments.ts";
-import { ISSUES_MAX, ValueError, encodeValue, issuesText, json } from "../values.ts";
-import type { SchemaIssue } from "../values.ts";
+import { ArgumentError, checkOptions, kindOf } from "../../../api/arguments.ts";
+import { ISSUES_MAX, ValueError, encodeValue, issuesText, json } from "../data/values.ts";
+import type { SchemaIssue } from "../data/values.ts";
 
 interface Failure {
   readonly status?: StatusName | undefined;

@@ -2,19 +2,19 @@
  * Runs a declaration's job handlers and schedules with the ordinary workers of their queues. A
  * serverless store does this by itself whenever a job is due; elsewhere a process calls `runJobs`.
  */
-import { checkOptions, refuse } from "../arguments.ts";
-import { ownRequest } from "../own-request.ts";
-import { KeySpace } from "../keys.ts";
-import type { Job, WorkOptions } from "../recipes/jobs/job.ts";
-import { JobQueue } from "../recipes/jobs/job-queue.ts";
-import type { JobWorker } from "../recipes/jobs/job-worker.ts";
-import { runTicks, schedule } from "../recipes/jobs/schedule.ts";
-import type { Schedule, Tick } from "../recipes/jobs/schedule.ts";
-import { Plan } from "../recipes/jobs/schedule-plan.ts";
-import type { Planned, Premise } from "../recipes/jobs/schedule-plan.ts";
-import type { AnyStore } from "../recipes/coordination/session.ts";
-import type { Store } from "../store.ts";
-import { json, text } from "../values.ts";
+import { checkOptions, refuse } from "../../../api/arguments.ts";
+import { ownRequest } from "../store/own-request.ts";
+import { KeySpace } from "../data/keys.ts";
+import type { Job, WorkOptions } from "../jobs/job.ts";
+import { JobQueue } from "../jobs/job-queue.ts";
+import type { JobWorker } from "../jobs/job-worker.ts";
+import { runTicks, schedule } from "../jobs/schedule.ts";
+import type { Schedule, Tick } from "../jobs/schedule.ts";
+import { Plan } from "../jobs/schedule-plan.ts";
+import type { Planned, Premise } from "../jobs/schedule-plan.ts";
+import type { AnyStore } from "../coordination/session.ts";
+import type { Store } from "../store/store.ts";
+import { json, text } from "../data/values.ts";
 import type { JobContext, ScheduleDefinition } from "./definitions.ts";
 import { Functions } from "./functions.ts";
 import type { QueueDefinition } from "./functions.ts";

@@ -10,15 +10,15 @@
  * The newest process with the planned release also sweeps the catalogs for those that other code has written.
  */
 import { RpcError } from "../../../api/errors.ts";
-import { pause } from "../platform.ts";
-import { stayPresent } from "../recipes/coordination/session.ts";
-import type { Presence } from "../recipes/coordination/session.ts";
-import { untilChanged } from "../recipes/coordination/wait-queue.ts";
-import { PERMANENT } from "../recipes/jobs/job-worker.ts";
-import type { Schedule } from "../recipes/jobs/schedule.ts";
-import { isFull, joinSignals, uniqueName } from "../recipes/signals.ts";
-import type { Store } from "../store.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../transport/retry-loop.ts";
+import { pause } from "../../../transport/platform.ts";
+import { stayPresent } from "../coordination/session.ts";
+import type { Presence } from "../coordination/session.ts";
+import { untilChanged } from "../coordination/wait-queue.ts";
+import { PERMANENT } from "../jobs/job-worker.ts";
+import type { Schedule } from "../jobs/schedule.ts";
+import { isFull, joinSignals, uniqueName } from "../../../transport/signals.ts";
+import type { Store } from "../store/store.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
 import { PLANNED, PLAN_IS_HELD } from "./index-upkeep.ts";
 import type { IndexUpkeep } from "./index-upkeep.ts";
 

@@ -10,10 +10,10 @@
 import type { StatusName } from "../../../api/errors.ts";
 import { textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import { get, key, nested, put } from "../../client/operations.ts";
-import type { GetResult, PutOperation } from "../../client/operations.ts";
-import { getMany } from "../../client/recipes/many-keys.ts";
-import type { Store } from "../../client/store.ts";
+import { get, key, nested, put } from "../../client/data/operations.ts";
+import type { GetResult, PutOperation } from "../../client/data/operations.ts";
+import { getMany } from "../../client/store/many-keys.ts";
+import type { Store } from "../../client/store/store.ts";
 import { isNamedBy, randomId } from "./outbox-ledger.ts";
 import type { KeptWrite, Position, Reason } from "./outbox-ledger.ts";
 import { MARKER_SECONDS, REASON_CHARACTERS_MAX } from "./outbox-limits.ts";

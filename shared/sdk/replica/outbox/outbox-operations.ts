@@ -5,10 +5,10 @@
  */
 import { equalBytes, startsWith, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import { checkOptions, invalid, refuse } from "../../client/arguments.ts";
-import { KeySpace, OPEN_END } from "../../client/keys.ts";
-import type { Key, Selector } from "../../client/keys.ts";
-import { put, viewOf } from "../../client/operations.ts";
+import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
+import { KeySpace, OPEN_END } from "../../client/data/keys.ts";
+import type { Key, Selector } from "../../client/data/keys.ts";
+import { put, viewOf } from "../../client/data/operations.ts";
 import type {
   BoundPut,
   BoundRemove,
@@ -16,9 +16,9 @@ import type {
   PutOperation,
   RemoveOperation,
   View,
-} from "../../client/operations.ts";
-import { encodeValue } from "../../client/values.ts";
-import type { Codec } from "../../client/values.ts";
+} from "../../client/data/operations.ts";
+import { encodeValue } from "../../client/data/values.ts";
+import type { Codec } from "../../client/data/values.ts";
 
 /** A put or a delete of the outbox's view, or of a view within its namespace. */
 export type OutboxOperation<Value> =

@@ -45,29 +45,29 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../base/key-value.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { bytesFrom, checkOptions, invalid, refuse } from "../../client/arguments.ts";
-import { backoff, BACKOFF_MILLISECONDS_MAX } from "../../client/transport/retry-loop.ts";
+import { bytesFrom, checkOptions, invalid, refuse } from "../../../api/arguments.ts";
+import { backoff, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
 import {
   cancelledError,
   closedError,
   isClosed,
   pickCallOptions,
-} from "../../client/transport/caller.ts";
-import { KeySpace } from "../../client/keys.ts";
-import type { Key, Selector } from "../../client/keys.ts";
-import { put, remove, txnOp } from "../../client/operations.ts";
+} from "../../../transport/caller.ts";
+import { KeySpace } from "../../client/data/keys.ts";
+import type { Key, Selector } from "../../client/data/keys.ts";
+import { put, remove, txnOp } from "../../client/data/operations.ts";
 import type {
   Condition,
   PutOperation,
   PutOptions,
   RemoveOperation,
-} from "../../client/operations.ts";
-import { ownRequest } from "../../client/own-request.ts";
-import { getMany } from "../../client/recipes/many-keys.ts";
-import { throwIfAborted, boundedWait } from "../../client/recipes/signals.ts";
-import type { WaitOptions } from "../../client/recipes/signals.ts";
-import type { Store } from "../../client/store.ts";
-import { Entry, bytes } from "../../client/values.ts";
+} from "../../client/data/operations.ts";
+import { ownRequest } from "../../client/store/own-request.ts";
+import { getMany } from "../../client/store/many-keys.ts";
+import { throwIfAborted, boundedWait } from "../../../transport/signals.ts";
+import type { WaitOptions } from "../../../transport/signals.ts";
+import type { Store } from "../../client/store/store.ts";
+import { Entry, bytes } from "../../client/data/values.ts";
 import { browserOutbox } from "./outbox-database.ts";
 import { Ledger, randomId, sizeOf } from "./outbox-ledger.ts";
 import type { LedgerDraft, KeptWrite, OutboxWriteState, Position } from "./outbox-ledger.ts";

@@ -5,8 +5,8 @@
 import { deferred } from "../../../base/deferred.ts";
 import { RpcError, connect } from "../../client/index.ts";
 import type { ConnectOptions, Store } from "../../client/index.ts";
-import { defaultPlatform } from "../../client/platform.ts";
-import type { ClientPlatform } from "../../client/platform.ts";
+import { defaultPlatform } from "../../../transport/platform.ts";
+import type { ClientPlatform } from "../../../transport/platform.ts";
 import { callerFrom } from "../test-edge.ts";
 import type { FunctionCaller } from "../../../wire/link.ts";
 import type { TestConnectOptions, TestMember } from "../test-cluster.ts";

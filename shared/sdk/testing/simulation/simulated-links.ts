@@ -5,7 +5,7 @@
  */
 import type { FunctionCaller } from "../../../wire/link.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import type { FetchLike, ResponseLike, SocketLike } from "../../client/platform.ts";
+import type { FetchLike, ResponseLike, SocketLike } from "../../../transport/platform.ts";
 import type { MemorySocket } from "../memory-socket.ts";
 import { memberAt } from "../test-cluster.ts";
 import type { TestMember } from "../test-cluster.ts";

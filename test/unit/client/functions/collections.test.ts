@@ -13,7 +13,7 @@ import {
   runJobs,
 } from "../../../../shared/sdk/client/index.ts";
 import type { Functions } from "../../../../shared/sdk/client/index.ts";
-import { Places } from "../../../../shared/sdk/client/recipes/collection/places.ts";
+import { Places } from "../../../../shared/sdk/client/collections/places.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { newRelease, oldRelease, oldTasks, tasks } from "../../../support/task-releases.ts";
 

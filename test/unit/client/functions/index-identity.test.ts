@@ -211,7 +211,7 @@ test("one warning names an index that probing can't see", () => {
 
 test("probing tells functions apart, with the same result in every time zone and locale", () => {
   const declaration = new URL(
-    "../../../../shared/sdk/client/recipes/collection/declaration.ts",
+    "../../../../shared/sdk/client/collections/declaration.ts",
     import.meta.url,
   );
   const program = `

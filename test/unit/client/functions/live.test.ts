@@ -15,7 +15,7 @@ import {
   remove,
 } from "../../../../shared/sdk/client/index.ts";
 import type { FunctionTx, Store } from "../../../../shared/sdk/client/index.ts";
-import { pause } from "../../../../shared/sdk/client/platform.ts";
+import { pause } from "../../../../shared/transport/platform.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { decodeReplyBatch } from "../../../../shared/wire/link-codec.ts";
 import { encodeLiveRange } from "../../../../shared/wire/live-range.ts";

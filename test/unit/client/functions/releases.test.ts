@@ -10,7 +10,7 @@ import {
   runJobs,
 } from "../../../../shared/sdk/client/index.ts";
 import type { Functions, RpcError, Store } from "../../../../shared/sdk/client/index.ts";
-import { Declaration } from "../../../../shared/sdk/client/recipes/collection/declaration.ts";
+import { Declaration } from "../../../../shared/sdk/client/collections/declaration.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import * as current from "../../../support/clients/collection-code.ts";
 import { connectBeside } from "../../../support/clients/connect-beside.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
 import { LiveSession, type StoreLink } from "../../../../shared/functions/live/live-session.ts";
 import { RUNTIME_TIMERS } from "../../../../shared/functions/timers.ts";
-import type { WatchListener } from "../../../../shared/sdk/client/transport/caller.ts";
+import type { WatchListener } from "../../../../shared/transport/caller.ts";
 import type { LinkRequestOf, LinkWatchResponse } from "../../../../shared/wire/link.ts";
 
 const WAIT = { timeout: 10_000, interval: 5 };

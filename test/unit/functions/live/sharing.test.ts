@@ -15,7 +15,7 @@ import {
 } from "../../../../shared/sdk/client/index.ts";
 import { functionsOf, put, remove } from "../../../../shared/sdk/client/index.ts";
 import type { FunctionTx, SharedTx } from "../../../../shared/sdk/client/index.ts";
-import type { WatchListener } from "../../../../shared/sdk/client/transport/caller.ts";
+import type { WatchListener } from "../../../../shared/transport/caller.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import type {
   LinkRequestOf,

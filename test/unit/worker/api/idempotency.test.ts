@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { rpcError } from "../../../../shared/api/errors.ts";
 import { EMPTY, hexOf } from "../../../../shared/base/bytes.ts";
-import type { SendOptions } from "../../../../shared/sdk/client/transport/retry-loop.ts";
+import type { SendOptions } from "../../../../shared/transport/retry-loop.ts";
 import type { LinkRequest } from "../../../../shared/wire/link.ts";
 import { receiptResult } from "../../../../shared/wire/receipt.ts";
 import { createApp } from "../../../../worker/app.ts";

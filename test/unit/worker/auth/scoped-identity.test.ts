@@ -1,7 +1,7 @@
 /** Tests that a link's idempotency keys reach the members with the tenant that the edge knows. */
 import { expect, test } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
-import { WriteLanes } from "../../../../shared/sdk/client/transport/write-lanes.ts";
+import { WriteLanes } from "../../../../shared/transport/write-lanes.ts";
 import { callerTag } from "../../../../shared/wire/caller-tag.ts";
 import {
   decodeCallBatch,

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { SignInLimit, StoreRefusedError } from "../../../../worker/auth/sign-in-limit.ts";
 
-vi.mock("../../../../shared/sdk/client/real-time.ts", () => ({
+vi.mock("../../../../shared/base/time/real-time.ts", () => ({
   realTimer: (milliseconds: number, run: () => void) => setTimeout(run, milliseconds),
 }));
 

@@ -6,7 +6,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { CLOSE } from "../../../../shared/peer/member-links/frame-link.ts";
-import type { SocketLike } from "../../../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../../../shared/transport/platform.ts";
 import type { Message } from "../../../../shared/raft/types.ts";
 import type { PeerCall, PeerReply, ToldMember } from "../../../../shared/wire/peer-call.ts";
 import { decodePeerFrame, encodePeerFrame } from "../../../../shared/wire/peer-codec.ts";

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, vi } from "vitest";
 import { OWN_CALL, type Services } from "../../../../shared/peer/services.ts";
 import type { Store } from "../../../../shared/sdk/client/index.ts";
-import { timer } from "../../../../shared/sdk/client/platform.ts";
+import { timer } from "../../../../shared/transport/platform.ts";
 import {
   type PeerNode,
   type PeerNodeOptions,

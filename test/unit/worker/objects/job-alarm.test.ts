@@ -2,7 +2,7 @@
 import { setImmediate as settled } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
-import { formatTime } from "../../../../shared/sdk/client/recipes/jobs/job-layout.ts";
+import { formatTime } from "../../../../shared/sdk/client/jobs/job-layout.ts";
 import { JobAlarm } from "../../../../worker/objects/functions/job-alarm.ts";
 import type { QueueState } from "../../../../worker/objects/functions/job-checks.ts";
 

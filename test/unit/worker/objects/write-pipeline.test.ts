@@ -1,8 +1,8 @@
 /** A socket's writes at a regional relay, when a batch is lost or too large. */
 import { expect, onTestFinished, test } from "vitest";
-import { putOp } from "../../../../shared/sdk/client/operations.ts";
-import type { Endpoint } from "../../../../shared/sdk/client/platform.ts";
-import { unaryCall } from "../../../../shared/sdk/client/transport/unary-call.ts";
+import { putOp } from "../../../../shared/sdk/client/data/operations.ts";
+import type { Endpoint } from "../../../../shared/transport/platform.ts";
+import { unaryCall } from "../../../../shared/transport/unary-call.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { WritePipeline } from "../../../../worker/objects/relay/write-pipeline.ts";
 import { failureOf } from "../../../support/failure-of.ts";

@@ -3,12 +3,8 @@
  * its calls go to an empty stand-in, which must get no write that adds data.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { within } from "../../../../shared/sdk/client/platform.ts";
-import {
-  cancelledError,
-  deadlineError,
-  withOutcome,
-} from "../../../../shared/sdk/client/transport/caller.ts";
+import { within } from "../../../../shared/transport/platform.ts";
+import { cancelledError, deadlineError, withOutcome } from "../../../../shared/transport/caller.ts";
 import { isCreatingFrame, isFence } from "../../named-stores/creating-writes.ts";
 import type { StoreAccess } from "../../named-stores/store-access.ts";
 import { DECLINED, timeLeft, type Call, type Declined, type Stage } from "../call.ts";

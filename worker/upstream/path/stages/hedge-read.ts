@@ -3,9 +3,9 @@
  * and how many hedges the isolate can afford.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import type { Aborter } from "../../../../shared/sdk/client/transport/aborter.ts";
-import { isEndpointFailure } from "../../../../shared/sdk/client/transport/caller.ts";
-import { heard } from "../../../../shared/sdk/client/transport/link-caller.ts";
+import type { Aborter } from "../../../../shared/transport/aborter.ts";
+import { isEndpointFailure } from "../../../../shared/transport/caller.ts";
+import { heard } from "../../../../shared/transport/link-caller.ts";
 import { HEDGE_LOSSES_MAX, type Hedges } from "../../members/hedge.ts";
 import type { Reply } from "../../members/member-caller.ts";
 import type { Member } from "../../members/members.ts";

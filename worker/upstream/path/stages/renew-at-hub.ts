@@ -5,8 +5,8 @@
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
-import { within } from "../../../../shared/sdk/client/platform.ts";
-import { cancelledError } from "../../../../shared/sdk/client/transport/caller.ts";
+import { within } from "../../../../shared/transport/platform.ts";
+import { cancelledError } from "../../../../shared/transport/caller.ts";
 import type { EdgeConfig } from "../../edge-config.ts";
 import type { LeaseHubs } from "../../lease-hubs.ts";
 import { DECLINED, timeLeft } from "../call.ts";

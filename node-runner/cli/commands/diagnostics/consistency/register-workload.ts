@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import { Prng } from "../../../../../shared/base/prng.ts";
-import { get, key as keyIs, put } from "../../../../../shared/sdk/client/operations.ts";
-import type { Store } from "../../../../../shared/sdk/client/store.ts";
-import type { Entry } from "../../../../../shared/sdk/client/values.ts";
+import { get, key as keyIs, put } from "../../../../../shared/sdk/client/data/operations.ts";
+import type { Store } from "../../../../../shared/sdk/client/store/store.ts";
+import type { Entry } from "../../../../../shared/sdk/client/data/values.ts";
 import type { Answer, ObservedKv, Operation, Request } from "./history.ts";
 
 export const REGISTERS = { prefix: "h/" };

@@ -5,10 +5,10 @@
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RpcError } from "../../../../../shared/api/errors.ts";
-import { defaultPlatform } from "../../../../../shared/sdk/client/platform.ts";
-import { Mutex } from "../../../../../shared/sdk/client/recipes/coordination/mutex.ts";
-import { isUnserved } from "../../../../../shared/sdk/client/recipes/signals.ts";
-import type { Store } from "../../../../../shared/sdk/client/store.ts";
+import { defaultPlatform } from "../../../../../shared/transport/platform.ts";
+import { Mutex } from "../../../../../shared/sdk/client/coordination/mutex.ts";
+import { isUnserved } from "../../../../../shared/transport/signals.ts";
+import type { Store } from "../../../../../shared/sdk/client/store/store.ts";
 import type { ClusterClient } from "../../../../network/client/cluster-client.ts";
 import type { Operation } from "./history.ts";
 import type { LockHolders } from "./lock-holders.ts";

@@ -2,7 +2,7 @@
  * Checks a history of some keys in a store that has other writers too. The linearizability checker expects to
  * know every revision. So a watch tells which revisions have changed these keys, and those are numbered from 2.
  */
-import type { Watch, WatchEvent } from "../../../../../shared/sdk/client/watch.ts";
+import type { Watch, WatchEvent } from "../../../../../shared/sdk/client/store/watch.ts";
 import type { ObservedEvent, ObservedKv, Operation } from "./history.ts";
 import { checkLinearizable, describe, ownsRevision, type Verdict } from "./linearizability.ts";
 import { observedKv } from "./register-workload.ts";

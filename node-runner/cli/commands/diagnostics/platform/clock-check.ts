@@ -5,10 +5,10 @@
  * Written rows are the scarce part of the free plan. So the delete has only a few steps of its own,
  * and the transactions that precede it get their length from compares, which only read.
  */
-import { key, put, remove } from "../../../../../shared/sdk/client/operations.ts";
-import { Mutex } from "../../../../../shared/sdk/client/recipes/coordination/mutex.ts";
-import { openSession } from "../../../../../shared/sdk/client/recipes/coordination/session.ts";
-import type { Store } from "../../../../../shared/sdk/client/store.ts";
+import { key, put, remove } from "../../../../../shared/sdk/client/data/operations.ts";
+import { Mutex } from "../../../../../shared/sdk/client/coordination/mutex.ts";
+import { openSession } from "../../../../../shared/sdk/client/coordination/session.ts";
+import type { Store } from "../../../../../shared/sdk/client/store/store.ts";
 import { ClockSamples, SAMPLE_MILLISECONDS } from "./clock-samples.ts";
 import { secondsText } from "./scratch.ts";
 import type { Check, Finding, Scratch } from "./scratch.ts";

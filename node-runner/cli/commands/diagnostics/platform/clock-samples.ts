@@ -2,7 +2,7 @@
  * Compares a store's clock with this process's. The store reads its clock between a request's
  * departure and the response's arrival, so the lag is a lower bound that a slow network can't inflate.
  */
-import type { Store } from "../../../../../shared/sdk/client/store.ts";
+import type { Store } from "../../../../../shared/sdk/client/store/store.ts";
 import type { Finding, Scratch } from "./scratch.ts";
 
 export const SAMPLE_MILLISECONDS = 50;

@@ -8,7 +8,7 @@
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import type { Admin, CollectionInfo } from "../../../../../shared/sdk/client/functions/admin.ts";
 import { LiveFunction, functionsOf } from "../../../../../shared/sdk/client/index.ts";
-import { RECORDS } from "../../../../../shared/sdk/client/recipes/collection/layout.ts";
+import { RECORDS } from "../../../../../shared/sdk/client/collections/layout.ts";
 import { ClockSamples, SAMPLE_MILLISECONDS } from "./clock-samples.ts";
 import { secondsText } from "./scratch.ts";
 import type { Check, Finding, Scratch } from "./scratch.ts";

@@ -24,7 +24,7 @@ import type {
   WatchResponse,
   WatchStream,
 } from "../../../../../shared/peer/services.ts";
-import { defaultPlatform, type SocketLike } from "../../../../../shared/sdk/client/platform.ts";
+import { defaultPlatform, type SocketLike } from "../../../../../shared/transport/platform.ts";
 import { startTestCluster, type TestCluster } from "../../../../../shared/sdk/testing/index.ts";
 import type { PutOp, TxnOp } from "../../../../../shared/wire/command.ts";
 import {

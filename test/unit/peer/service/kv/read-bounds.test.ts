@@ -7,7 +7,7 @@ import { LinkCarrier } from "../../../../../shared/peer/link/link-carrier.ts";
 import { exchangeLink } from "../../../../../shared/peer/link/link-exchange.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { connect, get, put } from "../../../../../shared/sdk/client/index.ts";
-import { ONE_RESPONSE } from "../../../../../shared/sdk/client/shrink-page.ts";
+import { ONE_RESPONSE } from "../../../../../shared/transport/shrink-page.ts";
 import { encodeCbor } from "../../../../../shared/wire/cbor.ts";
 import {
   decodeReplyBatch,

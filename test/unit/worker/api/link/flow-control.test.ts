@@ -12,7 +12,7 @@ import { serveLink } from "../../../../../shared/peer/link/link-service.ts";
 import type { LinkPort } from "../../../../../shared/peer/link/link-service.ts";
 import { OWN_CALL, type WatchResponse } from "../../../../../shared/peer/services.ts";
 import { connect, type Listing, type Store } from "../../../../../shared/sdk/client/index.ts";
-import { ONE_RESPONSE } from "../../../../../shared/sdk/client/shrink-page.ts";
+import { ONE_RESPONSE } from "../../../../../shared/transport/shrink-page.ts";
 import { startTestCluster } from "../../../../../shared/sdk/testing/index.ts";
 import { MemorySocket } from "../../../../../shared/sdk/testing/memory-socket.ts";
 import { decodeCallBatch, encodeCallFrame } from "../../../../../shared/wire/link-codec.ts";

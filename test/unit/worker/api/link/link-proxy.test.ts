@@ -1,6 +1,6 @@
 /** Links through the edge, whose members break off or come late: what is sent again, and by whom. */
 import { afterEach, expect, test, vi } from "vitest";
-import type { SocketLike } from "../../../../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../../../../shared/transport/platform.ts";
 import { utf8 } from "../../../../../shared/base/bytes.ts";
 import {
   decodeReplyBatch,

@@ -1,7 +1,7 @@
 /** A write that times out while its store is being created must not end the socket's watches for good. */
 import { afterEach, expect, test, vi } from "vitest";
-import type { SocketLike } from "../../../../../shared/sdk/client/platform.ts";
-import { errorOf, mayRepeat } from "../../../../../shared/sdk/client/transport/caller.ts";
+import type { SocketLike } from "../../../../../shared/transport/platform.ts";
+import { errorOf, mayRepeat } from "../../../../../shared/transport/caller.ts";
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { SocketTransport } from "../../../../../worker/api/link/socket-transport.ts";
 import { Gate } from "../../../../../worker/auth/gate.ts";

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../../shared/base/bytes.ts";
-import type { SocketLike } from "../../../../../shared/sdk/client/platform.ts";
+import type { SocketLike } from "../../../../../shared/transport/platform.ts";
 import {
   decodeReplyBatch,
   encodeReplyFrame,

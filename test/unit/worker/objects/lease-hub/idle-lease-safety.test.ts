@@ -6,7 +6,7 @@
  */
 import { array, assert, asyncProperty, constantFrom, double, nat, record } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { IdleBelief } from "../../../../../shared/sdk/client/recipes/coordination/idle-lease.ts";
+import { IdleBelief } from "../../../../../shared/sdk/client/coordination/idle-lease.ts";
 import { pongOf } from "../../../../../shared/wire/idle-lease.ts";
 import {
   HUBS_OF_A_HUB,

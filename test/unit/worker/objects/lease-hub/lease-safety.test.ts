@@ -6,8 +6,8 @@
  */
 import { array, assert, asyncProperty, constantFrom, double, nat, record } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { LeaseKeeper } from "../../../../../shared/sdk/client/lease.ts";
-import { defaultPlatform } from "../../../../../shared/sdk/client/platform.ts";
+import { LeaseKeeper } from "../../../../../shared/sdk/client/store/lease.ts";
+import { defaultPlatform } from "../../../../../shared/transport/platform.ts";
 import { confirmed } from "../../../../../worker/upstream/lease-hubs.ts";
 import type { Renewed } from "../../../../../worker/objects/lease-hub/renewal-batcher.ts";
 import { HEADER, HubIncarnation, LeaseWorld } from "../../../../support/clients/lease-world.ts";

@@ -1,6 +1,6 @@
 /** How long a watch waits for an unresponsive replica before it goes to the members. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { defaultPlatform } from "../../../../../shared/sdk/client/platform.ts";
+import { defaultPlatform } from "../../../../../shared/transport/platform.ts";
 import { watchRequest } from "../../../../support/clients/watch-request.ts";
 import {
   FollowedRanges,

@@ -8,7 +8,7 @@ import type { Codec } from "../../../../../../shared/sdk/client/index.ts";
 import {
   encodeEdit,
   withSchemaNames,
-} from "../../../../../../shared/sdk/client/recipes/collection/edits.ts";
+} from "../../../../../../shared/sdk/client/collections/edits.ts";
 
 const Shop = z.strictObject({
   zip: z.string(),

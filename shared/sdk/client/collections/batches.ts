@@ -1,0 +1,83 @@
+/** Transactions over as many records as fit, for work that goes through a whole collection. */
+import type { RpcError } from "../../../api/errors.ts";
+import { assert } from "../../../base/assert.ts";
+import type { Bytes } from "../../../base/bytes.ts";
+import { messageOf } from "../../../base/message-of.ts";
+import type { Store } from "../store/store.ts";
+import { hostedRun } from "../transactions/stm.ts";
+import type { StmRun } from "../transactions/stm.ts";
+import type { WaitOptions } from "../../../transport/signals.ts";
+import { OversizeError } from "./writer.ts";
+
+/** With one new index, a record takes three or four of a transaction's 128 compares. */
+const RECORDS_MAX = 30;
+/** After this many commits, a size that had to shrink doubles again. */
+const COMMITS_BEFORE_GROWTH = 16;
+
+/**
+ * `atomically` outside this process's queues of conflicting runs. Every write reads the catalog, so under
+ * steady writes a step would wait behind all that have conflicted, and hold up all that follow.
+ */
+export function besideWriters<Result>(
+  keys: Store<Bytes>,
+  body: (run: StmRun<Bytes>) => Promise<Result>,
+  wait: WaitOptions,
+): Promise<{ readonly result: Result }> {
+  return hostedRun(keys, body, wait, { isUnqueued: true });
+}
+
+export class Batches {
+  readonly #keys: Store<Bytes>;
+  readonly #wait: WaitOptions;
+  /** The records of the next transaction: `1 <= size <= RECORDS_MAX`. */
+  #size = RECORDS_MAX;
+  #commits = 0;
+
+  constructor(keys: Store<Bytes>, wait: WaitOptions) {
+    this.#keys = keys;
+    this.#wait = wait;
+  }
+
+  /**
+   * Commits one transaction, in which `body` handles at most `size` records. If even one is too large,
+   * the error names the record that `firstId` returns.
+   */
+  async commit<Result>(
+    body: (run: StmRun<Bytes>, size: number) => Promise<Result>,
+    firstId: () => string | undefined,
+  ): Promise<Result> {
+    assert(this.#size >= 1 && this.#size <= RECORDS_MAX, "a batch's size is within its bounds");
+    let conflicts = 0;
+    const attempt = (run: StmRun<Bytes>): Promise<Result> => {
+      // A smaller batch is less likely to meet a record that is written often.
+      const size = Math.ceil(this.#size / 2 ** conflicts);
+      conflicts += 1;
+      return body(run, size);
+    };
+    try {
+      const { result } = await besideWriters(this.#keys, attempt, this.#wait);
+      this.#commits += 1;
+      if (this.#commits % COMMITS_BEFORE_GROWTH === 0) {
+        this.#size = Math.min(2 * this.#size, RECORDS_MAX);
+      }
+      return result;
+    } catch (error) {
+      if (!isTooLarge(error) || error instanceof OversizeError) throw error;
+      if (this.#size === 1) {
+        const id = firstId();
+        if (id === undefined) throw error;
+        throw new OversizeError(id, `can't be indexed in one transaction (${messageOf(error)})`);
+      }
+      this.#size = Math.ceil(this.#size / 2);
+      return this.commit(body, firstId);
+    }
+  }
+}
+
+function isTooLarge(error: unknown): boolean {
+  const { code, status, outcome } = Object(error) as Partial<RpcError>;
+  if (code === "tooManyOps" || code === "requestTooLarge") return true;
+  // A message above a transport's limit is refused without a code.
+  const isSize = status === "resourceExhausted" || status === "invalidArgument";
+  return isSize && code === undefined && outcome === "none";
+}

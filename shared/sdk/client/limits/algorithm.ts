@@ -1,0 +1,44 @@
+/** What a rate-limiting algorithm provides, so that it can run in the store, in memory and in a transaction. */
+import type { PutOperation, Transaction } from "../data/operations.ts";
+
+/** The verdict of a `RateLimiter`. */
+export interface RateLimitResult {
+  /** Whether the request is within the limit. A refused request spends nothing. */
+  readonly allowed: boolean;
+  /** What the caller may still spend now. */
+  readonly remaining: number;
+  /** After a refusal, the time until the same request can be allowed; otherwise 0. */
+  readonly retryAfterMilliseconds: number;
+  /** When the caller has its whole limit again, in milliseconds since 1970. */
+  readonly resetAt: number;
+  /** Why the store gave no verdict, if this one is that of `onOutage`. */
+  readonly error?: Error;
+}
+
+/** One request of one caller. */
+export interface Request {
+  /** The caller's keys, in the order of the algorithm's `suffixes`. */
+  readonly keys: readonly string[];
+  readonly cost: number;
+  readonly now: number;
+}
+
+/** The values of a caller's keys. */
+export type State = readonly (string | undefined)[];
+
+export interface Verdict {
+  readonly result: RateLimitResult;
+  /** The writes that spend the cost in this very state; none after a refusal. */
+  readonly writes: readonly PutOperation<string>[];
+}
+
+export interface Algorithm {
+  /** The ends of a caller's keys. Every allowed request writes the first. */
+  readonly suffixes: readonly string[];
+  evaluate(request: Request, state: State): Verdict;
+  /**
+   * Returns a transaction that spends the cost without knowing the state. It writes only if `evaluate`
+   * allows the request, and then almost always.
+   */
+  spend(request: Request): Transaction<string>;
+}

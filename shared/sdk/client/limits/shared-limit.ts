@@ -1,0 +1,190 @@
+/**
+ * Runs a rate-limiting algorithm against the store. One transaction reads a caller's state and spends
+ * the cost if there is room, so servers never conflict.
+ *
+ * What a caller has spent comes back only with time. So a state that refuses a request is remembered,
+ * and refuses the next ones without a call.
+ */
+import { RpcError } from "../../../api/errors.ts";
+import type { Slot } from "../store/cache/slots.ts";
+import { get, key as keyIs, nested, remove } from "../data/operations.ts";
+import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
+import type { Store } from "../store/store.ts";
+import type { CallOptions } from "../../../transport/caller.ts";
+import { isUnserved } from "../../../transport/signals.ts";
+import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
+
+/** What a limiter does with a request while the store is unreachable or overloaded. */
+export type OutagePolicy = "allow" | "deny" | "throw";
+
+export const OUTAGE_POLICIES: readonly OutagePolicy[] = ["allow", "deny", "throw"];
+
+/** The default time that a request waits for the store before it is allowed or denied without it. */
+const OUTAGE_MILLISECONDS = 1000;
+/** Another server may reset a caller. So a remembered refusal is checked by a read after this time. */
+const REMEMBERED_MILLISECONDS_MAX = 60_000;
+/** A second attempt is rare, and a later one needs another server to win a race each time. */
+const ATTEMPTS_MAX = 10;
+
+interface Remembered {
+  readonly state: State;
+  readonly readAt: number;
+}
+
+export class SharedLimit {
+  readonly #store: Store<string>;
+  readonly #algorithm: Algorithm;
+  readonly #onOutage: OutagePolicy;
+  readonly #rememberedMilliseconds: number;
+
+  /** `store` is the namespace of the limiter's keys. */
+  constructor(
+    store: Store<string>,
+    algorithm: Algorithm,
+    onOutage: OutagePolicy,
+    { rememberedMilliseconds = REMEMBERED_MILLISECONDS_MAX } = {},
+  ) {
+    this.#rememberedMilliseconds = rememberedMilliseconds;
+    this.#store = store;
+    this.#algorithm = algorithm;
+    this.#onOutage = onOutage;
+  }
+
+  async take(caller: string, cost: number, options: CallOptions = {}): Promise<RateLimitResult> {
+    const request = { keys: this.#keysOf(caller), cost, now: Date.now() };
+    const allowed = this.#onOutage === "allow";
+    const fallback = (error: RpcError): RateLimitResult => ({
+      allowed,
+      remaining: 0,
+      retryAfterMilliseconds: allowed ? 0 : OUTAGE_MILLISECONDS,
+      resetAt: Date.now() + OUTAGE_MILLISECONDS,
+      error,
+    });
+    return this.underPolicy((bounded) => this.#take(request, bounded), fallback, options);
+  }
+
+  /** Makes calls with the policy's timeout. Unless the policy is "throw", an outage gives `fallback`. */
+  async underPolicy<Result>(
+    calls: (options: CallOptions) => Promise<Result>,
+    fallback: (error: RpcError) => Result,
+    options: CallOptions = {},
+  ): Promise<Result> {
+    if (this.#onOutage === "throw") return calls(options);
+    const timeoutMilliseconds =
+      options.timeoutMilliseconds ??
+      this.#store.defaults.timeoutMilliseconds ??
+      OUTAGE_MILLISECONDS;
+    try {
+      return await calls({ ...options, timeoutMilliseconds });
+    } catch (error) {
+      if (!isUnserved(error)) throw error;
+      return fallback(error as RpcError);
+    }
+  }
+
+  async reset(caller: string, options?: CallOptions): Promise<void> {
+    await this.#store.txn({ do: this.#keysOf(caller).map((key) => remove(key)) }, options);
+  }
+
+  #keysOf(caller: string): string[] {
+    return this.#algorithm.suffixes.map((suffix) => caller + suffix);
+  }
+
+  async #take(first: Request, options: CallOptions): Promise<RateLimitResult> {
+    const refusal = await this.#rememberedRefusal(first, options);
+    if (refusal !== undefined) return refusal;
+    let request = first;
+    let transaction = this.#algorithm.spend(request);
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
+      const { state, modRevision, isWritten } = await this.#commit(request, options, transaction);
+      const { result, writes } = this.#algorithm.evaluate(request, state);
+      if (result.allowed && isWritten) {
+        if (result.remaining === 0) this.#remember(request, stateAfter(request, state, writes));
+        return result;
+      }
+      if (result.allowed) {
+        const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
+        const otherwise = [nested(this.#algorithm.spend(request))];
+        transaction = { if: [isUnchanged], do: writes, else: otherwise };
+        continue;
+      }
+      // Later requests may have overtaken this one, whose own time then shows too little room.
+      request = { ...request, now: Date.now() };
+      const current = this.#algorithm.evaluate(request, state).result;
+      if (!current.allowed) {
+        this.#remember(request, state);
+        return current;
+      }
+      if (request.now - first.now >= (options.timeoutMilliseconds ?? Infinity)) return result;
+      transaction = this.#algorithm.spend(request);
+    }
+    throw new RpcError("aborted", "the rate limit kept changing: nothing was spent, try again");
+  }
+
+  async #rememberedRefusal(
+    request: Request,
+    options: CallOptions,
+  ): Promise<RateLimitResult | undefined> {
+    const refusalIn = (state: State): RateLimitResult | undefined => {
+      const { result } = this.#algorithm.evaluate(request, state);
+      return result.allowed ? undefined : result;
+    };
+    const remembered = this.#slot(request)?.value;
+    const refusal = remembered && refusalIn(remembered.state);
+    if (!refusal || request.now - remembered.readAt < this.#rememberedMilliseconds) return refusal;
+    try {
+      const { state } = await this.#commit(request, options);
+      this.#remember(request, state);
+      return refusalIn(state);
+    } catch (error) {
+      if (!isUnserved(error)) throw error;
+      // An outage must not let a caller in who is known to be over the limit.
+      this.#remember(request, remembered.state);
+      return refusal;
+    }
+  }
+
+  /** Reads the caller's state, and then runs `transaction` at the same revision. */
+  async #commit(
+    { keys }: Request,
+    options: CallOptions,
+    transaction?: Transaction<string>,
+  ): Promise<{ state: State; modRevision: number; isWritten: boolean }> {
+    const operations = [
+      ...keys.map((key) => get(key)),
+      ...(transaction ? [nested(transaction)] : []),
+    ];
+    const { results } = await this.#store.txn({ do: operations }, options);
+    const entries = (results.slice(0, keys.length) as GetResult<string>[]).map(
+      ({ entry }) => entry,
+    );
+    return {
+      state: entries.map((entry) => entry?.value),
+      modRevision: entries[0]?.modRevision ?? 0,
+      isWritten: hasPut(results),
+    };
+  }
+
+  #slot({ keys: [key = ""] }: Request): Slot<Remembered> | undefined {
+    const { scope, view } = this.#store;
+    return scope.client.closed ? undefined : scope.core.cache?.slot(view.space.range(key), "limit");
+  }
+
+  #remember(request: Request, state: State): void {
+    this.#slot(request)?.store({ state, readAt: Date.now() }, 2 * state.join().length);
+  }
+}
+
+function hasPut(results: readonly OperationResult<string>[]): boolean {
+  return results.some(
+    (each) => each.kind === "put" || (each.kind === "txn" && hasPut(each.results)),
+  );
+}
+
+function stateAfter({ keys }: Request, state: State, writes: Verdict["writes"]): State {
+  return keys.map((key, position) => {
+    const write = writes.find((each) => each.key === key);
+    if (write?.options.adds !== true) return write?.value ?? state[position];
+    return `${BigInt(state[position] ?? 0) + BigInt(write.value)}`;
+  });
+}

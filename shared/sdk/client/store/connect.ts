@@ -1,0 +1,176 @@
+/** `connect`, which builds a `Store` and its transport from options. */
+import { Store } from "./store.ts";
+import { storeNameFault, storePath } from "../../../api/stores.ts";
+import * as LIMITS from "../../../base/link-limits.ts";
+import { ClientCache } from "./cache/client-cache.ts";
+import { endpointsAt } from "../../../transport/endpoints.ts";
+import { FETCHER_URL, fetcherPlatform } from "../../../transport/fetcher.ts";
+import type { Fetcher } from "../../../transport/fetcher.ts";
+import { HttpFallback } from "../../../transport/http-fallback.ts";
+import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
+import { KeySpace } from "../data/keys.ts";
+import type { Key } from "../data/keys.ts";
+import { defaultPlatform, isWorkerd } from "../../../transport/platform.ts";
+import type { ClientPlatform } from "../../../transport/platform.ts";
+import { RemoteCore } from "./core.ts";
+import type { ClientCore } from "./core.ts";
+import type { Credentials } from "../../../transport/token.ts";
+import { warnBeforeUnload } from "./unload-warning.ts";
+import { text } from "../data/values.ts";
+
+/** Options of `connect`. Set exactly one of `endpoints`, `edge` and `fetcher`. */
+export interface ConnectOptions extends Credentials {
+  /**
+   * Base URLs of the members, as an array or a comma-separated string. Calls fail over between
+   * them.
+   */
+  readonly endpoints?: string | readonly string[] | undefined;
+  /** The base URL of an edge Worker. In a web page it may be a path, such as "/store". */
+  readonly edge?: string | undefined;
+  /** A service binding to the edge: `connect({ fetcher: env.STORE })`. */
+  readonly fetcher?: Fetcher | undefined;
+  /** A named store of the edge, in place of its default store. */
+  readonly store?: string | undefined;
+  /**
+   * A prefix that is added to every key that is sent, and removed from every key that is returned.
+   */
+  readonly namespace?: Key | undefined;
+  /** The default timeout of a call, retries included; 10 000 by default. */
+  readonly timeoutMilliseconds?: number | undefined;
+  /** Closes the client when it aborts. */
+  readonly signal?: AbortSignal | undefined;
+  /** The default W3C `traceparent` of calls and watches, for a client that serves one request. */
+  readonly traceparent?: string | undefined;
+  /**
+   * "socket" uses one WebSocket for everything. "post" uses one HTTP request per call and a
+   * WebSocket per watch. It is the default in Workers, where a socket cannot outlive its request.
+   *
+   * If an edge serves no WebSockets, the client uses POST and server-sent events, unless "socket" is
+   * set explicitly.
+   */
+  readonly transport?: "socket" | "post" | undefined;
+  /**
+   * Applies writes, function calls and transactions such as `update` in the order in which they were
+   * made, without `await` and on any transport. Live views then change together, and a write resolves
+   * once they show it. It is the default in a web page. A server's functions would run one at a time.
+   */
+  readonly ordered?: boolean | undefined;
+  /** Whether a web page asks its user before it closes with pending calls; true by default. */
+  readonly warnBeforeUnload?: boolean | undefined;
+  /** Another client's `sessionToken`. Session reads then see at least what that client has seen. */
+  readonly sessionToken?: string | undefined;
+  /**
+   * @deprecated It has no effect, since one would weaken the reads of programs that set it. Pass
+   * `consistency` to each read.
+   */
+  readonly consistency?: unknown;
+  /** Overrides parts of the runtime: WebSocket, fetch, clock, randomness. */
+  readonly platform?: Partial<ClientPlatform> | undefined;
+}
+
+const OPTIONS = [
+  "endpoints",
+  "edge",
+  "fetcher",
+  "store",
+  "token",
+  "user",
+  "password",
+  "namespace",
+  "transport",
+  "ordered",
+  "warnBeforeUnload",
+  "sessionToken",
+  "platform",
+] as const;
+
+/**
+ * Creates a client. It opens no connection; the first call does.
+ *
+ * @example
+ * ```ts
+ * const store = connect({ endpoints: ["http://127.0.0.1:2379"] });
+ * await store.put("greeting", "hello");
+ * console.log((await store.get("greeting"))?.value); // "hello"
+ * store.close();
+ * ```
+ * @throws {RpcError} `invalidArgument` for an unknown option or a malformed URL.
+ */
+export function connect(options: ConnectOptions): Store<string> {
+  checkOptions(options, OPTIONS);
+  const { endpoints, edge, fetcher, store } = options;
+  const given = [endpoints, edge, fetcher].filter((each) => each !== undefined);
+  if (given.length !== 1) throw invalid("set exactly one of endpoints, edge and fetcher");
+  if (endpoints && store !== undefined) throw invalid("store needs edge or fetcher");
+  const ordered = options.ordered ?? "document" in globalThis;
+  if (typeof ordered !== "boolean") refuse("ordered", "true or false", ordered);
+  const { warnBeforeUnload: warns = true } = options;
+  if (typeof warns !== "boolean") refuse("warnBeforeUnload", "true or false", warns);
+  const binding = fetcher && fetcherPlatform(fetcher);
+  const usual = isWorkerd() ? "post" : "socket";
+  const located = edgeOf(edge);
+  const platform = { ...defaultPlatform(), ...binding, ...located.platform, ...options.platform };
+  const cacheFor = (token: unknown): ClientCache | undefined => {
+    // A function may name another user for each POST.
+    if (typeof token === "function") return undefined;
+    // A Worker connects in each request, so its clients of one store and user share a cache.
+    return isWorkerd() && !options.platform
+      ? new ClientCache(() => Date.now(), fetcher ?? connect, [endpoints, edge, store, token])
+      : new ClientCache(() => platform.now());
+  };
+  const core = new RemoteCore(options, {
+    cacheFor,
+    endpoints: endpointsAt(endpoints ?? storeUrl(located.url ?? FETCHER_URL, store), platform),
+    platform,
+    transport: nameFrom(options.transport ?? usual, ["socket", "post"], "transport"),
+    ordered,
+    fallback: options.transport === "socket" ? undefined : new HttpFallback({ isEdge: !!edge }),
+    timeoutMilliseconds: options.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds,
+  });
+  // The store's name may also be part of the edge's URL.
+  const [, named] = /\/stores\/([^/]+)$/.exec(core.endpoints.ring.current.name) ?? [];
+  if (!endpoints) core.endpoints.storeName = named;
+  if (warns && "document" in globalThis) warnBeforeUnload(core.endpoints);
+  return rootStore(core, options);
+}
+
+/**
+ * Resolves a path such as "/store" against the page's origin. A server that renders the page runs
+ * the same `connect`, so without a page only the calls fail.
+ */
+function edgeOf(edge: string | undefined): { url?: string; platform?: Partial<ClientPlatform> } {
+  if (edge === undefined) return {};
+  if (!/^\/(?!\/)/.test(edge)) return { url: edge };
+  const { origin } = (globalThis as { location?: { origin?: string } }).location ?? {};
+  if (origin?.startsWith("http")) return { url: origin + edge };
+  const fail = (): never => {
+    throw invalid(`edge "${edge}" is a path, which needs a web page: pass a whole URL here`);
+  };
+  return { url: FETCHER_URL + edge, platform: { openSocket: fail, fetch: fail } };
+}
+
+function storeUrl(edges: string, store: string | undefined): string {
+  if (store === undefined) return edges;
+  const fault = storeNameFault(store);
+  if (fault) throw invalid(fault);
+  return edges
+    .split(",")
+    .map((url) => url.replace(/[/\s]+$/, "") + storePath(store))
+    .join();
+}
+
+/** Returns a new client's first view, with the options that don't depend on the transport. */
+export function rootStore(
+  core: ClientCore,
+  options: Pick<ConnectOptions, "namespace" | "sessionToken" | "signal" | "traceparent">,
+): Store<string> {
+  const { namespace, sessionToken, signal, traceparent } = options;
+  if (sessionToken !== undefined) core.session.join(sessionToken);
+  const view = { space: new KeySpace().within(namespace ?? ""), codec: text };
+  const store = new Store(core, view, { traceparent });
+  const close = (): void => store.close();
+  core.onClose = () => signal?.removeEventListener("abort", close);
+  if (signal?.aborted) close();
+  else signal?.addEventListener("abort", close);
+  return store;
+}

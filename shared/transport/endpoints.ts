@@ -1,0 +1,123 @@
+/** The client's endpoints: a ring of servers that speak the link, one of which is current until it fails. */
+import { invalid } from "../api/arguments.ts";
+import { Connection } from "./connection.ts";
+import { postedReplies } from "./unary-call.ts";
+import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
+import { within } from "./platform.ts";
+import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
+import { RpcError } from "../api/errors.ts";
+
+export interface Ring<Each extends Endpoint = Endpoint> {
+  readonly count: number;
+  readonly current: Each;
+  /** Returns the endpoint at this distance from the current one. */
+  at(offset: number): Each;
+  /** Fails over to the next endpoint, unless another call has already left `failed`, or `error` is not its fault. */
+  leave(failed: Endpoint, error?: unknown): void;
+  /**
+   * Called before each use of `current`, on a ring that looks for its nearest endpoint. If it returns
+   * a promise, the caller waits for it. That takes at most half of the caller's time, and never rejects.
+   */
+  locate?(timeoutMilliseconds: number): Promise<void> | undefined;
+}
+
+/** Returns all endpoints of a ring, from the one at `offset` on. */
+export function endpointsOf<Each extends Endpoint>(ring: Ring<Each>, offset = 0): Each[] {
+  return Array.from({ length: ring.count }, (_, position) => ring.at(offset + position));
+}
+
+export class FixedRing<Each extends Endpoint> implements Ring<Each> {
+  readonly #all: readonly Each[];
+  #position = 0;
+
+  constructor(all: readonly Each[]) {
+    this.#all = all;
+  }
+
+  get count(): number {
+    return this.#all.length;
+  }
+
+  get current(): Each {
+    return this.at(0);
+  }
+
+  at(offset: number): Each {
+    return this.#all[(this.#position + offset) % this.count] as Each;
+  }
+
+  leave(failed: Endpoint): void {
+    if (failed === this.current) this.#position = (this.#position + 1) % this.count;
+  }
+}
+
+/** One client's connection state over a ring, which other clients may share. */
+export class Endpoints extends Connection {
+  /** @internal */
+  readonly ring: Ring;
+  /** @internal The failure detector's backoff, which outlives each socket. */
+  addedPatienceMilliseconds = 0;
+
+  constructor(ring: Ring) {
+    super();
+    this.ring = ring;
+  }
+
+  /** @internal */
+  leave(failed: Endpoint, error?: unknown): void {
+    this.become("disconnected");
+    this.ring.leave(failed, error);
+  }
+}
+
+/** Returns the endpoints at these base URLs, to which `/link` is appended. */
+export function endpointsAt(
+  given: string | readonly string[],
+  platform: ClientPlatform,
+): Endpoints {
+  const all = baseUrls(given).map((name): Endpoint => ({
+    name,
+    async link(body, { headers, aborter: { signal } }) {
+      const init = { method: "POST", headers, body, signal };
+      return postedReplies(name, await platform.fetch(postUrl(name), init));
+    },
+    dial: () => openSocket(platform, socketUrl(name)),
+  }));
+  return new Endpoints(new FixedRing(all));
+}
+
+/**
+ * Opens a WebSocket. A binding returns it only once the upgrade is answered. That wait needs a timeout,
+ * since all later calls of the client would share a dial that hangs.
+ */
+export function openSocket(
+  platform: ClientPlatform,
+  url: string,
+): SocketLike | Promise<SocketLike> {
+  const opening = platform.openSocket(url);
+  if (!("then" in opening)) return opening;
+  return within(opening, { milliseconds: clientTimeoutMilliseconds }, () => {
+    opening.then((late) => late.close()).catch(() => undefined);
+    return new RpcError("unavailable", `${url} did not respond in time`);
+  });
+}
+
+/** Accepts http, https, ws and wss URLs, as an array or comma-separated. A path is kept. */
+export function baseUrls(given: string | readonly string[]): string[] {
+  // An array stringifies to its items, separated by commas.
+  const urls = String(given).split(/\s*,\s*/);
+  for (const url of urls) {
+    if (!/^(http|ws)s?:\/\/[^/?#\s][^?#\s]*$/.test(url)) {
+      throw invalid(`endpoint ${JSON.stringify(url)} is not a URL of the form http://host:port`);
+    }
+  }
+  return urls.map((url) => url.replace(/\/+$/, ""));
+}
+
+export function socketUrl(base: string): string {
+  return `${base.replace(/^http/, "ws")}/link`;
+}
+
+export function postUrl(base: string): string {
+  return `${base.replace(/^ws/, "http")}/link`;
+}

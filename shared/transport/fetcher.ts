@@ -1,0 +1,56 @@
+/**
+ * The transport over a service binding, whose `fetch` reaches the edge without a network hop. Calls
+ * are POST requests; watches are WebSocket upgrades.
+ */
+import { EMPTY } from "../base/bytes.ts";
+import type { Bytes } from "../base/bytes.ts";
+import * as LIMITS from "../base/link-limits.ts";
+import { ResponseError } from "./unary-call.ts";
+import { within } from "./platform.ts";
+import type { ClientPlatform, ResponseLike, SocketLike } from "./platform.ts";
+
+/**
+ * Anything with a Workers `fetch` method: a service binding, a Durable Object stub or a wrapper.
+ */
+export interface Fetcher {
+  fetch(
+    url: string,
+    init: {
+      method: string;
+      headers: Record<string, string>;
+      body?: Bytes;
+      signal?: AbortSignal;
+    },
+  ): Promise<Upgrade>;
+}
+
+type Upgrade = ResponseLike & { readonly webSocket?: (SocketLike & { accept?(): void }) | null };
+
+/**
+ * The base URL for bindings. Their requests never leave the account, so the host only marks them as
+ * local.
+ */
+export const FETCHER_URL = "http://localhost";
+
+export function fetcherPlatform(fetcher: Fetcher): Pick<ClientPlatform, "fetch" | "openSocket"> {
+  return {
+    fetch: (url, init) => fetcher.fetch(url, init),
+    async openSocket(url) {
+      const init = { method: "GET", headers: { upgrade: "websocket" } };
+      return acceptedSocket("the edge", await fetcher.fetch(url.replace(/^ws/, "http"), init));
+    },
+  };
+}
+
+/** Returns the WebSocket in the response to an upgrade, or throws the refusal. */
+export async function acceptedSocket(endpoint: string, response: Upgrade): Promise<SocketLike> {
+  const { webSocket, status } = response;
+  if (!webSocket) {
+    const refusal = (body = EMPTY): Error => new ResponseError(endpoint, status, body);
+    const bounds = { milliseconds: LIMITS.clientConnectMilliseconds };
+    const body = await within(response.arrayBuffer(), bounds, () => refusal());
+    throw refusal(new Uint8Array(body));
+  }
+  webSocket.accept?.();
+  return webSocket;
+}

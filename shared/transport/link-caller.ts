@@ -1,0 +1,410 @@
+/**
+ * The WebSocket transport: one connection at a time, to one of the endpoints. A failed call is
+ * retried on the next endpoint until its deadline. A write keeps its idempotency key, so it is
+ * applied once, and its place among the other writes (`send-order.ts`).
+ */
+import { isOverloaded } from "../base/cloudflare-errors.ts";
+import { messageOf } from "../base/message-of.ts";
+import { RpcError } from "../api/errors.ts";
+import type { WriteIdentity } from "../wire/command.ts";
+import { isKeyWrite } from "../wire/link.ts";
+import type {
+  LinkResponse,
+  LinkResponseOf,
+  LinkMethod,
+  LinkRequest,
+  LinkRequestOf,
+  WatchCreate,
+  LinkWelcome,
+  PresentedToken,
+} from "../wire/link.ts";
+import { CONNECT_TIMEOUT, backoff, callWithRetries } from "./retry-loop.ts";
+import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
+import { closedError, deadlineError, isEndpointFailure, withOutcome } from "./caller.ts";
+import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
+import type { Endpoints } from "./endpoints.ts";
+import { Handshakes } from "./handshakes.ts";
+import type { HttpFallback } from "./http-fallback.ts";
+import { LinkConnection } from "./link-connection.ts";
+import { AbandonedWrites, WritePlace, isRetriedRefusal } from "./send-order.ts";
+import type { Sending } from "./send-order.ts";
+import { withToken } from "./token.ts";
+import type { Greeting, Token } from "./token.ts";
+import { markRequest, runtimeTimer, within } from "./platform.ts";
+import type { Lanes } from "./write-lanes.ts";
+import type { ClientPlatform, Endpoint, Schedule, SocketLike } from "./platform.ts";
+import { brokenError } from "./unary-call.ts";
+
+export interface CallerOptions extends Pick<Greeting, "role"> {
+  readonly token: Token | PresentedToken;
+  readonly endpoints: Endpoints;
+  readonly platform: ClientPlatform;
+  /** The default timeout of a call. */
+  readonly timeoutMilliseconds: number;
+  readonly lanes: Lanes;
+  /**
+   * Which calls keep their order: a socket's single writes, or all writes and function calls on any
+   * transport. A proxy of unrelated clients sets neither, so that they don't wait for each other.
+   */
+  readonly order?: "writes" | "all";
+  /** Makes a `LinkCaller` use its HTTP transport from the start. */
+  readonly onlyPosts?: boolean;
+  /** Sets a link's recurring timers, for a host that must know of all timers. */
+  readonly schedule?: Schedule;
+  /** Replaces `Endpoint.dial`, for a host that limits its dials. */
+  dial?(endpoint: Endpoint): Promise<SocketLike>;
+  /** Absent if the transport must not fall back from WebSockets. */
+  readonly fallback?: HttpFallback | undefined;
+  /** Receives each handshake: once per POST, or once per WebSocket. */
+  onWelcome?(welcome: LinkWelcome): void;
+}
+
+/** Records what a member's handshake reports. */
+export function heard(options: CallerOptions, welcome: LinkWelcome): void {
+  options.endpoints.clusterId = welcome.clusterId;
+  options.endpoints.become("connected");
+  options.lanes.heard(welcome.appliedIndex, welcome.clusterId);
+  options.onWelcome?.(welcome);
+}
+
+/** The transport that takes over from a `LinkCaller` when its fallback is on. */
+interface HttpTransport extends Pick<Caller, "watch" | "close"> {
+  attempter(): Attempt;
+}
+
+interface SocketBounds extends Bounds {
+  /** Sets the attempt's timeout, if its deadline may move. */
+  readonly schedule: Schedule | undefined;
+  readonly movingDeadline: SendOptions["deadline"];
+}
+
+/** Returns a timer that waits on while the deadline moves, so that a queued call isn't sent again. */
+function timerUntil(deadline: () => number, platform: ClientPlatform): Schedule {
+  return (milliseconds, run) => {
+    const due = (): void => {
+      const left = deadline() - platform.now();
+      if (left >= 1) cancel = runtimeTimer(left, due);
+      else run();
+    };
+    let cancel = runtimeTimer(milliseconds, due);
+    return () => cancel();
+  };
+}
+
+function connectTimeout(): RpcError {
+  return new RpcError("unavailable", CONNECT_TIMEOUT);
+}
+
+export class LinkCaller implements Caller {
+  readonly timeoutMilliseconds: number;
+  readonly #options: CallerOptions;
+  readonly #http: HttpTransport | undefined;
+  #connection: Promise<LinkConnection> | undefined;
+  #open: LinkConnection | undefined;
+  readonly #handshakes = new Handshakes();
+  /** Retired connections that may still carry calls or watches. */
+  readonly #draining = new Set<LinkConnection>();
+  /**
+   * Consecutive failed dials, the last one's error, and the time until which watches don't dial
+   * again.
+   */
+  #failedDials = 0;
+  #outage: RpcError | undefined;
+  #backoffUntil = 0;
+  /** The ends of the lists of writes. */
+  readonly #writes = new WritePlace();
+  readonly #writesApart = new WritePlace();
+  readonly #abandoned = new AbandonedWrites();
+  /** A socket dies with its Worker request. A client that another request uses goes on by POST. */
+  #isHere: (() => boolean) | undefined;
+  #isKept = false;
+  /** The token of the latest connection. */
+  presented: PresentedToken | undefined;
+  closed = false;
+
+  constructor(options: CallerOptions, http?: HttpTransport) {
+    this.#options = options;
+    this.#http = http;
+    this.timeoutMilliseconds = options.timeoutMilliseconds;
+  }
+
+  /** The HTTP transport, if it is in use. */
+  get #posts(): HttpTransport | undefined {
+    const { onlyPosts, fallback } = this.#options;
+    if (onlyPosts || fallback?.isOn || !this.#http) return this.#http;
+    this.#isKept ||= !(this.#isHere ??= markRequest())();
+    return this.#isKept ? this.#http : undefined;
+  }
+
+  call<Method extends LinkMethod>(
+    request: LinkRequestOf<Method>,
+    options: SendOptions = {},
+  ): Promise<LinkResponseOf<Method>> {
+    const asked = request as LinkRequest;
+    const { order } = this.#options;
+    const hasPlace =
+      order === "all"
+        ? asked.method === "run" || isKeyWrite(asked)
+        : order && !this.#posts && isKeyWrite(asked);
+    if (!hasPlace) return this.#retry(asked, options) as Promise<LinkResponseOf<Method>>;
+    const write = (options.isApart ? this.#writesApart : this.#writes).insertBefore();
+    const abandon = (identity: WriteIdentity): void =>
+      void this.#abandoned.identities.add(identity);
+    const response = this.#retry(asked, { ...options, abandon }, write);
+    response.then(
+      () => write.end(true),
+      () => write.end(false),
+    );
+    return response as Promise<LinkResponseOf<Method>>;
+  }
+
+  #retry(request: LinkRequest, options: SendOptions, write?: WritePlace): Promise<LinkResponse> {
+    const round = this.#posts ? this.#options.endpoints.ring.count : 1;
+    const movingDeadline = options.deadline;
+    const schedule = movingDeadline && timerUntil(movingDeadline, this.#options.platform);
+    let post: Attempt | undefined;
+    const once: Attempt = async (attempts, bounds, attempt) => {
+      if (!this.#posts)
+        return this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, write);
+      this.#handshakes.close();
+      // POSTs overtake each other, so a write waits for the end of the one before it.
+      const nextWait = () => write && this.#waitOf(write, !write.previous, attempts, bounds);
+      for (let wait = nextWait(); wait; wait = nextWait()) await wait;
+      if (write) {
+        write.prepare(attempts);
+        write.maySeal = false;
+      }
+      const deadline = movingDeadline?.() ?? bounds.deadline;
+      return (post ??= this.#posts.attempter())(attempts, { ...bounds, deadline }, attempt);
+    };
+    return callWithRetries(request, options, this.#options, round, once);
+  }
+
+  /** A function fails for good when this time is over, so it must not be what a wait has left of it. */
+  #timeLeft({ deadline, movingDeadline }: Bounds & Partial<SocketBounds>): number {
+    return Math.max(1, (movingDeadline?.() ?? deadline) - this.#options.platform.now());
+  }
+
+  /** Returns what a write must wait for, or undefined if it may be sent. */
+  #waitOf(
+    write: WritePlace,
+    mayFollow: boolean,
+    attempts: Attempts,
+    bounds: Bounds,
+  ): Promise<unknown> | undefined {
+    const mustFence = this.#abandoned.identities.size > 0;
+    if (mayFollow && !mustFence) return undefined;
+    attempts.check(bounds.signal);
+    const awaited = mustFence
+      ? this.#abandoned
+          .fence((fence, identity) => this.#retry(fence, { identity }))
+          .catch((error: RpcError) => Promise.reject(withOutcome(error, "none")))
+      : write.changed();
+    return this.#inTime(awaited, bounds);
+  }
+
+  #inTime(awaited: Promise<unknown>, bounds: Bounds): Promise<unknown> {
+    const milliseconds = this.#timeLeft(bounds);
+    const late = (): Error => (this.#open ? deadlineError({ write: false }) : connectTimeout());
+    return within<unknown>(awaited, { milliseconds, signal: bounds.signal }, late);
+  }
+
+  async #onSocket(
+    attempts: Attempts,
+    bounds: SocketBounds,
+    write?: WritePlace,
+  ): Promise<LinkResponse> {
+    const isOrdered = this.#options.order === "all";
+    /** The attempt of the previous write behind which the store has refused this one. */
+    let refusedBehind: Sending | undefined;
+    const { request } = attempts;
+    for (;;) {
+      const connection = await this.#connect(this.#timeLeft(bounds), bounds.signal);
+      if (!write) return this.#send(connection, request, bounds, attempts.identity(bounds.signal));
+      const { keepsOrder } = connection.welcome as LinkWelcome;
+      const ahead = write.previous?.sending;
+      // Before 0.4.0 the store enforces no order, so an ordered client sends it one call at a time.
+      const mayPipeline = (keepsOrder || !isOrdered) && ahead !== refusedBehind;
+      const mayFollow = !write.previous || (mayPipeline && ahead?.connection === connection);
+      // If the connection was replaced meanwhile, the earlier write may be on the new one already.
+      if (!mayFollow && connection !== this.#open) continue;
+      const wait = this.#waitOf(write, mayFollow, attempts, bounds);
+      if (wait) {
+        await wait;
+        continue;
+      }
+      if (keepsOrder && write.isUnsettled) {
+        attempts.check(bounds.signal);
+        await this.#inTime(write.haltLater(), bounds);
+        // A later write that was abandoned meanwhile gets no seal, so its fence must come first.
+        if (this.#abandoned.identities.size > 0) continue;
+        await write
+          .settle((seal, key) => this.#send(connection, seal, bounds, key))
+          .catch((error: RpcError) => Promise.reject(withOutcome(error, "none")));
+        continue;
+      }
+      write.prepare(attempts);
+      const identity = attempts.identity(bounds.signal);
+      const named = keepsOrder && identity && { ...identity, after: ahead?.identity, isOrdered };
+      write.sent({ connection, identity });
+      const response = this.#send(connection, request, bounds, named || identity);
+      if (named) write.track(response, identity);
+      else write.maySeal = false;
+      try {
+        return await response;
+      } catch (error) {
+        write.sending = undefined;
+        const { code, message } = error as RpcError;
+        // A store before 0.4.0 applies the next write regardless, so a retry would come behind that.
+        // Once that has succeeded, this one has no `next`.
+        const isFollowed = !write.next || write.next.sending;
+        if (!keepsOrder && isRetriedRefusal(code) && isFollowed) {
+          throw new RpcError("aborted", message);
+        }
+        if (code !== "writeOutOfOrder" || !ahead) throw error;
+        refusedBehind = ahead;
+      }
+    }
+  }
+
+  async #send(
+    connection: LinkConnection,
+    request: LinkRequest,
+    bounds: SocketBounds,
+    identity: WriteIdentity | undefined,
+  ): Promise<LinkResponse> {
+    const how = () => ({ ...bounds, timeoutMilliseconds: this.#timeLeft(bounds) });
+    try {
+      return await connection.call(request, { ...how(), identity });
+    } catch (error) {
+      const { status, code } = error as Partial<RpcError>;
+      // A timeout may be the call's own fault. The connection finds out whether its member responds.
+      if (status === "unavailable" && isEndpointFailure(error)) this.#leave(connection, error);
+      if (code === "writeForgotten") {
+        // The applied index from the handshake is as old as the connection, so fetch a newer one.
+        const newest = await connection.call({ method: "status" }, how());
+        this.#options.lanes.heard((newest as LinkResponseOf<"status">).raftAppliedIndex);
+      }
+      throw error;
+    }
+  }
+
+  async watch(
+    create: WatchCreate,
+    listener: WatchListener,
+    traceparent?: string,
+  ): Promise<WatchHandle> {
+    if (this.#posts) return this.#posts.watch(create, listener, traceparent);
+    // Each watch retries on its own and a page has many, so they share one backoff for dialing.
+    const isBackingOff = this.#options.platform.now() < this.#backoffUntil;
+    if (isBackingOff && !this.#connection && !this.closed) throw this.#outage as RpcError;
+    const connection = await this.#connect(this.timeoutMilliseconds, undefined);
+    return connection.watch(
+      create,
+      {
+        ...listener,
+        end: (error) => {
+          this.#leave(connection, error);
+          listener.end(error);
+        },
+      },
+      traceparent,
+    );
+  }
+
+  close(): void {
+    this.closed = true;
+    this.#http?.close();
+    this.#handshakes.close();
+    this.#options.fallback?.cancel();
+    this.#open?.close();
+    for (const connection of this.#draining) connection.close();
+    this.#draining.clear();
+    this.#open = undefined;
+    this.#connection = undefined;
+  }
+
+  /** Moves to a new connection, which presents a new token. Calls in flight end on the old one. */
+  reconnect(): void {
+    const connection = this.#open;
+    if (connection === undefined) return;
+    this.#retire(connection);
+    connection.endWatches(new RpcError("unavailable", "the token was renewed"));
+  }
+
+  /** Retires a connection that failed, so that the next call tries another endpoint. */
+  #leave(connection: LinkConnection, error?: unknown): void {
+    if (this.#open !== connection) return;
+    const { endpoints } = this.#options;
+    // A relay has no member ID. Its end says nothing about the endpoint.
+    if (connection.welcome?.server === "intermediary") endpoints.become("disconnected");
+    else endpoints.leave(connection.endpoint, error);
+    this.#retire(connection);
+  }
+
+  #retire(connection: LinkConnection): void {
+    this.#open = undefined;
+    this.#connection = undefined;
+    connection.retire();
+    this.#draining.add(connection);
+    for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
+  }
+
+  #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
+    if (this.closed) return Promise.reject(closedError());
+    if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
+    this.#connection ??= this.#dial().catch((error: unknown) => {
+      this.#connection = undefined;
+      throw error;
+    });
+    if (this.#open) return this.#connection;
+    // All waiting calls share one dial, each with its own deadline. A cancelled call fails at its
+    // next attempt.
+    return within(this.#connection, { milliseconds, signal }, connectTimeout);
+  }
+
+  /** Tries each endpoint once, starting with the current one. */
+  async #dial(): Promise<LinkConnection> {
+    const { endpoints, platform, role, token, schedule, fallback } = this.#options;
+    const { ring } = endpoints;
+    const reasons: string[] = [];
+    const locating = ring.locate?.(this.timeoutMilliseconds);
+    if (locating) await locating;
+    for (let attempt = 0; attempt < ring.count; attempt += 1) {
+      const endpoint = ring.current;
+      try {
+        const connection = await withToken(token, this.timeoutMilliseconds, async (presented) => {
+          const completed = this.#handshakes.completed();
+          if (completed) return completed;
+          const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
+          this.presented = presented;
+          const greeting = { role, token: presented, asksForOrder: true } as const;
+          const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule });
+          if (this.closed) latest.close();
+          return this.#handshakes.race(latest);
+        });
+        if (this.closed) connection.close();
+        else this.#open = connection;
+        this.#failedDials = 0;
+        heard(this.#options, connection.welcome as LinkWelcome);
+        return connection;
+      } catch (error) {
+        // A rejected token or protocol version would be rejected by the next endpoint too.
+        if (error instanceof RpcError && error.status !== "unavailable") throw error;
+        if (isOverloaded(error)) throw brokenError(error, false);
+        reasons.push(messageOf(error));
+        const probed =
+          fallback?.suspects(messageOf(error)) && fallback.probe(platform, endpoint.name);
+        // A handshake that is still in flight may complete first.
+        if (!this.#handshakes.isPending) await probed;
+        if (fallback?.isOn) break;
+        endpoints.leave(endpoint);
+      }
+    }
+    this.#failedDials += 1;
+    this.#backoffUntil = platform.now() + backoff(this.#failedDials, platform.random());
+    const text = `no endpoint can be reached: ${reasons.join("; ")}`;
+    this.#outage = new RpcError("unavailable", text);
+    throw this.#outage;
+  }
+}

@@ -1,0 +1,240 @@
+/**
+ * The retry loop of a call. A read is retried until its deadline. A write that may have been
+ * applied is retried only with the same idempotency key. The final error accounts for all attempts:
+ * a later rejection says nothing about an earlier attempt whose response was lost.
+ */
+import { isOverloaded } from "../base/cloudflare-errors.ts";
+import { RpcError } from "../api/errors.ts";
+import type { ErrorCode } from "../api/errors.ts";
+import type { WriteIdentity } from "../wire/command.ts";
+import { isLinkWrite } from "../wire/link.ts";
+import type { LinkResponse, LinkRequest } from "../wire/link.ts";
+import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
+import type { CallOptions } from "./caller.ts";
+import { pause } from "./platform.ts";
+import type { ClientPlatform } from "./platform.ts";
+import type { Lanes } from "./write-lanes.ts";
+
+/** The client's first and longest backoff before it retries a call. */
+const BACKOFF_MILLISECONDS = 25;
+export const BACKOFF_MILLISECONDS_MAX = 2000;
+
+/** The options of a call that only transports and proxies set. */
+export interface SendOptions extends CallOptions {
+  /** The write's idempotency key, in place of a lane's. An earlier call may have sent it too. */
+  readonly identity?: WriteIdentity | undefined;
+  /** Returns the call's deadline, which may move, in place of its timeout. */
+  readonly deadline?: () => number;
+  /** Orders the write only among the others with this flag, because the app's writes may wait for it. */
+  readonly isApart?: boolean;
+  /** Takes the idempotency key of a write that ends with an unknown outcome. Its lane is not reused. */
+  readonly abandon?: (identity: WriteIdentity) => void;
+}
+
+/** The settings that apply to an attempt. */
+export interface Bounds extends Pick<CallOptions, "signal" | "traceparent"> {
+  /** The call's deadline, on the platform's clock. */
+  readonly deadline: number;
+  /** Makes a member without a leader reject the call, so that the next endpoint is tried. */
+  readonly requireLeader: boolean;
+}
+
+/** Makes one attempt of a call. `attempt` starts at 1. */
+export type Attempt = (
+  attempts: Attempts,
+  bounds: Bounds,
+  attempt: number,
+) => Promise<LinkResponse>;
+
+/**
+ * Message for a connect that hit the deadline. The previous attempt's error, if any, is reported
+ * instead.
+ */
+export const CONNECT_TIMEOUT = "timed out while connecting to an endpoint";
+
+/** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
+const BACKPRESSURE_DOUBLINGS = 3;
+
+/** Whether the store has refused the call, without effect, because it has too much to do. */
+export function isBackpressure({ code }: RpcError): boolean {
+  return code === "requestTooManyRequests";
+}
+
+/**
+ * Retries a call until it succeeds, fails permanently or reaches its deadline.
+ * `round` is the number of attempts between two backoffs.
+ */
+export async function callWithRetries(
+  request: LinkRequest,
+  options: SendOptions,
+  parts: {
+    readonly lanes: Lanes;
+    readonly platform: ClientPlatform;
+    readonly timeoutMilliseconds: number;
+  },
+  round: number,
+  once: Attempt,
+): Promise<LinkResponse> {
+  const { platform } = parts;
+  const { serializable } = request as { readonly serializable?: boolean };
+  const { signal, traceparent } = options;
+  const timeoutMilliseconds = options.timeoutMilliseconds ?? parts.timeoutMilliseconds;
+  let deadline = options.deadline?.() ?? platform.now() + timeoutMilliseconds;
+  const attempts = new Attempts(request, parts, options.identity);
+  let last: RpcError | undefined;
+  try {
+    for (let attempt = 1; ; attempt += 1) {
+      attempts.check(signal);
+      try {
+        // A serializable read prefers a member with a leader, and takes any member after one round.
+        const requireLeader = attempt <= round || !serializable;
+        return await once(attempts, { deadline, signal, traceparent, requireLeader }, attempt);
+      } catch (error) {
+        const failure = attempts.failed(error);
+        if (last?.outcome !== failure.outcome || failure.message !== CONNECT_TIMEOUT)
+          last = failure;
+        // Back off after every endpoint was tried: an election takes about a second.
+        let delay = attempt % round === 0 ? backoff(attempt / round, platform.random()) : 0;
+        deadline = options.deadline?.() ?? deadline;
+        let latest = deadline;
+        if (isBackpressure(failure)) {
+          delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
+          // A write that a busy store accepts at the last moment would end with an unknown outcome.
+          latest -= timeoutMilliseconds / 4;
+        }
+        if (platform.now() + delay >= latest) {
+          if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;
+          throw last;
+        }
+        if (delay > 0) await pause(delay, signal);
+      }
+    }
+  } catch (error) {
+    if (options.abandon) attempts.abandonTo(options.abandon);
+    throw error;
+  } finally {
+    attempts.end();
+  }
+}
+
+/**
+ * Exponential backoff with jitter: a delay from the upper half of a range that doubles up to the
+ * limit. `random` is in [0, 1).
+ */
+export function backoff(attempt: number, random: number): number {
+  const doubled = BACKOFF_MILLISECONDS * 2 ** (attempt - 1);
+  const full = Math.min(BACKOFF_MILLISECONDS_MAX, doubled);
+  return full * (0.5 + random / 2);
+}
+
+/**
+ * Errors from the state machine. It deduplicates them too, so they hold for all attempts of a
+ * write.
+ */
+const DECISIVE: readonly ErrorCode[] = [
+  "leaseNotFound",
+  "leaseExist",
+  "keyNotFound",
+  "compacted",
+  "futureRev",
+];
+
+export class Attempts {
+  readonly write: boolean;
+  readonly request: LinkRequest;
+  readonly #lanes: Lanes;
+  #identity: WriteIdentity | undefined;
+  /** False if the caller has given the idempotency key, which is then never replaced. */
+  readonly #usesLane: boolean;
+  /** Whether an earlier attempt may have been applied. */
+  #uncertain = false;
+
+  constructor(request: LinkRequest, parts: { readonly lanes: Lanes }, identity?: WriteIdentity) {
+    this.#identity = identity;
+    this.#usesLane = !identity;
+    this.write = isLinkWrite(request);
+    this.#lanes = parts.lanes;
+    this.request = request;
+  }
+
+  get uncertain(): boolean {
+    return this.#uncertain;
+  }
+
+  /** Throws if the call was cancelled. */
+  check(signal: AbortSignal | undefined): void {
+    if (signal?.aborted) throw cancelledError({ write: this.#uncertain, cause: signal.reason });
+  }
+
+  /**
+   * Returns the write's idempotency key, the same for all attempts. It is undefined for reads, and
+   * before the first handshake. Callers ask right before sending, so that a request that was
+   * cancelled during the connect is never sent.
+   */
+  identity(signal: AbortSignal | undefined): WriteIdentity | undefined {
+    this.check(signal);
+    if (this.write && !this.#uncertain) this.#identity ??= this.#lanes.begin();
+    return this.#identity;
+  }
+
+  /** Hands the idempotency key over if an attempt may still be applied. */
+  abandonTo(take: (identity: WriteIdentity) => void): void {
+    if (!this.#uncertain || !this.#identity || !this.#usesLane) return;
+    take(this.#identity);
+    this.#identity = undefined;
+  }
+
+  /** Gives up a key under which no attempt was applied, or can be. The next attempt gets a new one. */
+  dropKey(): void {
+    this.#uncertain = false;
+    this.end();
+  }
+
+  /** Releases the idempotency key. Every call ends here, whatever its outcome. */
+  end(): void {
+    if (this.#identity && this.#usesLane) this.#lanes.end(this.#identity);
+    this.#identity = undefined;
+  }
+
+  /** Returns the error if the call may be retried; otherwise throws the call's final error. */
+  failed(error: unknown): RpcError {
+    if (!(error instanceof RpcError)) throw error;
+    if (isOverloaded(error)) {
+      this.#uncertain ||= error.outcome === "unknown";
+      throw this.#overall(error);
+    }
+    const isKeySpent = error.code === "writeForgotten" || error.code === "authOldRevision";
+    if (this.#usesLane && isKeySpent && !this.#uncertain) {
+      // The write was not applied and never will be. It needs a key with a newer floor, or one under
+      // which no refusal is stored after a change of users or roles.
+      this.end();
+      return withOutcome(error, "none");
+    }
+    if (
+      this.#usesLane &&
+      error.code === "leaseExist" &&
+      ["put", "txn", "run"].includes(this.request.method)
+    ) {
+      // Another client has just granted the id that the member chose for a TTL. No attempt was
+      // applied, and the refusal is stored under this key, so the retry needs a new one.
+      this.dropKey();
+      return error;
+    }
+    const late = error.status === "deadlineExceeded";
+    if (error.outcome === "unknown") {
+      this.#uncertain = true;
+      if ((late || error.status === "unavailable") && this.#identity) return error;
+      throw error;
+    }
+    const known = this.#overall(error);
+    if (mayRepeat(error) || late || isBackpressure(error)) return known;
+    throw known;
+  }
+
+  /** Adjusts an attempt's error so that its outcome covers the whole call. */
+  #overall(error: RpcError): RpcError {
+    if (!this.#uncertain) return error;
+    const decisive = DECISIVE.includes(error.code as ErrorCode);
+    return decisive ? error : withOutcome(error, "unknown");
+  }
+}

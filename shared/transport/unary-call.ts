@@ -1,0 +1,201 @@
+/**
+ * Sends one batch of frames to an endpoint and classifies its failures. A broken connection rarely tells
+ * whether the request arrived, and then the outcome of a write is unknown.
+ */
+import { RpcError } from "../api/errors.ts";
+import type { Outcome, StatusName } from "../api/errors.ts";
+import { textOf } from "../base/bytes.ts";
+import type { Bytes } from "../base/bytes.ts";
+import { isOriginUnreached, isRefusedAsOverloaded } from "../base/cloudflare-errors.ts";
+import { messageOf } from "../base/message-of.ts";
+import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
+import { LINK_VERSION } from "../wire/link.ts";
+import type {
+  LinkResponseOf,
+  LinkCallFrame,
+  LinkMethod,
+  LinkReplyFrame,
+  LinkRequest,
+  LinkRequestOf,
+  LinkWelcome,
+} from "../wire/link.ts";
+import type { WriteIdentity } from "../wire/command.ts";
+import { Aborter } from "./aborter.ts";
+import {
+  cancelledError,
+  checkSize,
+  deadlineError,
+  errorOf,
+  decodeReplies,
+  isEndpointFailure,
+  withOutcome,
+} from "./caller.ts";
+import type { Greeting } from "./token.ts";
+import { limit, runtimeTimer } from "./platform.ts";
+import type { Endpoint, ResponseLike, Schedule } from "./platform.ts";
+
+export type CallFrame = LinkCallFrame & { readonly kind: "call" };
+
+interface BatchOptions {
+  readonly greeting: Greeting;
+  readonly timeoutMilliseconds: number;
+  readonly signal?: AbortSignal | undefined;
+  /** For a caller that runs its own timer: then only this aborts the POST. */
+  readonly aborter?: Aborter;
+  /** The timer of the timeout. */
+  readonly schedule?: Schedule | undefined;
+  /** Whether the frames contain a write. */
+  readonly write: boolean;
+  heard(welcome: LinkWelcome): void;
+}
+
+export interface UnaryOptions extends BatchOptions {
+  readonly traceparent?: string | undefined;
+  readonly requireLeader: boolean;
+}
+
+/** Returns the reply frames. Without `calls` it is only a handshake. */
+export async function exchangeFrames(
+  endpoint: Endpoint,
+  calls: readonly CallFrame[],
+  options: BatchOptions,
+): Promise<readonly LinkReplyFrame[]> {
+  const { write, greeting } = options;
+  const hello = { kind: "hello", version: LINK_VERSION, ...greeting } as const;
+  const body = joinFrames([hello, ...calls].map(encodeCallFrame));
+  checkSize(body.length);
+  const soleRequest = calls.length === 1 ? calls[0]?.request : undefined;
+  const batch = await post(endpoint, body, soleRequest, options);
+  const replies = decodeReplies(endpoint.name, batch, write ? "unknown" : "none");
+  for (const frame of replies) {
+    if (frame.kind === "bye") throw errorOf(frame.failure);
+    if (frame.kind === "welcome") options.heard(frame);
+  }
+  return replies;
+}
+
+/** Sends a single call and returns its response, or throws its error. */
+export async function unaryCall<Method extends LinkMethod>(
+  endpoint: Endpoint,
+  call: { readonly request: LinkRequestOf<Method>; readonly identity?: WriteIdentity | undefined },
+  options: UnaryOptions,
+): Promise<LinkResponseOf<Method>> {
+  const frame = {
+    ...options,
+    ...call,
+    kind: "call",
+    id: 1,
+    timeoutMilliseconds: roundedTimeout(options.timeoutMilliseconds),
+  } as CallFrame;
+  for (const reply of await exchangeFrames(endpoint, [frame], options)) {
+    if (reply.kind === "result") return reply.response as LinkResponseOf<Method>;
+    if (reply.kind === "error") throw errorOf(reply.failure);
+  }
+  const outcome = options.write ? "unknown" : "none";
+  throw new RpcError("unavailable", `${endpoint.name} sent no response`, { outcome });
+}
+
+/**
+ * Returns a timer for an attempt that may rightly take long. After `delay` it probes the endpoint, and
+ * it expires early if the probe fails. It does so even if it was cancelled during the probe.
+ */
+export function probingTimer(delay: number, probe: () => Promise<unknown>): Schedule {
+  return (milliseconds, expire) => {
+    const cancelTimeout = runtimeTimer(milliseconds, expire);
+    const cancelProbe = runtimeTimer(delay, () => {
+      probe().catch((error: unknown) => isEndpointFailure(error) && expire());
+    });
+    return () => {
+      cancelTimeout();
+      cancelProbe();
+    };
+  };
+}
+
+/** Relays merge equal reads, which must not differ by a millisecond of their timeouts. */
+export function roundedTimeout(milliseconds: number): number {
+  return Math.ceil(Number(milliseconds.toPrecision(3)));
+}
+
+const HTTP_STATUSES: Readonly<Record<number, StatusName>> = {
+  401: "unauthenticated",
+  403: "permissionDenied",
+  413: "invalidArgument",
+  429: "resourceExhausted",
+};
+
+/** The error of a response whose status is neither 200 nor 101. */
+export class ResponseError extends RpcError {
+  readonly httpStatus: number;
+
+  constructor(endpoint: string, status: number, body: Bytes, outcome: Outcome = "none") {
+    const other = status >= 500 ? "unavailable" : "failedPrecondition";
+    const text = `${endpoint} responded with HTTP ${status}${reasonOf(body)}`;
+    super(HTTP_STATUSES[status] ?? other, text, { outcome });
+    this.httpStatus = status;
+  }
+}
+
+/** Extracts the title of a problem+json body, as members and edges send it. */
+function reasonOf(response: Bytes): string {
+  try {
+    return `: ${(JSON.parse(textOf(response)) as { title: string }).title}`;
+  } catch {
+    return "";
+  }
+}
+
+/** Returns the replies in the response to a POST. Its error has the outcome that a write would have. */
+export async function postedReplies(endpoint: string, response: ResponseLike): Promise<Bytes> {
+  const { status } = response;
+  const body = new Uint8Array(await response.arrayBuffer());
+  if (status === 200) return body;
+  throw new ResponseError(endpoint, status, body, outcomeAfter(status));
+}
+
+async function post(
+  endpoint: Endpoint,
+  batch: Bytes,
+  request: LinkRequest | undefined,
+  options: BatchOptions,
+): Promise<Bytes> {
+  const { signal, timeoutMilliseconds, write, schedule } = options;
+  const { token } = options.greeting;
+  // The hello frame has the token too, but an edge authenticates by the header before it reads the
+  // body.
+  const bearer = typeof token === "string" && token && { authorization: `Bearer ${token}` };
+  const headers = { "content-type": "application/cbor", ...bearer };
+  const aborter = options.aborter ?? new Aborter();
+  const off = options.aborter
+    ? undefined
+    : limit({ milliseconds: timeoutMilliseconds, signal, schedule }, () => aborter.abort());
+  try {
+    return await aborter.race(endpoint.link(batch, { headers, aborter, request }));
+  } catch (cause) {
+    if (signal?.aborted) throw cancelledError({ write, cause: signal.reason });
+    if (aborter.isAborted) throw deadlineError({ write, cause });
+    throw brokenError(cause, write);
+  } finally {
+    off?.();
+  }
+}
+
+/** Returns the error of a request that got no reply. It is the one rule for whether a write may have arrived. */
+export function brokenError(cause: unknown, write: boolean): RpcError {
+  if (cause instanceof RpcError) {
+    return write || cause.outcome === "none" ? cause : withOutcome(cause, "none");
+  }
+  const outcome = write && !neverSent(cause) ? "unknown" : "none";
+  return new RpcError("unavailable", messageOf(cause), { outcome, cause });
+}
+
+/** Returns the outcome of a write whose POST got this status. A 4xx rejects it before any of its calls runs. */
+export function outcomeAfter(status: number): Outcome {
+  return status < 500 || isOriginUnreached(status) ? "none" : "unknown";
+}
+
+/** After a refusal by an overloaded object, or a refused connection on Node, the request hasn't arrived. */
+function neverSent(cause: unknown): boolean {
+  if (isRefusedAsOverloaded(cause)) return true;
+  return [cause, Object(cause).cause].some((each) => Object(each).code === "ECONNREFUSED");
+}

@@ -1,0 +1,170 @@
+/**
+ * The transport without a socket: each call is one POST, or one RPC to a Durable Object. A failed call
+ * is retried on the next endpoint. Reads and lease renewals are idempotent, and a write keeps its
+ * idempotency key, so it is applied once. A handshake precedes the client's first write, to learn
+ * the floor for that key.
+ */
+import { RpcError } from "../api/errors.ts";
+import * as LIMITS from "../base/link-limits.ts";
+import type {
+  LinkResponse,
+  LinkResponseOf,
+  LinkMethod,
+  LinkRequest,
+  LinkRequestOf,
+  LinkWelcome,
+  WatchCreate,
+} from "../wire/link.ts";
+import { callWithRetries } from "./retry-loop.ts";
+import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
+import { closedError, isEndpointFailure } from "./caller.ts";
+import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
+import { LinkCaller, heard } from "./link-caller.ts";
+import type { CallerOptions } from "./link-caller.ts";
+import { EventLink } from "./link-events.ts";
+import { unaryCall, exchangeFrames, probingTimer } from "./unary-call.ts";
+import { markRequest, type Endpoint } from "./platform.ts";
+import { withToken, type Greeting } from "./token.ts";
+
+/** A connection that serves one watch. */
+export interface WatchLink extends Pick<Caller, "watch" | "close"> {
+  closed: boolean;
+}
+
+export class UnaryCaller implements Caller {
+  readonly timeoutMilliseconds: number;
+  readonly #options: CallerOptions;
+  /** The connections of open watches, each with a test for the request that owns it. */
+  readonly #links = new Map<WatchLink, () => boolean>();
+  closed = false;
+
+  constructor(options: CallerOptions) {
+    this.#options = options;
+    this.timeoutMilliseconds = options.timeoutMilliseconds;
+  }
+
+  call<Method extends LinkMethod>(
+    request: LinkRequestOf<Method>,
+    options: CallOptions = {},
+  ): Promise<LinkResponseOf<Method>> {
+    const { count } = this.#options.endpoints.ring;
+    const once = this.attempter();
+    const response = callWithRetries(request as LinkRequest, options, this.#options, count, once);
+    return response as Promise<LinkResponseOf<Method>>;
+  }
+
+  /** Returns the function that makes the attempts of one call. */
+  attempter(): Attempt {
+    const { endpoints, platform, role, token } = this.#options;
+    let reasons: string[] = [];
+    return async (attempts, bounds, attempt) => {
+      if (this.closed) throw closedError();
+      const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
+      if (locating) await locating;
+      const { current: endpoint, count } = endpoints.ring;
+      const turns = count - ((attempt - 1) % count);
+      try {
+        const milliseconds = Math.max(1, bounds.deadline - platform.now());
+        return await withToken(token, milliseconds, (presented) =>
+          this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
+        );
+      } catch (error) {
+        if (!isEndpointFailure(error)) throw error;
+        const { status, message, outcome, code } = error as RpcError;
+        const late = status === "deadlineExceeded";
+        endpoints.leave(endpoint, error);
+        reasons = [...reasons, `${endpoint.name}: ${message}`].slice(-count);
+        // Report the member's error if there is one; otherwise list the endpoints that were tried.
+        if (late ? attempts.uncertain || outcome === "unknown" : code !== undefined) throw error;
+        const text = `no endpoint can be reached: ${reasons.join("; ")}`;
+        throw new RpcError("unavailable", text, { outcome, cause: error });
+      }
+    };
+  }
+
+  /** Opens a connection for this watch alone, since a Worker's requests cannot share one. */
+  async watch(
+    create: WatchCreate,
+    listener: WatchListener,
+    traceparent?: string,
+  ): Promise<WatchHandle> {
+    const link = this.linkFor(create);
+    link.closed = this.closed;
+    // A connection of another Worker request closes with that request, and must not be touched
+    // here.
+    for (const [other, isHere] of this.#links) if (!isHere()) this.#links.delete(other);
+    this.#links.set(link, markRequest());
+    const end = (): void => {
+      this.#links.delete(link);
+      link.close();
+    };
+    try {
+      const handle = await link.watch(
+        create,
+        {
+          ...listener,
+          end: (error) => {
+            end();
+            listener.end(error);
+          },
+        },
+        traceparent,
+      );
+      return {
+        ...handle,
+        close: () => {
+          handle.close();
+          end();
+        },
+      };
+    } catch (error) {
+      end();
+      throw error;
+    }
+  }
+
+  protected linkFor(_create: WatchCreate): WatchLink {
+    return new (this.#options.fallback?.isOn ? EventLink : LinkCaller)(this.#options);
+  }
+
+  close(): void {
+    this.closed = true;
+    for (const [link, isHere] of this.#links) if (isHere()) link.close();
+  }
+
+  /**
+   * Makes one attempt on one endpoint. `turns` is the number of attempts left in this round,
+   * including this one. Each gets an equal share of the time, so that an endpoint that hangs leaves
+   * time for the others.
+   */
+  async #try(
+    endpoint: Endpoint,
+    attempts: Attempts,
+    options: Bounds & { readonly turns: number; readonly greeting: Greeting },
+  ): Promise<LinkResponse> {
+    const { platform } = this.#options;
+    const { deadline, turns, signal } = options;
+    const { request, write } = attempts;
+    const greeted = (welcome: LinkWelcome): void => heard(this.#options, welcome);
+    const share = (parts = turns): number => Math.max(1, (deadline - platform.now()) / parts);
+    const how = { ...options, write, heard: greeted };
+    const handshake = (timeoutMilliseconds: number): Promise<unknown> =>
+      exchangeFrames(endpoint, [], { ...how, timeoutMilliseconds, write: false });
+    let identity = attempts.identity(signal);
+    if (write && !identity) {
+      // The last endpoint of a round gets all the time that is left, since the network may be slow.
+      const patience = turns > 1 ? LIMITS.clientConnectMilliseconds : Infinity;
+      await handshake(Math.min(share(), patience));
+      identity = attempts.identity(signal);
+    }
+    // A function may rightly take long, and would start from the beginning at the next endpoint.
+    // So it gets all the time, unless the endpoint is silent to a probe too.
+    const patient = request.method === "run" &&
+      turns > 1 && {
+        timeoutMilliseconds: share(1),
+        schedule: probingTimer(share(), () => handshake(share())),
+      };
+    const last = { ...how, timeoutMilliseconds: share(), ...patient };
+    return unaryCall(endpoint, { request, identity }, last) as Promise<LinkResponse>;
+  }
+}

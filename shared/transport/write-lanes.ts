@@ -1,0 +1,53 @@
+/**
+ * Idempotency keys for writes, so that a write whose response was lost can be retried and is
+ * applied once (`shared/peer/state/dedup-table.ts` is the members' side). Members remember only the
+ * latest write of each client ID, so an ID has one write in flight at a time: a lane. Lanes are
+ * reused; their number is the peak of concurrent writes.
+ */
+import type { Bytes } from "../base/bytes.ts";
+import * as LIMITS from "../base/link-limits.ts";
+import type { WriteIdentity } from "../wire/command.ts";
+
+/** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
+const LANES_MAX = 1024;
+
+export type Lanes = Pick<WriteLanes, "heard" | "begin" | "end">;
+
+export class WriteLanes {
+  readonly #randomBytes: (count: number) => Bytes;
+  /** The idle lanes, each with its last sequence number. */
+  readonly #free: Pick<WriteIdentity, "client" | "sequence">[] = [];
+  #floor: number | undefined;
+  #clusterId: bigint | undefined;
+
+  constructor(randomBytes: (count: number) => Bytes) {
+    this.#randomBytes = randomBytes;
+  }
+
+  /**
+   * Records that a member has applied the log up to `index`. Writes that start from now on come
+   * after it. Another cluster, such as a store's successor, has a log of its own.
+   */
+  heard(index: number, clusterId = this.#clusterId): void {
+    this.#floor = clusterId === this.#clusterId ? Math.max(this.#floor ?? 0, index) : index;
+    this.#clusterId = clusterId;
+  }
+
+  /**
+   * Takes a lane for one write, which `end` must release. Returns undefined before the first
+   * handshake.
+   */
+  begin(): WriteIdentity | undefined {
+    if (this.#floor === undefined) return undefined;
+    const { client, sequence } = this.#free.pop() ?? {
+      client: this.#randomBytes(LIMITS.clientIdBytes),
+      sequence: 0,
+    };
+    return { client, sequence: sequence + 1, floor: this.#floor };
+  }
+
+  /** Releases the lane. */
+  end(identity: WriteIdentity): void {
+    if (this.#free.length < LANES_MAX) this.#free.push(identity);
+  }
+}
