@@ -19,6 +19,7 @@ import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import type { RangeResult } from "../base/key-value.ts";
+import { pause, within } from "../base/time/timers.ts";
 import type { TxnOp } from "../wire/command.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkResponseOf, LinkHeader } from "../wire/link.ts";
@@ -50,7 +51,7 @@ import type { RunCounts } from "./run-counts.ts";
 import { OutgrownError, callIsOver, limitError } from "./run-memory.ts";
 import type { RunMemory } from "./run-memory.ts";
 import { noMemoryInTime } from "./scheduler.ts";
-import { pause, scheduleOf, wallClockNow, within } from "./timers.ts";
+import { scheduleOf, wallClockNow } from "./timers.ts";
 import type { HostTimers } from "./timers.ts";
 
 /** How one call of a function reaches the store. */
@@ -240,7 +241,7 @@ export class Call {
         const mayWait = !isLive && this.#millisecondsLeft > 2 * milliseconds;
         if (!(error instanceof IndexPendingError && mayWait)) throw error;
       }
-      await pause(this.#options.timers, milliseconds);
+      await pause(milliseconds, undefined, scheduleOf(this.#options.timers));
     }
     return this.#runUntilCommitted();
   }
@@ -315,7 +316,7 @@ export class Call {
         ? this.#invoke(definition, run, timeout.signal)
         : this.#invokePart(part, run, timeout.signal),
     );
-    return within(this.#options.timers, milliseconds, running, () => {
+    return within(running, { milliseconds, schedule: scheduleOf(this.#options.timers) }, () => {
       const text = `the function ${this.#request.name} timed out after ${milliseconds} ms: leave slow work to a job`;
       const error = new RpcError("deadlineExceeded", text);
       timeout.abort(error);

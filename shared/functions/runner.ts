@@ -8,6 +8,7 @@
  */
 import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { settledWithin } from "../base/time/timers.ts";
 import type { IndexUpkeep } from "../sdk/client/functions/index-upkeep.ts";
 import type { LinkRequestOf, LinkResponseOf } from "../wire/link.ts";
 import { measureArguments } from "./arguments.ts";
@@ -25,7 +26,7 @@ import { RunCounts } from "./run-counts.ts";
 import { OutgrownError, RunMemory, startBytesOf } from "./run-memory.ts";
 import { Scheduler, noMemoryInTime } from "./scheduler.ts";
 import type { Ticket } from "./scheduler.ts";
-import { RUNTIME_TIMERS, settledWithin } from "./timers.ts";
+import { RUNTIME_TIMERS, scheduleOf } from "./timers.ts";
 
 export interface RunnerOptions extends CallHost {
   /** All runners of an isolate have the same one. */
@@ -191,7 +192,10 @@ export class FunctionRunner {
     while (ticket.standing.kind !== "running") {
       const left = waitDeadline - timers.now();
       if (left <= 0) throw noMemoryInTime();
-      await settledWithin(timers, Math.min(left, WAKE_MILLISECONDS), started);
+      await settledWithin(started, {
+        milliseconds: Math.min(left, WAKE_MILLISECONDS),
+        schedule: scheduleOf(timers),
+      });
       scheduler.forgetExpired(timers.wallClock());
     }
     // The end of another run has freed the memory. Without a new turn, such runs would block the event loop.

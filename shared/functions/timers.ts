@@ -2,8 +2,8 @@
  * The clock and the timers that a host gives to its functions. Nothing in this folder uses the
  * runtime's own, because in a Durable Object a pending runtime timer holds the object's clock back.
  */
-import * as client from "../transport/platform.ts";
-import type { Schedule } from "../transport/platform.ts";
+import type { Schedule } from "../base/time/timers.ts";
+import { runtimeTimer } from "../base/time/timers.ts";
 
 export interface HostTimers {
   /** A monotonic clock in milliseconds. */
@@ -20,7 +20,7 @@ export interface HostTimers {
 export const RUNTIME_TIMERS: HostTimers = {
   now: () => performance.now(),
   wallClock: () => Date.now(),
-  after: client.runtimeTimer,
+  after: runtimeTimer,
 };
 
 /** Reads the wall clock after code that may have held it back. */
@@ -29,42 +29,7 @@ export function wallClockNow(timers: HostTimers): number {
   return timers.wallClock();
 }
 
-/** Returns the timers in the form that the client's code takes. */
+/** Returns the timers in the form that `shared/base/time` takes. */
 export function scheduleOf(timers: HostTimers): Schedule {
   return (milliseconds, run) => timers.after(milliseconds, run);
-}
-
-/** Resolves after the delay, or as soon as the signal aborts. */
-export function pause(
-  timers: HostTimers,
-  milliseconds: number,
-  signal?: AbortSignal,
-): Promise<void> {
-  return client.pause(milliseconds, signal, scheduleOf(timers));
-}
-
-/** Settles like `promise`, or rejects with the error from `late` after the delay. */
-export function within<Result>(
-  timers: HostTimers,
-  milliseconds: number,
-  promise: Promise<Result>,
-  late: () => Error,
-): Promise<Result> {
-  return client.within(promise, { milliseconds, schedule: scheduleOf(timers) }, late);
-}
-
-/** Resolves when `promise` settles, or after the delay. */
-export function settledWithin(
-  timers: HostTimers,
-  milliseconds: number,
-  promise: Promise<unknown>,
-): Promise<void> {
-  return new Promise((resolve) => {
-    const cancelTimer = timers.after(milliseconds, resolve);
-    const settled = (): void => {
-      cancelTimer();
-      resolve();
-    };
-    promise.then(settled, settled);
-  });
 }

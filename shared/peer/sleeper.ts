@@ -15,6 +15,7 @@
  * Eviction is an ordinary restart, after which a member doesn't lead. `consensus/on-demand-ticks.ts` says how
  * a leader is found without a timeout. `npm run sim -- --sleep 1` simulates all this.
  */
+import { doubledDelay } from "../base/time/backoff.ts";
 import type { Duty } from "./duty.ts";
 import type { SleepHost } from "./host.ts";
 import type { ServiceContext } from "./service/context.ts";
@@ -86,7 +87,10 @@ export class Sleeper {
       return;
     }
     const isStuck = activity === "stuck" || !this.#parts.isEstablished();
-    const backoff = Math.min(GUARD_MILLISECONDS * 2 ** host.failures, RETRY_MILLISECONDS_MAX);
+    const backoff = doubledDelay(host.failures, {
+      first: GUARD_MILLISECONDS,
+      max: RETRY_MILLISECONDS_MAX,
+    });
     host.failures = isStuck ? host.failures + 1 : 0;
     // Without a leader nothing that is due can be done, and its alarm would fire again at once.
     const canAct = !isStuck || consensus.leadership.leads;

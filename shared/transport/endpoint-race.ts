@@ -5,8 +5,8 @@
  * With a short head start the race finds the nearest member. With a long one it tells a silent member
  * from a slow network, on which the others don't respond any sooner.
  */
+import type { Schedule } from "../base/time/timers.ts";
 import { Aborter } from "./aborter.ts";
-import type { Schedule } from "./platform.ts";
 
 export interface RaceOptions<Each> {
   readonly incumbent: Each;

@@ -1,9 +1,9 @@
 /** The client's endpoints: a ring of servers that speak the link, one of which is current until it fails. */
 import { invalid } from "../api/arguments.ts";
+import { within } from "../base/time/timers.ts";
 import { Connection } from "./connection.ts";
 import { postedReplies } from "./unary-call.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
-import { within } from "./platform.ts";
 import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { RpcError } from "../api/errors.ts";
 

@@ -16,9 +16,10 @@
  */
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import type { Schedule } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
-import type { Endpoint, Schedule, SocketLike } from "./platform.ts";
+import type { Endpoint, SocketLike } from "./platform.ts";
 
 /** The tick while a call or a probe is in flight. */
 const TICK_MILLISECONDS = 300;

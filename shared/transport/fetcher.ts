@@ -5,8 +5,8 @@
 import { EMPTY } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { within } from "../base/time/timers.ts";
 import { ResponseError } from "./unary-call.ts";
-import { within } from "./platform.ts";
 import type { ClientPlatform, ResponseLike, SocketLike } from "./platform.ts";
 
 /**

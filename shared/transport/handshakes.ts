@@ -5,8 +5,8 @@
  */
 import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
-import { within } from "./platform.ts";
 
 export class Handshakes {
   /** Between two dials, it has at most one for each endpoint: the oldest. */

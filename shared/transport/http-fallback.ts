@@ -7,8 +7,8 @@
  */
 import { EMPTY } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { limit, within } from "../base/time/timers.ts";
 import { postUrl } from "./endpoints.ts";
-import { limit, within } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
 
 export class HttpFallback {

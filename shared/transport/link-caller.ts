@@ -6,6 +6,8 @@
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import { messageOf } from "../base/message-of.ts";
 import { RpcError } from "../api/errors.ts";
+import { runtimeTimer, within } from "../base/time/timers.ts";
+import type { Schedule } from "../base/time/timers.ts";
 import type { WriteIdentity } from "../wire/command.ts";
 import { isKeyWrite } from "../wire/link.ts";
 import type {
@@ -30,9 +32,9 @@ import { AbandonedWrites, WritePlace, isRetriedRefusal } from "./send-order.ts";
 import type { Sending } from "./send-order.ts";
 import { withToken } from "./token.ts";
 import type { Greeting, Token } from "./token.ts";
-import { markRequest, runtimeTimer, within } from "./platform.ts";
+import { markRequest } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
-import type { ClientPlatform, Endpoint, Schedule, SocketLike } from "./platform.ts";
+import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { brokenError } from "./unary-call.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {

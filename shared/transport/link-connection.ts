@@ -12,6 +12,8 @@
 import { RpcError } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { limit, runtimeTimer } from "../base/time/timers.ts";
+import type { Schedule } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
 import { LINK_PING, LINK_PONG, LINK_VERSION, isLinkWrite, watchFrameOf } from "../wire/link.ts";
 import type {
@@ -35,8 +37,8 @@ import {
 import type { WatchHandle, WatchListener } from "./caller.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector, WATCH_TICK_MILLISECONDS } from "./failure-detector.ts";
-import { limit, onWake, runtimeTimer, whenOpen } from "./platform.ts";
-import type { Endpoint, Schedule, SocketLike } from "./platform.ts";
+import { onWake, whenOpen } from "./platform.ts";
+import type { Endpoint, SocketLike } from "./platform.ts";
 import type { Greeting } from "./token.ts";
 
 /** The largest header of a batch of frames. */

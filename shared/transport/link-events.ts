@@ -10,6 +10,7 @@ import { EMPTY, textOf } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { messageOf } from "../base/message-of.ts";
+import { limit } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
 import { watchFrameOf } from "../wire/link.ts";
 import type { WatchCreate } from "../wire/link.ts";
@@ -18,7 +19,7 @@ import type { WatchHandle, WatchListener } from "./caller.ts";
 import { postUrl } from "./endpoints.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { ResponseError } from "./unary-call.ts";
-import { limit, onWake, type Endpoint } from "./platform.ts";
+import { onWake, type Endpoint } from "./platform.ts";
 import { withToken } from "./token.ts";
 
 interface ChunkReader {

@@ -4,9 +4,9 @@
  * them. Each resolves once the client's live views show it. Reads, watches and leases never wait.
  */
 import { deferred } from "../base/deferred.ts";
+import { limit, runtimeTimer } from "../base/time/timers.ts";
 import { isKeyWrite } from "../wire/link.ts";
 import type { LinkMethod, LinkRequest, LinkRequestOf, LinkResponseOf } from "../wire/link.ts";
-import { limit, runtimeTimer } from "./platform.ts";
 import { isOutage, joinSignals } from "./signals.ts";
 import { cancelledError, closedError, deadlineError } from "./caller.ts";
 import type { CallOptions, Caller, InTurn } from "./caller.ts";

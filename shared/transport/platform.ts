@@ -1,12 +1,11 @@
 /**
- * The client's runtime dependencies: WebSocket, `fetch`, clocks and timers. The defaults are the
+ * The client's runtime dependencies: WebSocket, `fetch`, clock and randomness. The defaults are the
  * globals of Node, browsers and Workers. Tests and other runtimes inject their own.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { timerDelay } from "../base/timer-delay.ts";
+import { isWorkerd } from "../base/is-workerd.ts";
 import type { LinkRequest } from "../wire/link.ts";
 import type { Aborter } from "./aborter.ts";
-import { realTimer } from "../base/time/real-time.ts";
 
 /** The part of the WHATWG WebSocket that the client uses. */
 export interface SocketLike {
@@ -61,9 +60,6 @@ export interface Endpoint {
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
 }
 
-/** Runs a callback after a delay. Returns a function that cancels it. */
-export type Schedule = (milliseconds: number, run: () => void) => () => void;
-
 /** The parts of the runtime that the option `platform` can override. */
 export interface ClientPlatform {
   /** Opens a WebSocket. */
@@ -88,7 +84,6 @@ interface Globals extends Events {
   readonly document?: Events & { readonly hidden?: boolean };
   readonly WebSocket: new (url: string) => SocketLike;
   readonly fetch: FetchLike;
-  readonly navigator?: { readonly userAgent?: string };
   /** Only Workers have this. */
   readonly WebSocketPair?: new () => { readonly 0: { readonly readyState: number } };
   readonly crypto: { getRandomValues(bytes: Uint8Array<ArrayBuffer>): Bytes };
@@ -116,11 +111,6 @@ function monotonicClock(): () => number {
     wall = nextWall;
     return total;
   };
-}
-
-/** Whether this is Cloudflare's runtime, where a socket cannot outlive its request. */
-export function isWorkerd(): boolean {
-  return globals.navigator?.userAgent === "Cloudflare-Workers";
 }
 
 /**
@@ -175,72 +165,5 @@ export function whenOpen(socket: SocketLike): Promise<void> {
     socket.addEventListener("close", failed);
     if (socket.readyState === 1) resolve();
     else socket.addEventListener("open", () => resolve());
-  });
-}
-
-/** Resolves after the delay, or as soon as the signal aborts. */
-export function pause(
-  milliseconds: number,
-  signal?: AbortSignal,
-  schedule?: Schedule,
-): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal?.aborted) resolve();
-    else limit({ milliseconds, signal, schedule }, () => resolve());
-  });
-}
-
-/** What ends a wait. */
-export interface WaitBounds {
-  readonly milliseconds: number;
-  readonly signal?: AbortSignal | undefined;
-  readonly schedule?: Schedule | undefined;
-}
-
-/**
- * Calls `ended` once, at the timeout or when the signal aborts. Returns a function that cancels
- * this.
- */
-export function limit(
-  { milliseconds, signal, schedule = runtimeTimer }: WaitBounds,
-  ended: (aborted: boolean) => void,
-): () => void {
-  const off = (): void => {
-    cancel();
-    signal?.removeEventListener("abort", abort);
-  };
-  const end = (aborted: boolean): void => {
-    off();
-    ended(aborted);
-  };
-  const abort = (): void => end(true);
-  const cancel = schedule(milliseconds, () => end(false));
-  signal?.addEventListener("abort", abort, { once: true });
-  return off;
-}
-
-/** The default `Schedule`. A Worker's tests call a real store, so there it ignores their fake timers. */
-export function runtimeTimer(milliseconds: number, run: () => void): () => void {
-  return (isWorkerd() ? realTimer : timer)(milliseconds, run);
-}
-
-/** Runs `run` once after the delay. The returned function cancels it. */
-export function timer(milliseconds: number, run: () => void): () => void {
-  const set = setTimeout(run, timerDelay(milliseconds));
-  return () => clearTimeout(set);
-}
-
-/**
- * Settles like `promise`, or rejects with the error from `late` at the timeout or when the signal
- * aborts.
- */
-export function within<Result>(
-  promise: Promise<Result>,
-  bounds: WaitBounds,
-  late: (aborted: boolean) => Error,
-): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    const off = limit(bounds, (aborted) => reject(late(aborted)));
-    promise.finally(off).then(resolve, reject);
   });
 }

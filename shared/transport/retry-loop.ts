@@ -6,12 +6,13 @@
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import { RpcError } from "../api/errors.ts";
 import type { ErrorCode } from "../api/errors.ts";
+import { doubledDelay, withJitter } from "../base/time/backoff.ts";
+import { pause } from "../base/time/timers.ts";
 import type { WriteIdentity } from "../wire/command.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../wire/link.ts";
 import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
-import { pause } from "./platform.ts";
 import type { ClientPlatform } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 
@@ -117,14 +118,10 @@ export async function callWithRetries(
   }
 }
 
-/**
- * Exponential backoff with jitter: a delay from the upper half of a range that doubles up to the
- * limit. `random` is in [0, 1).
- */
+/** Returns the delay after a call's failed attempt, counted from 1. `random` is in [0, 1). */
 export function backoff(attempt: number, random: number): number {
-  const doubled = BACKOFF_MILLISECONDS * 2 ** (attempt - 1);
-  const full = Math.min(BACKOFF_MILLISECONDS_MAX, doubled);
-  return full * (0.5 + random / 2);
+  const delays = { first: BACKOFF_MILLISECONDS, max: BACKOFF_MILLISECONDS_MAX };
+  return withJitter(doubledDelay(attempt - 1, delays), random);
 }
 
 /**

@@ -4,7 +4,8 @@
 import { RpcError } from "../api/errors.ts";
 import { hexOf } from "../base/bytes.ts";
 import { checkOptions } from "../api/arguments.ts";
-import { defaultPlatform, limit } from "./platform.ts";
+import { limit } from "../base/time/timers.ts";
+import { defaultPlatform } from "./platform.ts";
 
 /** Options of calls that wait for something, such as a lock or an item. */
 export interface WaitOptions {

@@ -1,9 +1,9 @@
 /** The token that a client presents to members or to an edge, and its refresh. */
 import { RpcError } from "../api/errors.ts";
 import { textOf } from "../base/bytes.ts";
+import { within } from "../base/time/timers.ts";
 import type { LinkRole, PresentedToken } from "../wire/link.ts";
 import { invalid, textFrom } from "../api/arguments.ts";
-import { within } from "./platform.ts";
 import type { ResponseLike } from "./platform.ts";
 
 /** Who opens a link, as its hello says. */

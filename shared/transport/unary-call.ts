@@ -8,6 +8,8 @@ import { textOf } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { isOriginUnreached, isRefusedAsOverloaded } from "../base/cloudflare-errors.ts";
 import { messageOf } from "../base/message-of.ts";
+import { limit, runtimeTimer } from "../base/time/timers.ts";
+import type { Schedule } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
 import { LINK_VERSION } from "../wire/link.ts";
 import type {
@@ -31,8 +33,7 @@ import {
   withOutcome,
 } from "./caller.ts";
 import type { Greeting } from "./token.ts";
-import { limit, runtimeTimer } from "./platform.ts";
-import type { Endpoint, ResponseLike, Schedule } from "./platform.ts";
+import type { Endpoint, ResponseLike } from "./platform.ts";
 
 export type CallFrame = LinkCallFrame & { readonly kind: "call" };
 

@@ -10,9 +10,10 @@
  * leases: the cores run in simulated time, and the members' share is scaled from the measurement.
  */
 import { parseArgs } from "node:util";
+import { timer } from "../../shared/base/time/timers.ts";
 import { endpointsAt } from "../../shared/transport/endpoints.ts";
 import { LinkCaller } from "../../shared/transport/link-caller.ts";
-import { defaultPlatform, timer } from "../../shared/transport/platform.ts";
+import { defaultPlatform } from "../../shared/transport/platform.ts";
 import { WriteLanes } from "../../shared/transport/write-lanes.ts";
 import { HUB_LIMITS, RenewalBatcher } from "../../worker/objects/lease-hub/renewal-batcher.ts";
 import type { HubHost } from "../../worker/objects/lease-hub/renewal-batcher.ts";

@@ -5,10 +5,10 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { within } from "../../shared/base/time/timers.ts";
 import { connect, functionsOf } from "../../shared/sdk/client/index.ts";
 import type { FunctionTx } from "../../shared/sdk/client/index.ts";
 import { decodeCallBatch } from "../../shared/wire/link-codec.ts";
-import { withDeadline } from "../../worker/cluster/timers.ts";
 import { failureIn, type Failure } from "../support/clients/entry-calls.ts";
 import { makeKey, secondsFromNow, type TokenKey } from "../support/clients/tokens.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
@@ -73,7 +73,9 @@ describe.each([
   test.for(ENTRY_NAMES)("%s: a read that hangs at one member is hedged", async (name) => {
     using entry = await open(name);
     await deployment.hangReads("next");
-    const got = await withDeadline(entry.get("shop/warm"), BEFORE_FAILOVER_MILLISECONDS);
+    const got = await within(entry.get("shop/warm"), {
+      milliseconds: BEFORE_FAILOVER_MILLISECONDS,
+    });
     expect([got?.value, await deployment.faults()]).toEqual(["up", 1]);
   });
 
@@ -166,7 +168,7 @@ describe.each([
     using entry = await open(name);
     await deployment.hangReads("all");
     const reading = failureOf(entry.get("shop/warm", { timeoutMilliseconds: 300 }));
-    const failed = await withDeadline(reading, BEFORE_FAILOVER_MILLISECONDS);
+    const failed = await within(reading, { milliseconds: BEFORE_FAILOVER_MILLISECONDS });
     expect(failed).toEqual(failure(/timed out/));
   });
 

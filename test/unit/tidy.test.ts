@@ -291,7 +291,11 @@ test("the code that runs functions takes its clock and timers from its host", ()
     .filter(({ path }) => /^worker\/(objects|host)\//.test(path))
     .filter(({ text }) => /\bRUNTIME_TIMERS\b/.test(text))
     .map(({ path }) => `${path}: pass the object's ObjectTimers`);
-  expectNone([...wrong, ...inObjects]);
+  const unscheduled = production
+    .filter(({ path }) => layerOf(path) === "shared/functions")
+    .flatMap(({ text }) => text.match(/\b(pause|within|settledWithin|limit)\([^;]*/g) ?? [])
+    .filter((call) => !call.includes("scheduleOf("));
+  expectNone([...wrong, ...inObjects, ...unscheduled]);
 });
 
 describe("files", () => {

@@ -11,7 +11,7 @@ import { textOf } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { errorJson, logJson } from "../../shared/base/log-json.ts";
-import { pause, within } from "../../shared/transport/platform.ts";
+import { pause, within } from "../../shared/base/time/timers.ts";
 import { readBody } from "../http/body.ts";
 import { importKeys } from "./jwt-keys.ts";
 import type { VerifyingKey } from "./jwt-keys.ts";

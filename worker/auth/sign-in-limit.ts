@@ -10,6 +10,7 @@ import { RpcError } from "../../shared/api/errors.ts";
 import { hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { GuessBudget, type GuessRates, type Payment } from "../../shared/base/guess-budget.ts";
 import { realTimer } from "../../shared/base/time/real-time.ts";
+import { pause } from "../../shared/base/time/timers.ts";
 
 const SIGN_IN_RATES: GuessRates = {
   address: { everySeconds: 60, burst: 20 },
@@ -77,7 +78,7 @@ export class SignInLimit {
       if (hasWaited) {
         throw new RpcError("resourceExhausted", "too many sign-ins have failed: try again later");
       }
-      await pause(PATIENCE_MILLISECONDS);
+      await pause(PATIENCE_MILLISECONDS, undefined, realTimer);
       hasWaited = true;
     }
     const result = await check();
@@ -122,12 +123,9 @@ export class SignInLimit {
 
 /** A request can't await another request's promise in a Worker, so this polls. */
 async function endOf(flight: Flight): Promise<Flight["end"]> {
-  while (flight.end === undefined && Date.now() < flight.until) await pause(POLL_MILLISECONDS);
+  while (flight.end === undefined && Date.now() < flight.until)
+    await pause(POLL_MILLISECONDS, undefined, realTimer);
   return flight.end;
-}
-
-function pause(milliseconds: number): Promise<void> {
-  return new Promise((resolve) => void realTimer(milliseconds, resolve));
 }
 
 function setNewest<Value>(byDigest: Map<string, Value>, digest: string, value: Value): void {

@@ -3,8 +3,8 @@
  * setting and clearing a timer costs about as much as passing a read on, and a cancelled wait here costs neither.
  * The runtime's timer stays set until it fires, so only a request that stays open anyway should use this.
  */
-import { timer } from "../../shared/transport/platform.ts";
-import type { After } from "./timers.ts";
+import { timer } from "../../shared/base/time/timers.ts";
+import type { Schedule } from "../../shared/base/time/timers.ts";
 
 interface Wait {
   readonly due: number;
@@ -23,7 +23,7 @@ export class SharedTimer {
     this.#now = now;
   }
 
-  readonly after: After = (milliseconds, run) => {
+  readonly after: Schedule = (milliseconds, run) => {
     const wait = { due: this.#now() + milliseconds, run };
     this.#waits.add(wait);
     this.#armFor(wait.due);

@@ -2,9 +2,9 @@
 import { RpcError } from "../../shared/api/errors.ts";
 import type { StatusName } from "../../shared/api/errors.ts";
 import type { ForkSource, StoreGeneration, StoreInfo } from "../../shared/api/stores.ts";
+import { within } from "../../shared/base/time/timers.ts";
 import type { Roster } from "./roster.ts";
 import { stubNamed, type ObjectNamespace } from "./stubs.ts";
-import { withDeadline } from "./timers.ts";
 
 export interface StoreEntry extends StoreGeneration {
   /**
@@ -106,7 +106,7 @@ export async function callController<Kind extends ControllerKind>(
   let reply: ControllerReply;
   try {
     const pending = controllerStub(env, name).manage(call as ControllerCall);
-    reply = await withDeadline(pending, milliseconds);
+    reply = await within(pending, { milliseconds });
   } catch (cause) {
     const text = `the controller of the store "${name}" doesn't respond: ${String(cause)}`;
     throw new RpcError("unavailable", text, { cause });

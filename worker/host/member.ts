@@ -10,13 +10,14 @@
  * is added again.
  */
 import { LIMITS } from "../../shared/base/limits.ts";
+import type { Schedule } from "../../shared/base/time/timers.ts";
 import type { SocketLike } from "../../shared/transport/platform.ts";
 import type { Host } from "../../shared/peer/host.ts";
 import { CLOSE } from "../../shared/peer/member-links/frame-link.ts";
 import { checkHello } from "../../shared/peer/member-links/hello-check.ts";
 import type { HelloRefusal } from "../../shared/peer/member-links/hello-check.ts";
 import { DataLostError } from "../../shared/peer/admission/admission.ts";
-import { WaitingCalls, type Schedule } from "../../shared/peer/member-links/waiting-calls.ts";
+import { WaitingCalls } from "../../shared/peer/member-links/waiting-calls.ts";
 import { MemberRemovedError } from "../../shared/peer/consensus/membership-keeper.ts";
 import { startPeer } from "../../shared/peer/start-peer.ts";
 import type { ToldMember } from "../../shared/wire/peer-call.ts";

@@ -16,9 +16,9 @@
  * - A cancelled timer leaves nothing behind that would keep the object from hibernating.
  */
 import { Heap } from "../../shared/base/heap.ts";
+import { isWorkerd } from "../../shared/base/is-workerd.ts";
 import { monotonicNow } from "../../shared/base/monotonic-now.ts";
 import { timerDelay } from "../../shared/base/timer-delay.ts";
-import { isWorkerd } from "../../shared/transport/platform.ts";
 import { realTimer, unfaked, withFakeAdvances } from "../../shared/base/time/real-time.ts";
 import type { Sql, SqlCursor } from "../sql/sql.ts";
 

@@ -11,6 +11,7 @@ import { EMPTY, concatAll, strictText } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
+import { pause } from "../../shared/base/time/timers.ts";
 import { HttpError } from "./problem.ts";
 
 /**
@@ -95,7 +96,7 @@ async function readStream(
     if (length > max) refusal ??= { error: tooLarge(max, advice) };
     if (refusal !== undefined) {
       const isSliceOver = (before % DISCARD_SLICE_BYTES) + value.length >= DISCARD_SLICE_BYTES;
-      if (isSliceOver) await new Promise((resolve) => setTimeout(resolve, 2));
+      if (isSliceOver) await pause(2);
       continue;
     }
     parts.push(value);

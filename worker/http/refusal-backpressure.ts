@@ -1,6 +1,7 @@
 /** The edge's backpressure on large requests that are refused (`shared/api/refusal-pacer.ts`). */
 import { RpcError, STATUS } from "../../shared/api/errors.ts";
 import { RefusalPacer, isRefusal } from "../../shared/api/refusal-pacer.ts";
+import { pause } from "../../shared/base/time/timers.ts";
 import { bodyBytes } from "./body.ts";
 import { HttpError } from "./problem.ts";
 
@@ -12,7 +13,7 @@ const pacer = new RefusalPacer();
 /** Counts a refused request of this size, and resolves when its error is due. */
 export async function paceRefusal(bytes: number): Promise<void> {
   const delay = pacer.delay({ bytes }, Date.now());
-  if (delay > 0) await new Promise((resolve) => setTimeout(resolve, delay));
+  if (delay > 0) await pause(delay);
 }
 
 /** Resolves when the error of this request is due. */

@@ -1,9 +1,10 @@
 /** How a replica or a regional relay in a Durable Object reaches the members: its feed's link, and single calls. */
+import type { Schedule } from "../../shared/base/time/timers.ts";
 import type { Host } from "../../shared/peer/host.ts";
 import type { FollowerOptions } from "../../shared/replica/follower.ts";
 import { Aborter } from "../../shared/transport/aborter.ts";
 import { endpointsOf, FixedRing, type Ring } from "../../shared/transport/endpoints.ts";
-import type { Endpoint, Schedule } from "../../shared/transport/platform.ts";
+import type { Endpoint } from "../../shared/transport/platform.ts";
 import type { LinkMethod, LinkRequestOf } from "../../shared/wire/link.ts";
 import type { LinkResponseOf, LinkWelcome } from "../../shared/wire/link.ts";
 import type { ObjectTimers } from "../host/object-timers.ts";

@@ -4,8 +4,8 @@
  * etcd's JSON gateway and the operator's routes. Calls in the link's form take `path/call-path.ts`.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
-import { headWithin } from "../cluster/timers.ts";
 import { withMember } from "./members/failover.ts";
 import type { Member } from "./members/members.ts";
 

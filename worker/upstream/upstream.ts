@@ -7,12 +7,12 @@
  * beyond that limit every dial fails. So after too many consecutive dials the watch ends with an
  * error, and its reader resumes in a new request.
  */
+import { pause } from "../../shared/base/time/timers.ts";
 import type { Caller, WatchHandle, WatchListener } from "../../shared/transport/caller.ts";
 import { backoff, type SendOptions } from "../../shared/transport/retry-loop.ts";
 import type { LinkCaller } from "../../shared/transport/link-caller.ts";
 import { Connection } from "../../shared/transport/connection.ts";
 import { SessionMark } from "../../shared/sdk/client/data/consistency.ts";
-import { pause } from "../../shared/transport/platform.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "../../shared/transport/platform.ts";
 import { KeySpace } from "../../shared/sdk/client/data/keys.ts";
 import { LeaseKeeper } from "../../shared/sdk/client/store/lease.ts";

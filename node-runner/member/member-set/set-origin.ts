@@ -7,6 +7,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { doubledDelay } from "../../../shared/base/time/backoff.ts";
 import type { PeerConfig, PeerMember } from "../../../shared/peer/peer.ts";
 import { SET_SIZE_MAX, memberUrl } from "../../config/member-set-config.ts";
 import type { MemberSetConfig } from "../../config/member-set-config.ts";
@@ -258,7 +259,10 @@ export class SetOrigin {
       const text = `all members are empty, and the backup isn't restored: ${messageOf(cause)}`;
       const error = new Error(text, { cause });
       const count = (failed?.count ?? 0) + 1;
-      const pause = Math.min(RETRY_MILLISECONDS * 2 ** count, RESTORE_PAUSE_MILLISECONDS_MAX);
+      const pause = doubledDelay(count, {
+        first: RETRY_MILLISECONDS,
+        max: RESTORE_PAUSE_MILLISECONDS_MAX,
+      });
       this.#failedRestore = { error, count, until: performance.now() + pause };
       throw error;
     }

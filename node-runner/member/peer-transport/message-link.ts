@@ -8,6 +8,7 @@
  * on this connection.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
 import type { PeerInbox } from "../../../shared/peer/host.ts";
 import { CLOSE } from "../../../shared/peer/member-links/frame-link.ts";
 import { LinkIntake } from "../../../shared/peer/member-links/link-intake.ts";
@@ -157,11 +158,11 @@ export class MessageLink {
     this.#calls.rejectAll("the connection was lost");
     if (this.#closed) return;
     this.#options.onDown(code, reason);
-    const pause = Math.min(
-      PEER_REDIAL_MILLISECONDS * 2 ** Math.min(this.#attempts, 10),
-      PEER_REDIAL_MILLISECONDS_MAX,
-    );
-    this.#redial = setTimeout(() => this.#dial(), pause * (0.5 + Math.random() / 2));
+    const pause = doubledDelay(this.#attempts, {
+      first: PEER_REDIAL_MILLISECONDS,
+      max: PEER_REDIAL_MILLISECONDS_MAX,
+    });
+    this.#redial = setTimeout(() => this.#dial(), withJitter(pause, Math.random()));
     this.#redial.unref();
   }
 

@@ -7,6 +7,7 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type * as stored from "../../../shared/base/key-value.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import { cancelledError, closedError } from "../../../shared/transport/caller.ts";
 import type {
   CallOptions,
@@ -14,7 +15,6 @@ import type {
   WatchHandle,
   WatchListener,
 } from "../../../shared/transport/caller.ts";
-import { within } from "../../../shared/transport/platform.ts";
 import { isOutage } from "../../../shared/transport/signals.ts";
 import type { Compare, DeleteRangeOp, Op, PutOp, RangeOp } from "../../../shared/wire/command.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";

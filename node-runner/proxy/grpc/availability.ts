@@ -4,7 +4,7 @@
  * idle store sleeps.
  */
 import type { RpcError } from "../../../shared/api/errors.ts";
-import { pause } from "../../../shared/transport/platform.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 
 /** The pause between probes. One that the edge refuses ends at once, and is a billed request. */
 const PROBE_INTERVAL_MILLISECONDS = 1000;

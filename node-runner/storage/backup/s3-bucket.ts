@@ -5,6 +5,7 @@ import { AwsV4Signer } from "aws4fetch";
 import { EMPTY, textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { doubledDelay } from "../../../shared/base/time/backoff.ts";
 import { BackupError } from "../../../shared/peer/backup/bucket.ts";
 import type { Bucket, ListRange, Page } from "../../../shared/peer/backup/bucket.ts";
 import type { CredentialSource } from "./s3-credentials.ts";
@@ -114,7 +115,7 @@ export class S3Bucket implements Bucket {
           `can't ${action} ${bucketUrl}: ${isSent ? refusal(response) : response}`,
         );
       }
-      await sleep(RETRY_MILLISECONDS * 2 ** attempt);
+      await sleep(doubledDelay(attempt, { first: RETRY_MILLISECONDS }));
     }
   }
 

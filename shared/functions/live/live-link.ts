@@ -10,6 +10,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { deferred } from "../../base/deferred.ts";
 import type { Deferred } from "../../base/deferred.ts";
 import * as LIMITS from "../../base/link-limits.ts";
+import { within } from "../../base/time/timers.ts";
 import { linkFailure } from "../../peer/link/link-calls.ts";
 import { closedError, deadlineError, errorOf } from "../../transport/caller.ts";
 import type { CallOptions, WatchHandle, WatchListener } from "../../transport/caller.ts";
@@ -18,7 +19,7 @@ import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../wire/link-
 import type { LinkCallFrame, LinkReplyFrame, LinkRequest } from "../../wire/link.ts";
 import type { LinkRequestOf, LinkResponse, WatchCreate } from "../../wire/link.ts";
 import { watchFrameOf } from "../../wire/link.ts";
-import { within } from "../timers.ts";
+import { scheduleOf } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";
 import { LiveSession } from "./live-session.ts";
 import type { LiveHost, StoreLink } from "./live-session.ts";
@@ -145,7 +146,11 @@ export class LiveLink {
     this.#send({ kind: "call", id, timeoutMilliseconds, requireLeader: true, request });
     try {
       const late = (): Error => deadlineError({ write: false });
-      return await within(this.#timers, timeoutMilliseconds, response.promise, late);
+      return await within(
+        response.promise,
+        { milliseconds: timeoutMilliseconds, schedule: scheduleOf(this.#timers) },
+        late,
+      );
     } finally {
       this.#calls.delete(id);
     }

@@ -12,12 +12,13 @@
  */
 import { RpcError } from "../../api/errors.ts";
 import * as LIMITS from "../../base/link-limits.ts";
+import { pause, settledWithin } from "../../base/time/timers.ts";
 import type { FunctionService } from "../../peer/services.ts";
 import { backoff } from "../../transport/retry-loop.ts";
 import { closedError } from "../../transport/caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "../../transport/caller.ts";
 import type { LinkRequestOf, LinkResponse, LinkResponseOf } from "../../wire/link.ts";
-import { pause, settledWithin } from "../timers.ts";
+import { scheduleOf } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";
 import { ResultWindow } from "./result-window.ts";
 import type { SharedCalls } from "./shared-calls.ts";
@@ -189,9 +190,11 @@ export class LiveSession {
       // A run may have read a key whose later change has arrived already, and so wakes nobody.
       if (members.some((each) => each.needed > each.revision)) this.#isRoundDue = true;
       const failures = Math.max(0, ...members.map((each) => each.failures));
-      if (failures > 0) await pause(this.#host.timers, backoff(failures, Math.random()));
-      else if (isThrottled) await pause(this.#host.timers, THROTTLE_MILLISECONDS);
-      else if (hasRun) await pause(this.#host.timers, REST_MILLISECONDS);
+      if (failures > 0)
+        await pause(backoff(failures, Math.random()), undefined, scheduleOf(this.#host.timers));
+      else if (isThrottled)
+        await pause(THROTTLE_MILLISECONDS, undefined, scheduleOf(this.#host.timers));
+      else if (hasRun) await pause(REST_MILLISECONDS, undefined, scheduleOf(this.#host.timers));
     }
     this.#isWorking = false;
   }
@@ -213,7 +216,10 @@ export class LiveSession {
       isLate = false;
       if (this.#late.delete(subscription)) this.#wake();
     });
-    await settledWithin(this.#host.timers, START_MILLISECONDS, started);
+    await settledWithin(started, {
+      milliseconds: START_MILLISECONDS,
+      schedule: scheduleOf(this.#host.timers),
+    });
     if (isLate) this.#late.add(subscription);
   }
 }

@@ -6,9 +6,10 @@ import { RpcError, rpcError } from "../../api/errors.ts";
 import { KeyRanges, rangesMeet } from "../../auth/key-ranges.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyRange } from "../../base/key-value.ts";
+import { pause } from "../../base/time/timers.ts";
 import type { Caller, WatchHandle } from "../../transport/caller.ts";
 import type { LinkWatchResponse } from "../../wire/link.ts";
-import { pause } from "../timers.ts";
+import { scheduleOf } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";
 import { joined } from "./read-set.ts";
 import type { ReadSet } from "./read-set.ts";
@@ -110,7 +111,7 @@ export class ReadWatch {
     this.#waiter = { revision, reached };
     for (const milliseconds of PROGRESS_WAITS_MILLISECONDS) {
       this.requestProgress();
-      await pause(this.#source.timers, milliseconds, reached.signal);
+      await pause(milliseconds, reached.signal, scheduleOf(this.#source.timers));
       if (reached.signal.aborted) return;
     }
     throw new RpcError("unavailable", "the watches of a live function lag behind the store");

@@ -3,9 +3,10 @@
  * none starts while earlier results wait for the client. So a hundred large results leave one after the
  * other, as fast as the client reads them.
  */
+import { pause } from "../../base/time/timers.ts";
 import { isResponseTooLarge } from "../../transport/shrink-page.ts";
 import { VALUE_BYTES_MAX } from "../arguments.ts";
-import { pause } from "../timers.ts";
+import { scheduleOf } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";
 
 /** This is half of what the edge buffers for a client before it disconnects it. */
@@ -65,7 +66,8 @@ export class ResultWindow {
   #reserveInTurn(bytes: number): Promise<void> {
     this.#waiting += 1;
     this.#last = this.#last.then(async () => {
-      while (!this.#hasRoom(bytes)) await pause(this.#client.timers, POLL_MILLISECONDS);
+      while (!this.#hasRoom(bytes))
+        await pause(POLL_MILLISECONDS, undefined, scheduleOf(this.#client.timers));
       this.#waiting -= 1;
       this.#reservedBytes += bytes;
     });

@@ -7,8 +7,9 @@
  * Cloudflare may end the request that leads a run, so the others wait only briefly, with their own timers.
  */
 import { deferred } from "../../base/deferred.ts";
+import { settledWithin } from "../../base/time/timers.ts";
 import type { LinkResponseOf } from "../../wire/link.ts";
-import { settledWithin } from "../timers.ts";
+import { scheduleOf } from "../timers.ts";
 import type { HostTimers } from "../timers.ts";
 import { ReadSet, bytesOfRanges } from "./read-set.ts";
 
@@ -71,7 +72,10 @@ export class SharedRuns {
 
   #whenSettled(key: string, { timers, waitMilliseconds }: Viewer): Promise<void> {
     const { settled } = this.#entries.get(key) as Entry;
-    return settledWithin(timers, waitMilliseconds ?? SHARED_MILLISECONDS, settled);
+    return settledWithin(settled, {
+      milliseconds: waitMilliseconds ?? SHARED_MILLISECONDS,
+      schedule: scheduleOf(timers),
+    });
   }
 
   async #lead(key: string, timers: HostTimers, run: SharableRun): Promise<Response> {

@@ -1,6 +1,7 @@
 /** Uploads the leader's bases beside its segments, and then deletes what retention no longer needs. */
 import { messageOf } from "../../base/message-of.ts";
 import { findDamage } from "../../base/storage-damage.ts";
+import { doubledDelay } from "../../base/time/backoff.ts";
 import type { ServiceContext } from "../service/context.ts";
 import type { Archive } from "./archive.ts";
 import { writeBase } from "./base-format.ts";
@@ -89,8 +90,8 @@ export class BaseKeeper {
     } catch (error) {
       const damage = findDamage(error);
       if (damage !== undefined) context.storage.noticeDamage(damage);
-      const pause = RETRY_MILLISECONDS_MIN * 2 ** this.#failures;
-      this.#retryAt = host.now() + Math.min(pause, RETRY_MILLISECONDS_MAX);
+      const delays = { first: RETRY_MILLISECONDS_MIN, max: RETRY_MILLISECONDS_MAX };
+      this.#retryAt = host.now() + doubledDelay(this.#failures, delays);
       this.#failures += 1;
       this.#report("can't upload a base of the backup", error);
     } finally {

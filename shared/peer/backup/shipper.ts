@@ -10,6 +10,7 @@
  */
 import { crc32c } from "../../base/crc32c.ts";
 import { messageOf } from "../../base/message-of.ts";
+import { doubledDelay } from "../../base/time/backoff.ts";
 import type { ServiceContext } from "../service/context.ts";
 import type { Archive } from "./archive.ts";
 import type { Backlog } from "./backlog.ts";
@@ -175,7 +176,10 @@ export class Shipper {
       this.#failures = 0;
       this.#nextReportAt = Number.NEGATIVE_INFINITY;
     } catch (error) {
-      const pause = Math.min(RETRY_MILLISECONDS_MIN * 2 ** this.#failures, ROUND_MILLISECONDS);
+      const pause = doubledDelay(this.#failures, {
+        first: RETRY_MILLISECONDS_MIN,
+        max: ROUND_MILLISECONDS,
+      });
       this.#nextRoundAt = host.now() + pause;
       if (error instanceof DeposedError) return;
       this.#failures += 1;

@@ -4,6 +4,7 @@
  * this one.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import type { Schedule } from "../../base/time/timers.ts";
 import type { Message, SnapshotMark } from "../../raft/types.ts";
 import type { PeerCall, PeerReply } from "../../wire/peer-call.ts";
 import type { PeerFrame } from "../../wire/peer-codec.ts";
@@ -12,7 +13,7 @@ import type { PeerInbox } from "../host.ts";
 import type { FrameLink } from "./frame-link.ts";
 import { LinkIntake } from "./link-intake.ts";
 import { SnapshotSender } from "./snapshot-sender.ts";
-import { WaitingCalls, type Schedule } from "./waiting-calls.ts";
+import { WaitingCalls } from "./waiting-calls.ts";
 
 export interface InboundLinkOptions {
   /** The member that dialled. */

@@ -3,12 +3,10 @@
  * the link closes.
  */
 import { LIMITS } from "../../base/limits.ts";
+import type { Schedule } from "../../base/time/timers.ts";
 import type { PeerCall, PeerReply } from "../../wire/peer-call.ts";
 import type { PeerFrame } from "../../wire/peer-codec.ts";
 import type { FrameLink } from "./frame-link.ts";
-
-/** Runs a callback after a delay, and returns a function that cancels it. */
-export type Schedule = (milliseconds: number, callback: () => void) => () => void;
 
 interface WaitingCall {
   readonly resolve: (reply: PeerReply) => void;

@@ -8,12 +8,14 @@
  */
 import { deferred } from "../../base/deferred.ts";
 import type { Deferred } from "../../base/deferred.ts";
+import { isWorkerd } from "../../base/is-workerd.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { checkOptions, refuse } from "../../api/arguments.ts";
+import { pause } from "../../base/time/timers.ts";
 import { closedError } from "../../transport/caller.ts";
 import { LiveRange, text } from "../client/index.ts";
 import type { CallOptions, Entry, Store } from "../client/index.ts";
-import { isWorkerd, markRequest, pause } from "../../transport/platform.ts";
+import { markRequest } from "../../transport/platform.ts";
 import { ProviderEvents } from "./openfeature-events.ts";
 import { FlagReads } from "./openfeature-reads.ts";
 import type { Flags, FlagsRead } from "./openfeature-reads.ts";

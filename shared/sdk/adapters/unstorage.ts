@@ -4,11 +4,11 @@
  */
 import { textOf } from "../../base/bytes.ts";
 import { bytesFrom } from "../../api/arguments.ts";
+import { pause } from "../../base/time/timers.ts";
 import { isClosed } from "../../transport/caller.ts";
 import { CompactedError, RpcError, connect } from "../client/index.ts";
 import type { Bytes, ConnectOptions, Entry, Store, Watch } from "../client/index.ts";
 import { ownRequest } from "../client/store/own-request.ts";
-import { pause } from "../../transport/platform.ts";
 import { isItemName, itemsAt } from "./unstorage-items.ts";
 
 /** The delay before a denied watch is retried. */

@@ -4,7 +4,7 @@
  * rejoin.
  */
 import type { RpcError } from "../../api/errors.ts";
-import { pause } from "../../transport/platform.ts";
+import { pause } from "../../base/time/timers.ts";
 import { stayPresent } from "../client/coordination/session.ts";
 import type { Session, SessionOptions } from "../client/coordination/session.ts";
 import { isOutage, isTransient } from "../../transport/signals.ts";

@@ -4,6 +4,7 @@
  */
 import type { RpcError } from "../../api/errors.ts";
 import { deferred } from "../../base/deferred.ts";
+import { doubledDelay } from "../../base/time/backoff.ts";
 import { isClosed } from "../../transport/caller.ts";
 import type { LiveRange } from "../client/live/live.ts";
 import type { Store } from "../client/store/store.ts";
@@ -60,7 +61,7 @@ class SharedRange {
   #live: AnyRange | undefined;
   #closeTimer: Timer;
   #retryTimer: Timer;
-  #retryDelay = RETRY_MILLISECONDS;
+  #failures = 0;
   #isClosed = false;
 
   constructor(store: AnyView, open: OpenRange, onClose: () => void) {
@@ -97,7 +98,7 @@ class SharedRange {
     });
     live.subscribe(
       () => {
-        this.#retryDelay = RETRY_MILLISECONDS;
+        this.#failures = 0;
         const { current: entries, revision, more } = live;
         this.#publish({ entries, revision, more, isLoading: false, error: undefined });
       },
@@ -117,8 +118,9 @@ class SharedRange {
   }
 
   #retryLater(): void {
-    this.#retryTimer = setTimeout(() => this.#start(), this.#retryDelay);
-    this.#retryDelay = Math.min(2 * this.#retryDelay, RETRY_MILLISECONDS_MAX);
+    const delays = { first: RETRY_MILLISECONDS, max: RETRY_MILLISECONDS_MAX };
+    this.#retryTimer = setTimeout(() => this.#start(), doubledDelay(this.#failures, delays));
+    this.#failures += 1;
     this.#store.connection.listeners.add(this.#retryIfConnected);
   }
 

@@ -1,5 +1,5 @@
 /** A promise wrapper for the part of IndexedDB that replicas and outboxes use. */
-import { within } from "../../transport/platform.ts";
+import { within } from "../../base/time/timers.ts";
 
 /** A page continues without its database if it doesn't open within this time. */
 const LOCAL_STORAGE_MILLISECONDS = 5000;

@@ -2,13 +2,14 @@
 import { RpcError } from "../../api/errors.ts";
 import { compareBytes, prefixEnd, startsWith, textOf } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { isWorkerd } from "../../base/is-workerd.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { bytesFrom, checkOptions, invalid, refuse } from "../../api/arguments.ts";
+import { within } from "../../base/time/timers.ts";
 import { cancelledError } from "../../transport/caller.ts";
 import { KeySpace, OPEN_END } from "../client/data/keys.ts";
 import type { Key } from "../client/data/keys.ts";
-import { isWorkerd, within } from "../../transport/platform.ts";
 import { throwIfAborted } from "../../transport/signals.ts";
 import type { WaitOptions } from "../../transport/signals.ts";
 import type { Store } from "../client/store/store.ts";

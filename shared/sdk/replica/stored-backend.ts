@@ -10,7 +10,7 @@ import { DELETED, Overlay, OverlayWalk } from "../../backend/overlay.ts";
 import { ownBytes } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { messageOf } from "../../base/message-of.ts";
-import { pause } from "../../transport/platform.ts";
+import { pause } from "../../base/time/timers.ts";
 import type { OpenStorage, StoredRow } from "./copy-storage.ts";
 
 /**

@@ -4,6 +4,7 @@
  */
 import { Cron } from "croner";
 import { expect, test } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import {
   JobQueue,
   defineFunctions,
@@ -12,7 +13,6 @@ import {
   json,
 } from "../../../shared/sdk/client/index.ts";
 import type { Definitions, Store, Ticks } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import type { Run } from "./run.ts";
 import { playStory, worker } from "./story.ts";
 

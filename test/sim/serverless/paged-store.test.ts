@@ -1,6 +1,6 @@
 /** A serverless store's engine on the simulated platform: its damage, counts and writebacks. */
 import { expect, test, vi } from "vitest";
-import { pause } from "../../../shared/transport/platform.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { PageStore } from "../../../worker/sql/page-store.ts";
 import { Writeback } from "../../../worker/sql/writeback.ts";
 import { Instance } from "./isolates.ts";

@@ -1,7 +1,7 @@
 /** A restore whose coordinator is removed, or loses its storage, right after the commit. */
 import { expect, test } from "vitest";
 import { uploadSnapshot } from "../../../node-runner/storage/snapshot/upload.ts";
-import { pause } from "../../../shared/transport/platform.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { snapshotOf } from "./restore.ts";
 import { playStory } from "./story.ts";
 import { storedRestore } from "./stored.ts";

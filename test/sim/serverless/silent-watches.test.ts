@@ -1,7 +1,7 @@
 /** No watch stays open and silent on a voter that can't serve it. The production Worker runs in virtual time. */
 import { expect, test } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import type { Run } from "./run.ts";
 import type { SimObject } from "./sim-object.ts";
 import type { SimSocket } from "./sockets.ts";

@@ -1,6 +1,6 @@
 /** How many durable writes in a row it takes to create a store of three voters, at 200 ms each. */
 import { expect, test } from "vitest";
-import { pause } from "../../../shared/transport/platform.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import type { Run } from "./run.ts";
 import { playStory } from "./story.ts";
 

@@ -3,8 +3,9 @@
  * An edge runs beside its client. A new socket takes two round trips more, as TCP and TLS do.
  */
 import { vi } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect, type SocketLike, type Store } from "../../../shared/sdk/client/index.ts";
-import { pause, whenOpen } from "../../../shared/transport/platform.ts";
+import { whenOpen } from "../../../shared/transport/platform.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
 import { SimulatedLinks } from "../../../shared/sdk/testing/simulation/simulated-links.ts";

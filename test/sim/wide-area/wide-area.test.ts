@@ -3,8 +3,8 @@
  * elections. All times are virtual, so they are the same on every machine.
  */
 import { describe, expect, test } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { Mutex, type Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import { inRegions, REGIONS, type Path } from "./regions.ts";
 
 const TRIP = 100;

@@ -1,8 +1,9 @@
 /** A cluster in virtual time, and clients that reach it over a network with latency and outages. */
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ConnectOptions, Store } from "../../../shared/sdk/client/index.ts";
-import { pause, type SocketLike } from "../../../shared/transport/platform.ts";
+import { type SocketLike } from "../../../shared/transport/platform.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type {
   TestCluster,

@@ -1,7 +1,7 @@
 /** Timer delays that Node would misinterpret: negative ones and very long ones. */
 import { expect, test } from "vitest";
+import { limit } from "../../../shared/base/time/timers.ts";
 import { timerDelay } from "../../../shared/base/timer-delay.ts";
-import { limit } from "../../../shared/transport/platform.ts";
 import { after } from "../../../node-runner/system/after.ts";
 
 test("a time that is past is now, and one of months is the longest that a timer has", () => {

@@ -1,6 +1,7 @@
 /** The client's bounded wait and its clock. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { defaultPlatform, within } from "../../../shared/transport/platform.ts";
+import { within } from "../../../shared/base/time/timers.ts";
+import { defaultPlatform } from "../../../shared/transport/platform.ts";
 
 test("a wait fails at its timeout, and when its signal aborts", async () => {
   const late = (aborted: boolean): Error => new Error(aborted ? "given up" : "late");

@@ -1,10 +1,10 @@
 /** Refusals that look transient, but that the store records under a write's idempotency key. */
 import { afterEach, expect, test, vi } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { ServiceContext } from "../../../shared/peer/service/context.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { Quotas, defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { interpose, oldRelease } from "../../support/clients/hops.ts";
 import { inVirtualTime, muteLater, PageNetwork } from "../../support/clients/page-network.ts";

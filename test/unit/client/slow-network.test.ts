@@ -1,8 +1,8 @@
 /** The client on a network whose round trip takes seconds. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ClientPlatform, ConnectOptions } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 

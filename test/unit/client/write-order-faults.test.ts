@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { equalBytes, hexOf, type Bytes } from "../../../shared/base/bytes.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { DedupTable, type WriteMemory } from "../../../shared/peer/state/dedup-table.ts";
 import { encodeOutcome } from "../../../shared/peer/state/outcome-codec.ts";
 import { StateMachine } from "../../../shared/peer/state/state-machine.ts";
@@ -12,7 +13,6 @@ import {
   put,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import { AbandonedWrites } from "../../../shared/transport/send-order.ts";
 import { replicate } from "../../../shared/sdk/replica/index.ts";
 import type { TestCluster, TestMember } from "../../../shared/sdk/testing/index.ts";

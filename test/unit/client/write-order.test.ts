@@ -1,8 +1,8 @@
 /** The order of writes that don't await each other: on any socket, and with `ordered`. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect, defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";
 import { failureOf } from "../../support/failure-of.ts";
 

@@ -8,6 +8,7 @@ import { createElement, useState } from "react";
 import { flushSync } from "react-dom";
 import { expect, test } from "vitest";
 import { Prng } from "../../../shared/base/prng.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import {
   atomically,
   collection,
@@ -16,7 +17,6 @@ import {
   json,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import { useLive, useLiveValue } from "../../../shared/sdk/react/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";

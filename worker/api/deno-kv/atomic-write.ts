@@ -11,9 +11,9 @@ import type { AtomicWrite } from "../../../shared/api/gen/denokv/datapath_pb.js"
 import { type Bytes, EMPTY } from "../../../shared/base/bytes.ts";
 import type { KeyValue } from "../../../shared/base/key-value.ts";
 import { clientTxnOps } from "../../../shared/base/link-limits.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import type { Caller } from "../../../shared/transport/caller.ts";
 import { type View, putOp, rangeOp } from "../../../shared/sdk/client/data/operations.ts";
-import { pause } from "../../../shared/transport/platform.ts";
 import type { Compare, Op, TxnOp } from "../../../shared/wire/command.ts";
 import type { OpResult } from "../../../shared/wire/link.ts";
 import { HttpError } from "../../http/problem.ts";

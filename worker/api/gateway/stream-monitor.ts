@@ -9,8 +9,8 @@
  */
 import { RpcError, errorText, rpcError } from "../../../shared/api/errors.ts";
 import { textOf, type Bytes } from "../../../shared/base/bytes.ts";
+import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import { HEARTBEAT_MILLISECONDS } from "../../../shared/peer/gateway/heartbeat.ts";
-import { runtimeTimer } from "../../../shared/transport/platform.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
 export const SILENCE_MILLISECONDS = HEARTBEAT_MILLISECONDS + 5000;

@@ -9,7 +9,7 @@
 import { rpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { timer } from "../../../shared/transport/platform.ts";
+import { timer } from "../../../shared/base/time/timers.ts";
 import { admitIdleLease, admittedUrl } from "../../cluster/idle-admission.ts";
 import { LinkGuard } from "../../auth/link-guard.ts";
 import { pipeSocket, type Frame } from "../gateway/socket-pipe.ts";

@@ -2,7 +2,8 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { limit, type WaitBounds } from "../../../shared/transport/platform.ts";
+import { limit } from "../../../shared/base/time/timers.ts";
+import type { WaitBounds } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
 import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { brokenError, postedReplies, probingTimer } from "../../../shared/transport/unary-call.ts";

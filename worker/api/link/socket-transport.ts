@@ -11,6 +11,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOutOfSubrequests } from "../../../shared/base/cloudflare-errors.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { LiveLink } from "../../../shared/functions/live/live-link.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
@@ -18,7 +19,6 @@ import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";
 import type { Gate } from "../../auth/gate.ts";
 import { SharedTimer } from "../../cluster/shared-timer.ts";
-import type { After } from "../../cluster/timers.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { hostBehind, sharedCallsOf } from "../../upstream/live-functions.ts";
 import type { Member } from "../../upstream/members/members.ts";
@@ -57,7 +57,7 @@ export interface ClientEnd {
 
 export class SocketTransport implements Transport {
   readonly #timer = new SharedTimer(() => this.#route.config.platform.now());
-  readonly after: After = this.#timer.after;
+  readonly after: Schedule = this.#timer.after;
   readonly #route: CallRoute;
   readonly #client: ClientEnd;
   readonly #socket: UpstreamSocket;

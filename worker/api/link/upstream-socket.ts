@@ -7,15 +7,15 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import {
   FailureDetector,
   WATCH_TICK_MILLISECONDS,
 } from "../../../shared/transport/failure-detector.ts";
-import { runtimeTimer, whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
+import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
@@ -120,7 +120,7 @@ export class UpstreamSocket {
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
     try {
-      await withDeadline(whenOpen(socket), LIMITS.clientConnectMilliseconds);
+      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds });
     } catch (error) {
       socket.close();
       throw error;

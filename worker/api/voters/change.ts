@@ -2,6 +2,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { VotersProgress } from "../../../shared/api/voters.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { voterLabel, WITNESSES, type Roster } from "../../cluster/roster.ts";
 import {
   failuresOf,
@@ -42,7 +43,7 @@ export async function changeVoters(ring: VoterRing, goal: RequestedGoal): Promis
       if (isRefusal || error instanceof HttpError) throw error;
       // The step may have happened or not. The next survey shows which.
       waiting = messageOf(error);
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MILLISECONDS));
+      await pause(PAUSE_MILLISECONDS);
     }
   }
   return { done: false, steps, waiting };

@@ -10,7 +10,7 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { within } from "../../../shared/transport/platform.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import { CompactedError } from "../../../shared/sdk/client/store/watch.ts";
 import type { Watch, WatchEvent } from "../../../shared/sdk/client/store/watch.ts";
 import { checkExpiry } from "../../auth/grant.ts";

@@ -3,9 +3,9 @@
  * calls have their outcomes, or shortly after the first of them has. So calls that commit together
  * return together, and nobody waits for a function, a long listing or a write behind a read lease.
  */
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { packOutcomes } from "../../cluster/call-group.ts";
 import type { GroupPart, Outcome, PlacedOutcome, VoterNews } from "../../cluster/call-group.ts";
-import type { After } from "../../cluster/timers.ts";
 
 /** A part holds no more, unless it is a single outcome. Small outcomes go first. */
 const PART_BYTES_MAX = 1024 * 1024;
@@ -13,7 +13,7 @@ const PART_BYTES_MAX = 1024 * 1024;
 const ABANDONED_MILLISECONDS = 10_000;
 
 export interface ResponseOptions {
-  readonly after: After;
+  readonly after: Schedule;
   /** How long an outcome waits for the others. */
   readonly graceMilliseconds: number;
   news(): VoterNews;

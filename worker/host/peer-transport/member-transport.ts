@@ -5,13 +5,13 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { NOT_STARTED } from "../../../shared/peer/host.ts";
 import type { PeerInbox, PeerTransport } from "../../../shared/peer/host.ts";
 import { InboundLink } from "../../../shared/peer/member-links/inbound-link.ts";
 import { CLOSE } from "../../../shared/peer/member-links/frame-link.ts";
 import { REMOVED } from "../../../shared/peer/member-links/hello-check.ts";
 import { SnapshotReceiver } from "../../../shared/peer/member-links/snapshot-receiver.ts";
-import type { Schedule } from "../../../shared/peer/member-links/waiting-calls.ts";
 import type { Message, NodeId, SnapshotMark } from "../../../shared/raft/types.ts";
 import type { PeerCall, PeerReply } from "../../../shared/wire/peer-call.ts";
 import type { PeerHello } from "../../../shared/wire/peer-codec.ts";

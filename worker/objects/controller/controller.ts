@@ -20,12 +20,12 @@ import { assert } from "../../../shared/base/assert.ts";
 import { deferred } from "../../../shared/base/deferred.ts";
 import type { Deferred } from "../../../shared/base/deferred.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import type { Host } from "../../../shared/peer/host.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { isOlder, type Roster } from "../../cluster/roster.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
 import { namedClusterId } from "../../cluster/voter-ids.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import { Directory, StaleEntryError } from "../../upstream/named-stores/directory.ts";
 import { copySlice } from "./fork.ts";
 import type { ForkProgress } from "./fork.ts";
@@ -252,7 +252,7 @@ export class StoreController {
 
   async #awaitWork(): Promise<void> {
     const work = this.reconcile().then(() => this.#remainder?.promise);
-    await withDeadline(work, WORK_WAIT_MILLISECONDS).catch(() => undefined);
+    await within(work, { milliseconds: WORK_WAIT_MILLISECONDS }).catch(() => undefined);
   }
 
   async #workOff(): Promise<void> {

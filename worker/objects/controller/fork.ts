@@ -9,11 +9,11 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { storeCluster } from "../../../shared/api/stores.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { RESTORE_FORMAT, RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
-import { pause } from "../../../shared/transport/platform.ts";
+import { headWithin } from "../../cluster/head-within.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
-import { headWithin } from "../../cluster/timers.ts";
 import { VoterRing } from "../../upstream/voters/voter-ring.ts";
 import { EXPORT_PATH, parseExport } from "../restore/fork-export.ts";
 import type { ExportedPiece } from "../restore/fork-export.ts";

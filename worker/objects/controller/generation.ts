@@ -1,11 +1,11 @@
 /** A controller's calls to the voters and replicas of one generation. All are idempotent. */
 import { storeCluster } from "../../../shared/api/stores.ts";
 import type { StoreInfo } from "../../../shared/api/stores.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { voterLabel, type Roster } from "../../cluster/roster.ts";
 import { failuresOf, StoreObjects } from "../../upstream/voters/store-objects.ts";
 import { replicaStub } from "../../upstream/replicas/followed-ranges.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import type { StoreEntry } from "../../cluster/store-entry.ts";
 
 /** The deadline for deleting one object's data. */
@@ -47,7 +47,7 @@ export async function eraseObjects(
       objects.call(objects.voter(number), { kind: "erase" }, ERASE_MILLISECONDS),
     ),
     ...replicas.map(async (name) =>
-      withDeadline(replicaStub(env, name).erase(), ERASE_MILLISECONDS),
+      within(replicaStub(env, name).erase(), { milliseconds: ERASE_MILLISECONDS }),
     ),
   ]);
 }

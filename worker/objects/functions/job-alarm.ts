@@ -28,6 +28,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import { textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { doubledDelay } from "../../../shared/base/time/backoff.ts";
 import type { RevisionEvents } from "../../../shared/mvcc/types.ts";
 import type { Host } from "../../../shared/peer/host.ts";
 import { UPKEEP_QUEUE, type Review } from "../../../shared/sdk/client/functions/index-upkeep.ts";
@@ -282,8 +283,8 @@ export class JobAlarm {
     const before = this.#queues.get(name);
     const reason = this.#stallReason(name, found);
     const misses = reason === undefined ? 0 : (before?.misses ?? 0) + 1;
-    const backoff = RECHECK_MILLISECONDS * 2 ** Math.max(0, misses - 1);
-    const pause = state === "idle" ? Infinity : Math.min(backoff, RECHECK_MILLISECONDS_MAX);
+    const delays = { first: RECHECK_MILLISECONDS, max: RECHECK_MILLISECONDS_MAX };
+    const pause = state === "idle" ? Infinity : doubledDelay(Math.max(0, misses - 1), delays);
     const checkAt = Math.min(nextAt, now + pause);
     const pending = { checkAt, misses, head: state === "waiting" ? found.head : undefined };
     const since = before?.stall?.since ?? now;

@@ -13,6 +13,7 @@ import { parseStoreCluster } from "../../../shared/api/stores.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import { rootStore } from "../../../shared/sdk/client/store/connect.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";
 import { UPKEEP_QUEUE } from "../../../shared/sdk/client/functions/index-upkeep.ts";
@@ -23,7 +24,6 @@ import { formatTime, parseJobName } from "../../../shared/sdk/client/jobs/job-la
 import { folder, isQueueKey, scanQueue } from "../../../shared/sdk/client/jobs/job-scan.ts";
 import { bytes } from "../../../shared/sdk/client/data/values.ts";
 import type { Store } from "../../../shared/sdk/client/store/store.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { MemberCaller } from "../../upstream/members/member-caller.ts";
 import { followerConfig } from "../../upstream/named-stores/store-config.ts";
@@ -110,7 +110,7 @@ export class JobRunnerRole extends Role {
     }
     const ended = this.#start(name, definition);
     try {
-      await withDeadline(ended, SHORT_RUN_MILLISECONDS);
+      await within(ended, { milliseconds: SHORT_RUN_MILLISECONDS });
       return "ended";
     } catch {
       return "running";

@@ -6,6 +6,7 @@
  * hibernates.
  */
 import { DurableObject } from "cloudflare:workers";
+import { timer } from "../../../shared/base/time/timers.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { admittedLeaseOf } from "../../cluster/idle-admission.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
@@ -15,7 +16,6 @@ import { IdleSockets } from "./idle-sockets.ts";
 import { RenewalBatcher } from "./renewal-batcher.ts";
 import { ObjectName } from "../object-name.ts";
 import { passedName } from "../../cluster/stubs.ts";
-import { timer } from "../../../shared/transport/platform.ts";
 import { Upstream } from "../../upstream/upstream.ts";
 
 /** The Durable Object that batches the renewals of leases. Bind it as `LEASE_HUB`. */

@@ -10,10 +10,10 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { separated } from "../../../shared/lease/lease-groups.ts";
 import type { LinkHeader } from "../../../shared/wire/link.ts";
 import { tagOf } from "../../auth/tenant.ts";
-import type { After } from "../../cluster/timers.ts";
 import type { HubResponse } from "../../upstream/hub-stub.ts";
 import { RelayCore, type RelayLimits, type RelayRequest } from "../relay/relay-core.ts";
 
@@ -40,7 +40,7 @@ export interface Renewed {
 export interface HubHost {
   /** The time in milliseconds. It may jump in either direction. */
   readonly now: () => number;
-  readonly after: After;
+  readonly after: Schedule;
   readonly renew: (ids: readonly bigint[]) => Promise<Renewed>;
 }
 

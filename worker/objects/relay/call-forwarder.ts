@@ -5,6 +5,8 @@
  */
 import { rpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { within } from "../../../shared/base/time/timers.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
 import type { Endpoint } from "../../../shared/transport/platform.ts";
 import { isKeyWrite, isLinkWrite } from "../../../shared/wire/link.ts";
@@ -15,7 +17,6 @@ import {
   mergeKeyOf,
   type RpcResult,
 } from "../../cluster/call-group.ts";
-import { withDeadline, type After } from "../../cluster/timers.ts";
 import type { ObjectTimers } from "../../host/object-timers.ts";
 import { memberOver, type Member } from "../../upstream/members/members.ts";
 import type { FollowerUpstream } from "../follower-upstream.ts";
@@ -49,7 +50,7 @@ export class CallForwarder {
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
-    const after: After = (milliseconds, run) => options.timers.after(milliseconds, run);
+    const after: Schedule = (milliseconds, run) => options.timers.after(milliseconds, run);
     this.#results = new ResultPacer(options.timers.now, after);
     this.#queue = new RelayCore({
       now: options.timers.now,
@@ -57,7 +58,10 @@ export class CallForwarder {
       forward: async (calls, settle) => {
         const replies = calls.map((call) => call.send());
         replies.forEach((reply, position) => settle(position, reply));
-        const responded = withDeadline(Promise.allSettled(replies), BATCH_MILLISECONDS, after);
+        const responded = within(Promise.allSettled(replies), {
+          milliseconds: BATCH_MILLISECONDS,
+          schedule: after,
+        });
         await responded.catch(() => undefined);
       },
     });

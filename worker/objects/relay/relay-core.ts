@@ -10,8 +10,8 @@
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { Tally } from "../../../shared/base/fair-share.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { GROUP_BYTES_MAX, GROUP_CALLS_MAX } from "../../cluster/call-group.ts";
-import type { After } from "../../cluster/timers.ts";
 
 /** A request's size in units is its bytes divided by `unitBytes`, rounded up, and at least one. */
 export interface RelayLimits {
@@ -48,7 +48,7 @@ export interface RelayRequest {
 export interface RelayHost<Request, Result> {
   /** The time in milliseconds. If it jumps, a batch waits for at most one interval. */
   now(): number;
-  readonly after: After;
+  readonly after: Schedule;
   /**
    * Sends a batch, and calls `settle` once for each position. The promise resolves when the batch no
    * longer needs a connection, which may be before its last result. It never rejects.

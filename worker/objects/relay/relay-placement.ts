@@ -5,9 +5,9 @@
  * A name's first use takes up to a few hundred milliseconds, and an object has few connections. So the voter
  * calls only the first relay of a range, and that one calls the others.
  */
+import { within } from "../../../shared/base/time/timers.ts";
 import { packCalls, type GroupPart } from "../../cluster/call-group.ts";
 import { placeAt, type RelayRange } from "../../cluster/relay-tree.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import type { SenderHost } from "../../upstream/batching/group-sender.ts";
 
 /** The time for creating one relay. A relay that creates others gets twice as much. */
@@ -35,5 +35,8 @@ async function create(
 ): Promise<GroupPart | undefined> {
   const group = { calls: packCalls([]), origins: 0, width: 0, place };
   const milliseconds = (place === undefined ? 1 : 2) * CREATION_MILLISECONDS;
-  return withDeadline(host.stubAt(placeAt(number)).linkGroup(group), milliseconds, host.after);
+  return within(host.stubAt(placeAt(number)).linkGroup(group), {
+    milliseconds,
+    schedule: host.after,
+  });
 }

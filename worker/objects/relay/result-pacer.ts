@@ -9,10 +9,10 @@
 import { rpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { OBJECT_BUDGETS } from "../../../shared/peer/budgets.ts";
 import { LARGE_RESULT_BYTES, ReadPacer } from "../../../shared/peer/service/kv/read-pacer.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
-import type { After } from "../../cluster/timers.ts";
 import { RELAY_RESULTS } from "../../host/isolate-budget.ts";
 
 export function isLargeResult(outcome: unknown): outcome is Bytes {
@@ -26,7 +26,7 @@ export class ResultPacer {
   readonly #callers = new Map<Bytes, number>();
   #bytes = 0;
 
-  constructor(now: () => number, after: After) {
+  constructor(now: () => number, after: Schedule) {
     const defer = (run: () => void): void => void after(0, run);
     this.#pacer = new ReadPacer({ now, schedule: after, defer }, OBJECT_BUDGETS);
   }

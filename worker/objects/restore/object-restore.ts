@@ -1,4 +1,5 @@
 /** Connects a restore (`coordinator.ts`), and the export for a fork, to the Durable Object of a voter. */
+import { timer } from "../../../shared/base/time/timers.ts";
 import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
 import { routeOf } from "../../cluster/object-url.ts";
 import { addressOf } from "../../cluster/roster.ts";
@@ -7,7 +8,6 @@ import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
 import type { VoterContext } from "../voter-context.ts";
 import { EXPORT_PATH, serveExport } from "./fork-export.ts";
-import { timer } from "../../../shared/transport/platform.ts";
 import { Coordinator } from "./coordinator.ts";
 import type { RestoreHost } from "./participant.ts";
 import { callerOf, PARTICIPANT_PATH } from "./restore-calls.ts";

@@ -8,6 +8,8 @@ import { MalformedError } from "../../../shared/base/byte-reader.ts";
 import { textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { decodePiece, PieceWriter } from "../../../shared/peer/backup/restore-protocol.ts";
 import type { TableRow } from "../../../shared/peer/backup/restore-protocol.ts";
 import type { Host } from "../../../shared/peer/host.ts";
@@ -17,7 +19,6 @@ import { MemberTable } from "../../../shared/peer/state/member-table.ts";
 import { SqlBackend } from "../../sql/sql-backend.ts";
 import type { Sql } from "../../sql/sql.ts";
 import { HttpError } from "../../http/problem.ts";
-import type { After } from "../../cluster/timers.ts";
 import { coordinatorOf } from "./restore-calls.ts";
 import type { CallVoter, RestoreOutcome, RestorePoint } from "./restore-calls.ts";
 import { clearRestore, readRestore, readUndo, writeRestore } from "./restore-record.ts";
@@ -39,7 +40,7 @@ export interface RestoreHost {
   /** Whether the object's storage is a voter's. It isn't once it was lost, or erased after a removal. */
   readonly isVoter: () => boolean;
   readonly call: CallVoter;
-  readonly after: After;
+  readonly after: Schedule;
   /** Restarts the object, once its writes are durable and pending responses have left. */
   readonly restart: () => void;
   readonly report: Host["report"];
@@ -241,7 +242,7 @@ export class Participant {
         return (await call(number, { kind: "outcome", session })) as RestoreOutcome;
       } catch (error) {
         if (attempt === OUTCOME_ATTEMPTS) throw error;
-        await new Promise<void>((resolve) => void after(OUTCOME_RETRY_MILLISECONDS, resolve));
+        await pause(OUTCOME_RETRY_MILLISECONDS, undefined, after);
       }
     }
   }

@@ -6,9 +6,9 @@ import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
+import { headWithin } from "../../cluster/head-within.ts";
 import type { StoreObjects } from "../../upstream/voters/store-objects.ts";
 import { HttpError } from "../../http/problem.ts";
-import { headWithin } from "../../cluster/timers.ts";
 
 export const PARTICIPANT_PATH = `${RESTORE_PATH}/participant`;
 

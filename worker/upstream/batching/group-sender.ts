@@ -9,11 +9,12 @@
 import { assert } from "../../../shared/base/assert.ts";
 import { isOverloaded, isMethodMissing } from "../../../shared/base/cloudflare-errors.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { within } from "../../../shared/base/time/timers.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { DECLINED, packCalls, readParts } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
 import { leafOf, parentOf, type RelayPlace } from "../../cluster/relay-tree.ts";
-import { withDeadline, type After } from "../../cluster/timers.ts";
 import type { ControlStub } from "../../cluster/voter-control.ts";
 
 /** An object has failed if the first part of its response is overdue by this much. */
@@ -26,7 +27,7 @@ const DRAWS_MAX = 8;
 
 export interface SenderHost {
   now(): number;
-  readonly after: After;
+  readonly after: Schedule;
   /** Returns a new stub of a relay, or of the voter. */
   stubAt(place: RelayPlace | undefined): Pick<ControlStub, "linkGroup">;
 }
@@ -104,7 +105,10 @@ export class GroupSender {
     const response = this.#host.stubAt(to).linkGroup(group);
     const { withinMilliseconds } = group;
     if (withinMilliseconds === undefined) return response;
-    return withDeadline(response, withinMilliseconds + LATE_MILLISECONDS, this.#host.after);
+    return within(response, {
+      milliseconds: withinMilliseconds + LATE_MILLISECONDS,
+      schedule: this.#host.after,
+    });
   }
 
   /** The calls that were in flight together count as one failure. */

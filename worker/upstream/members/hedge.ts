@@ -9,9 +9,9 @@
  * cluster.
  */
 import { assert } from "../../../shared/base/assert.ts";
+import { timer } from "../../../shared/base/time/timers.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
-import { timer } from "../../../shared/transport/platform.ts";
-import type { After } from "../../cluster/timers.ts";
 
 /** Consecutive hedges that a member may lose before other members are asked first. */
 export const HEDGE_LOSSES_MAX = 3;
@@ -31,7 +31,7 @@ export interface HedgeOptions {
   readonly floorMilliseconds: number;
   /** A monotonic clock in milliseconds. */
   now(): number;
-  readonly after?: After;
+  readonly after?: Schedule;
 }
 
 /** Sends one attempt, which is abandoned when the aborter fires. */
@@ -46,7 +46,7 @@ export interface Asks<Reply> {
   /** The caller's signal. */
   readonly signal: AbortSignal | undefined;
   /** The caller's timers, if it has cheaper ones than the runtime's. */
-  readonly after?: After | undefined;
+  readonly after?: Schedule | undefined;
 }
 
 export interface Hedged<Reply> {
@@ -132,7 +132,7 @@ export class Hedges {
  * Cancels the timer directly. Aborting a signal would create an exception with a stack trace,
  * which costs a quarter of the edge's CPU time for a read.
  */
-function isLateAfter(asked: Promise<unknown>, late: number, after: After): Promise<boolean> {
+function isLateAfter(asked: Promise<unknown>, late: number, after: Schedule): Promise<boolean> {
   return new Promise((resolve) => {
     const cancel = after(late, () => resolve(true));
     const settled = (): void => {

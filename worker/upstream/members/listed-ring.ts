@@ -3,8 +3,9 @@
  * about distance, so an isolate's first call waits for a race of handshakes. That finds the nearest
  * member, skips a silent one, and replaces the handshake that a first write needs anyway.
  */
+import { runtimeTimer } from "../../../shared/base/time/timers.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
-import { runtimeTimer, type Schedule } from "../../../shared/transport/platform.ts";
 import { MemberCaller, type ClientConfig } from "./member-caller.ts";
 import type { Member } from "./members.ts";
 import { NearestRing, PROBE_MILLISECONDS, type ProbeKind } from "./nearest-ring.ts";

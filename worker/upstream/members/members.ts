@@ -20,8 +20,8 @@ import type { ClientPlatform, Endpoint } from "../../../shared/transport/platfor
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { DECLINED, type GroupedCall, type RpcResult } from "../../cluster/call-group.ts";
+import { headWithin } from "../../cluster/head-within.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
-import { headWithin } from "../../cluster/timers.ts";
 import type { MemberNetwork } from "../bindings.ts";
 
 /** An `Endpoint` has the link, by a call or by a socket. */

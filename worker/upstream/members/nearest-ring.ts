@@ -11,9 +11,10 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
 import { raceEndpoints } from "../../../shared/transport/endpoint-race.ts";
-import type { Endpoint, Schedule } from "../../../shared/transport/platform.ts";
+import type { Endpoint } from "../../../shared/transport/platform.ts";
 import type { Member, Members } from "./members.ts";
 
 /** How long after a failure the ring stays where it is, and the time between its attempts to return. */

@@ -1,8 +1,8 @@
 /** The types of the call path (`call-path.ts`): a call, what can become of it, and how it travels. */
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import type { LinkResponse } from "../../../shared/wire/link.ts";
-import type { After } from "../../cluster/timers.ts";
 import type { Served } from "../../http/response-headers.ts";
 import type { Reply } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
@@ -53,7 +53,7 @@ export type Stage = (call: Call) => Declined | Promise<Outcome | Declined>;
 /** How an entry point reaches members and replicas. It decides nothing about where a call goes. */
 export interface Transport {
   /** The timers of a transport that carries many calls in one request. */
-  readonly after?: After;
+  readonly after?: Schedule;
   /** Makes one attempt at a member. If the member has failed, the next call goes to another. */
   callMember(call: Call): Forwarded | Promise<Outcome>;
   /** Returns the member that gets a hedged read first, or undefined if this read can't be hedged. */

@@ -3,10 +3,10 @@
  * or is too slow, the members serve the watch.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import type { WatchHandle, WatchListener } from "../../../shared/transport/caller.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import type { LinkCaller } from "../../../shared/transport/link-caller.ts";
-import { within } from "../../../shared/transport/platform.ts";
 import type { WatchCreate } from "../../../shared/wire/link.ts";
 import type { FollowedRanges } from "./followed-ranges.ts";
 import type { MemberCaller } from "../members/member-caller.ts";

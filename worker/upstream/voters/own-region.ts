@@ -5,10 +5,10 @@
  *
  * The result chooses a replica or a regional relay, so a wrong one costs latency and never correctness.
  */
+import { within } from "../../../shared/base/time/timers.ts";
 import { locatedRegions } from "../../settings/location.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
 import { stubNamed, type ObjectNamespace } from "../../cluster/stubs.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import type { EdgeEnv } from "../bindings.ts";
 
 const BEACON_PREFIX = "beacon:";
@@ -52,7 +52,9 @@ export class OwnRegion {
     const regions = locatedRegions(this.#jurisdiction);
     const probe = Promise.any(regions.map((region) => this.#probe(env, region)));
     // Without a region the members serve the call.
-    await withDeadline(probe, Math.min(milliseconds, WAIT_MILLISECONDS)).catch(() => undefined);
+    await within(probe, { milliseconds: Math.min(milliseconds, WAIT_MILLISECONDS) }).catch(
+      () => undefined,
+    );
     return this.#region;
   }
 

@@ -5,6 +5,7 @@
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import { isCacheable } from "../../../shared/replica/window-replica.ts";
 import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
 import { objectUrl, WATCH_ROUTE } from "../../cluster/object-url.ts";
@@ -16,7 +17,6 @@ import {
   TIER_MAX,
   TIERS_HEADER,
 } from "../../cluster/regional-tiers.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import { HttpError, problemResponse } from "../../http/problem.ts";
 import type { VoterStub } from "../bindings.ts";
 import { Gatherer, sendReads, type WaitingCall } from "../batching/gatherer.ts";
@@ -126,7 +126,7 @@ export class RegionalRoute {
     const relay = await this.#relayIn(tier);
     const { load } = await sendReads(calls, (group) => {
       const response = relay.linkGroup({ ...group, withinMilliseconds: RESPONSE_MILLISECONDS });
-      return withDeadline(response, 2 * RESPONSE_MILLISECONDS);
+      return within(response, { milliseconds: 2 * RESPONSE_MILLISECONDS });
     }).catch((error: unknown) => {
       if (isOverloaded(error)) this.#reads.use(tier + 1);
       throw error;

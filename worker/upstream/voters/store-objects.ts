@@ -5,6 +5,7 @@ import {
   readableNames,
 } from "../../../shared/api/stores.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { within } from "../../../shared/base/time/timers.ts";
 import {
   callController,
   type ControllerCalls,
@@ -13,7 +14,6 @@ import {
 import { regionalName, type RegionalPlace } from "../../cluster/regional-tiers.ts";
 import { relayName, type RelayPlace } from "../../cluster/relay-tree.ts";
 import { stubNamed } from "../../cluster/stubs.ts";
-import { withDeadline } from "../../cluster/timers.ts";
 import { newestOf, objectNameAt, voterName, WITNESSES } from "../../cluster/roster.ts";
 import type { Roster, VoterAddress } from "../../cluster/roster.ts";
 import type { ControlCall, ControlCalls, ControlKind } from "../../cluster/voter-control.ts";
@@ -112,7 +112,7 @@ export class StoreObjects {
   ): Promise<ControlCalls[Kind]["response"]> {
     try {
       const response = this.stub(target).control(call as ControlCall);
-      return (await withDeadline(response, milliseconds)) as ControlCalls[Kind]["response"];
+      return (await within(response, { milliseconds })) as ControlCalls[Kind]["response"];
     } catch (cause) {
       throw new Error(readableNames(`${this.nameOf(target)}: ${messageOf(cause)}`), { cause });
     }

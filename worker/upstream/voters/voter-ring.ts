@@ -10,9 +10,10 @@
  * don't, so they rely on the probes of `nearest-ring.ts`.
  */
 import { assert } from "../../../shared/base/assert.ts";
+import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
-import { runtimeTimer, type Endpoint } from "../../../shared/transport/platform.ts";
+import { type Endpoint } from "../../../shared/transport/platform.ts";
 import { isBusyAt } from "../../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";

@@ -4,6 +4,7 @@
  */
 import { isOverloaded, isMethodMissing } from "../../../shared/base/cloudflare-errors.ts";
 import { rpcError } from "../../../shared/api/errors.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
@@ -13,7 +14,6 @@ import type { VoterList, VoterNews } from "../../cluster/call-group.ts";
 import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { packRequest, unpackResponse } from "../../cluster/http-call.ts";
 import { OVERLOAD_WIDTH } from "../../cluster/relay-tree.ts";
-import type { After } from "../../cluster/timers.ts";
 import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { CallerCount } from "../batching/caller-count.ts";
 import { Gatherer, type WaitingCall } from "../batching/gatherer.ts";
@@ -31,7 +31,7 @@ const HTTP_ATTEMPTS_MAX = 3;
 /** The isolate's clock, timers and randomness. A model replaces them. */
 export interface RouteRuntime {
   readonly now: () => number;
-  readonly after: After;
+  readonly after: Schedule;
   readonly random: () => number;
 }
 

@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { prefixEnd } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { pause } from "../../../../shared/base/time/timers.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { readMetrics } from "../../../network/client/member-metrics.ts";
 import { targetOf, withClient, withClientAt } from "../../target/target.ts";
@@ -158,7 +159,7 @@ export const performanceCheck: Action = (parsed, output) => {
       const at = start + (sent * 1000) / perSecond;
       sent += 1;
       const wait = at - performance.now();
-      if (wait > 0) await new Promise((resolve) => setTimeout(resolve, wait));
+      if (wait > 0) await pause(wait);
       const seconds = (performance.now() - start) / 1000;
       progress.show(() => `${Math.floor(seconds)} of ${SECONDS} s`);
       return seconds < SECONDS && !stop.aborted;

@@ -12,7 +12,7 @@
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { concatBytes, equalBytes, prefixEnd } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { pause } from "../../../../shared/transport/platform.ts";
+import { pause } from "../../../../shared/base/time/timers.ts";
 import { CompactedError } from "../../../../shared/sdk/client/store/watch.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import type { KeyValue, Operation } from "../../../network/client/messages.ts";

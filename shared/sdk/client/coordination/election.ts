@@ -1,9 +1,9 @@
 /** Leader election, compatible with etcd's `concurrency.Election` and `etcdctl elect`. */
 import { RpcError } from "../../../api/errors.ts";
 import { checkOptions } from "../../../api/arguments.ts";
+import { pause } from "../../../base/time/timers.ts";
 import { cancelable } from "../store/cancelable-iterator.ts";
 import { key as keyIs, put } from "../data/operations.ts";
-import { pause } from "../../../transport/platform.ts";
 import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import type { AnyStore, HoldOptions } from "./session.ts";

@@ -5,6 +5,7 @@
  * whose replies confirm that the cluster has renewed it (`wire/idle-lease.ts`). Without a hub, or
  * while it is unreachable, the client renews the lease itself.
  */
+import { isWorkerd } from "../../../base/is-workerd.ts";
 import { CLOSE_GIVEN_UP, PING, pongOf } from "../../../wire/idle-lease.ts";
 import { encodeCallFrame, joinFrames } from "../../../wire/link-codec.ts";
 import { LINK_VERSION } from "../../../wire/link.ts";
@@ -12,7 +13,6 @@ import { refuse } from "../../../api/arguments.ts";
 import { socketUrl, openSocket } from "../../../transport/endpoints.ts";
 import type { HeldLease, Lease, LeaseOptions } from "../store/lease.ts";
 import type { ClientCore } from "../store/core.ts";
-import { isWorkerd } from "../../../transport/platform.ts";
 import type { SocketLike } from "../../../transport/platform.ts";
 import { withToken } from "../../../transport/token.ts";
 import { text } from "../data/values.ts";

@@ -4,11 +4,11 @@
  */
 import type { RpcError } from "../../../api/errors.ts";
 import { checkOptions } from "../../../api/arguments.ts";
+import { pause } from "../../../base/time/timers.ts";
 import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import type { Lease, LeaseOptions } from "../store/lease.ts";
 import { ownRequest } from "../store/own-request.ts";
-import { pause } from "../../../transport/platform.ts";
 import type { Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";

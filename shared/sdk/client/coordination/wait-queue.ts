@@ -10,11 +10,11 @@
 import { RpcError } from "../../../api/errors.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { checkOptions, refuse, textFrom } from "../../../api/arguments.ts";
+import { limit, pause } from "../../../base/time/timers.ts";
 import { closedError, isClosed } from "../../../transport/caller.ts";
 import { get, key as keyIs, put, remove } from "../data/operations.ts";
 import type { GetResult, Transaction } from "../data/operations.ts";
 import type { Selector } from "../data/keys.ts";
-import { limit, pause } from "../../../transport/platform.ts";
 import type { ReadOptions, Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";

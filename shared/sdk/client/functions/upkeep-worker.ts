@@ -10,7 +10,7 @@
  * The newest process with the planned release also sweeps the catalogs for those that other code has written.
  */
 import { RpcError } from "../../../api/errors.ts";
-import { pause } from "../../../transport/platform.ts";
+import { pause } from "../../../base/time/timers.ts";
 import { stayPresent } from "../coordination/session.ts";
 import type { Presence } from "../coordination/session.ts";
 import { untilChanged } from "../coordination/wait-queue.ts";

@@ -1,4 +1,5 @@
 /** What a job's handler and its app see of a worker: the options, the running job and its errors. */
+import { doubledDelay } from "../../../base/time/backoff.ts";
 
 /** Options of `JobQueue.work`. */
 export interface WorkOptions {
@@ -80,5 +81,7 @@ export const DEFAULT_ATTEMPTS = 5;
 const BACKOFF_SECONDS_MAX = 3600;
 
 export function defaultBackoff(attempt: number): number {
-  return Math.min(BACKOFF_SECONDS_MAX, 2 ** (attempt - 1)) * (0.75 + Math.random() / 2);
+  return (
+    doubledDelay(attempt - 1, { first: 1, max: BACKOFF_SECONDS_MAX }) * (0.75 + Math.random() / 2)
+  );
 }

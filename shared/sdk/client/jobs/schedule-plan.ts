@@ -11,10 +11,10 @@
  * be outdated, so the live holder that started last watches the plan and corrects it.
  */
 import { invalid, refuse } from "../../../api/arguments.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import { key as keyIs, put, remove } from "../data/operations.ts";
 import type { Transaction } from "../data/operations.ts";
-import { pause } from "../../../transport/platform.ts";
 import type { Store } from "../store/store.ts";
 import { json, text } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";

@@ -1,6 +1,7 @@
 /** Limits of bytes and keys per prefix, on top of their special keys (`quota-keys.ts`). */
 import { EMPTY, concatBytes, ownBytes, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
+import { pause } from "../../../base/time/timers.ts";
 import { QUOTAS, USAGE, encodeQuota } from "../../../wire/quota-keys.ts";
 import type { QuotaLimits, QuotaUsage } from "../../../wire/quota-keys.ts";
 import { bytesFrom, checkOptions, refuse } from "../../../api/arguments.ts";
@@ -8,7 +9,6 @@ import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import { KeySpace } from "../data/keys.ts";
 import type { Key } from "../data/keys.ts";
-import { pause } from "../../../transport/platform.ts";
 import { boundedWait } from "../../../transport/signals.ts";
 import type { AnyStore } from "../coordination/session.ts";
 import { Store } from "../store/store.ts";

@@ -6,11 +6,11 @@
 import { RpcError } from "../../../api/errors.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { checkOptions, textFrom } from "../../../api/arguments.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { Selector } from "../data/keys.ts";
 import { cancelable } from "../store/cancelable-iterator.ts";
 import { ownRequest } from "../store/own-request.ts";
 import type { OwnRequest } from "../store/own-request.ts";
-import { pause } from "../../../transport/platform.ts";
 import type { Store } from "../store/store.ts";
 import type { Entry, ValueError } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";

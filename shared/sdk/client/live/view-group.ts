@@ -11,8 +11,8 @@
  */
 import { deferred } from "../../../base/deferred.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
+import { runtimeTimer } from "../../../base/time/timers.ts";
 import type { ClientCore } from "../store/core.ts";
-import { runtimeTimer } from "../../../transport/platform.ts";
 import type { Store } from "../store/store.ts";
 import { OrderedCaller } from "../../../transport/ordered-caller.ts";
 

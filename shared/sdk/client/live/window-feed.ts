@@ -2,8 +2,8 @@
  * Follows a window in the store, and stages each of its states in the client's group of views. Its
  * window runs ahead of the one that the app sees, which gets the same events when the group shows them.
  */
+import { pause } from "../../../base/time/timers.ts";
 import type { LinkWatchResponse } from "../../../wire/link.ts";
-import { pause } from "../../../transport/platform.ts";
 import type { Store } from "../store/store.ts";
 import type { Watch, WatchEvent } from "../store/watch.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";

@@ -1,4 +1,5 @@
 /** `connect`, which builds a `Store` and its transport from options. */
+import { isWorkerd } from "../../../base/is-workerd.ts";
 import { Store } from "./store.ts";
 import { storeNameFault, storePath } from "../../../api/stores.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
@@ -10,7 +11,7 @@ import { HttpFallback } from "../../../transport/http-fallback.ts";
 import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
 import { KeySpace } from "../data/keys.ts";
 import type { Key } from "../data/keys.ts";
-import { defaultPlatform, isWorkerd } from "../../../transport/platform.ts";
+import { defaultPlatform } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
 import { RemoteCore } from "./core.ts";
 import type { ClientCore } from "./core.ts";

@@ -13,9 +13,10 @@
 import { RpcError } from "../../../api/errors.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { refuse } from "../../../api/arguments.ts";
+import { limit } from "../../../base/time/timers.ts";
 import { closedError, isClosed } from "../../../transport/caller.ts";
 import type { CallOptions, Caller } from "../../../transport/caller.ts";
-import { limit, markRequest } from "../../../transport/platform.ts";
+import { markRequest } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
 
 /** One client's renewals that fall due within this time share a message. */

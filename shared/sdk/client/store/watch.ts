@@ -14,6 +14,7 @@
 import { RpcError } from "../../../api/errors.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
+import { limit, pause } from "../../../base/time/timers.ts";
 import type { LinkWatchResponse, WatchCreate, WatchedEvent } from "../../../wire/link.ts";
 import { checkOptions, nameFrom, refuse } from "../../../api/arguments.ts";
 import { CONNECT_TIMEOUT, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
@@ -25,7 +26,6 @@ import type { KeyRange } from "../../../base/key-value.ts";
 import { cancelable } from "./cancelable-iterator.ts";
 import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
-import { limit, pause } from "../../../transport/platform.ts";
 import { Entry } from "../data/values.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */

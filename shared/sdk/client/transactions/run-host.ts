@@ -1,5 +1,5 @@
 /** What a host adds to `atomically`, if it runs code that it must keep in bounds. */
-import type { Schedule } from "../../../transport/platform.ts";
+import type { Schedule } from "../../../base/time/timers.ts";
 
 /** The tail of the queue of conflicting runs, for each key. */
 export type RunQueues = Map<string, Promise<unknown>>;

@@ -3,10 +3,11 @@
  * back off at random between processes. `queuesOf` has the exceptions.
  */
 import { RpcError } from "../../../api/errors.ts";
+import { isWorkerd } from "../../../base/is-workerd.ts";
+import { pause, within } from "../../../base/time/timers.ts";
+import type { Schedule } from "../../../base/time/timers.ts";
 import { backoff } from "../../../transport/retry-loop.ts";
 import type { BasicStore } from "../data/basic-store.ts";
-import { isWorkerd, pause, within } from "../../../transport/platform.ts";
-import type { Schedule } from "../../../transport/platform.ts";
 import { boundedWait, throwIfAborted } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import type { RunHost, RunQueues } from "./run-host.ts";

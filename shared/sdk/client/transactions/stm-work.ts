@@ -7,7 +7,7 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { pause } from "../../../transport/platform.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { RunHost, RunMeter } from "./run-host.ts";
 import type { RunState } from "./stm-state.ts";
 

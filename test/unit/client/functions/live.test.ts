@@ -1,6 +1,7 @@
 /** Live functions as their users see them, in the members of an in-memory cluster. */
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
+import { pause } from "../../../../shared/base/time/timers.ts";
 import {
   LiveFunction,
   LiveRange,
@@ -15,7 +16,6 @@ import {
   remove,
 } from "../../../../shared/sdk/client/index.ts";
 import type { FunctionTx, Store } from "../../../../shared/sdk/client/index.ts";
-import { pause } from "../../../../shared/transport/platform.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { decodeReplyBatch } from "../../../../shared/wire/link-codec.ts";
 import { encodeLiveRange } from "../../../../shared/wire/live-range.ts";

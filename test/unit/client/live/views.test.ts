@@ -1,7 +1,7 @@
 /** What a page's live views cost, and what happens when one of them lags or fails. */
 import { expect, test } from "vitest";
+import { pause } from "../../../../shared/base/time/timers.ts";
 import { LiveRange, LiveValue, collection, json } from "../../../../shared/sdk/client/index.ts";
-import { pause } from "../../../../shared/transport/platform.ts";
 import { fixedWindow, querySource } from "../../../../shared/sdk/client/live/live-query.ts";
 import { joinViews } from "../../../../shared/sdk/client/live/view-group.ts";
 import { WindowFeed, type FeedParts } from "../../../../shared/sdk/client/live/window-feed.ts";

@@ -1,8 +1,8 @@
 /** Voters of a serverless store on Node's SQLite and vitest's fake timers, which a test can evict. */
 import { afterEach, beforeEach, vi } from "vitest";
+import { timer } from "../../../../shared/base/time/timers.ts";
 import { OWN_CALL, type Services } from "../../../../shared/peer/services.ts";
 import type { Store } from "../../../../shared/sdk/client/index.ts";
-import { timer } from "../../../../shared/transport/platform.ts";
 import {
   type PeerNode,
   type PeerNodeOptions,

@@ -3,7 +3,7 @@
  * its calls go to an empty stand-in, which must get no write that adds data.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { within } from "../../../../shared/transport/platform.ts";
+import { within } from "../../../../shared/base/time/timers.ts";
 import { cancelledError, deadlineError, withOutcome } from "../../../../shared/transport/caller.ts";
 import { isCreatingFrame, isFence } from "../../named-stores/creating-writes.ts";
 import type { StoreAccess } from "../../named-stores/store-access.ts";

@@ -5,7 +5,7 @@
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
-import { within } from "../../../../shared/transport/platform.ts";
+import { within } from "../../../../shared/base/time/timers.ts";
 import { cancelledError } from "../../../../shared/transport/caller.ts";
 import type { EdgeConfig } from "../../edge-config.ts";
 import type { LeaseHubs } from "../../lease-hubs.ts";

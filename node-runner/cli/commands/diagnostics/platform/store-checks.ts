@@ -1,6 +1,6 @@
 /** Checks three voters, an idle store and a listing of large values against the platform's limits. */
 import { utf8 } from "../../../../../shared/base/bytes.ts";
-import { within } from "../../../../../shared/transport/platform.ts";
+import { within } from "../../../../../shared/base/time/timers.ts";
 import { secondsText } from "./scratch.ts";
 import type { Check, Finding } from "./scratch.ts";
 
