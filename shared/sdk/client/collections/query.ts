@@ -495,7 +495,6 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
   async #record(key: string): Promise<Entry<Bytes> | undefined> {
     const committed = await this.#run.entry(key);
     const value = await this.#run.get(key);
-    this.#run.state.host.meter?.chargeWork(value?.length ?? 0);
     if (value === undefined) return undefined;
     if (committed !== undefined && equalBytes(committed.bytes, value)) return committed;
     return new Entry({ key: utf8(key), value, ...UNCOMMITTED }, new KeySpace(), bytes);

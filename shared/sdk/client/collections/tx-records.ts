@@ -60,7 +60,6 @@ export class TxRecords<
 
   async #get(id: string): Promise<Value | undefined> {
     const stored = await this.#run.get(RECORDS + checkId(id));
-    this.#run.state.host.meter?.chargeWork(stored?.length ?? 0);
     return recordAt(this.#declared, id, stored);
   }
 
@@ -107,7 +106,6 @@ export class TxRecords<
   /** Charges an encoded record while its write waits for its turn, since thousands may wait at once. */
   #holding({ length }: Bytes, write: () => Promise<void>): () => Promise<void> {
     const { meter } = this.#run.state.host;
-    meter?.chargeWork(length);
     meter?.begin("record", length);
     return () => {
       meter?.end("record", length);

@@ -28,9 +28,6 @@ interface Shape {
 
 const ALL_KEYS: Shape = { limit: Infinity, reverse: false, keysOnly: true };
 
-/** A range's work for each key that it visits, as the bytes that could be decoded in that time. */
-const VISIT_BYTES = 64;
-
 const UNCOMMITTED = { createRevision: 0, modRevision: 0, version: 0, lease: 0n };
 
 interface SeenRange {
@@ -123,7 +120,7 @@ export async function readRange(
   }
   const sorted = [...found].sort(([a], [b]) => (a < b === reverse ? 1 : -1));
   const kvs = sorted.slice(0, limit).map(([, kv]) => kv);
-  state.host.meter?.chargeWork(kvs.reduce((sum, { value }) => sum + value.length, 0));
+  for (const { value } of kvs) state.handOut(value);
   return { kvs, more: sorted.length > limit };
 }
 
@@ -160,7 +157,7 @@ function writesIn(state: RunState, { from, to }: Span): [name: string, Buffered]
   const end = to === undefined ? undefined : fromBinaryString(to);
   const cursor = sorted.names.cursor({ start: fromBinaryString(from), end });
   while (cursor.next()) {
-    state.host.meter?.chargeWork(VISIT_BYTES + cursor.value.length);
+    state.visit(cursor.value);
     writes.push([cursor.value, written.get(cursor.value) as Buffered]);
   }
   return writes;
@@ -189,7 +186,7 @@ async function readStored(
     const page = await readPage(state, rest, { ...shape, limit: limit - found.size });
     let last = "";
     for (const entry of page.entries) {
-      state.host.meter?.chargeWork(VISIT_BYTES + entry.keyBytes.length);
+      state.visit(entry.keyBytes);
       last = toBinaryString(entry.keyBytes);
       found.set(last, keyValueOf(entry));
     }

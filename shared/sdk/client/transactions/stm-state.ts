@@ -2,6 +2,8 @@
  * What one run of `atomically` has read and written, and its commit: one transaction that compares
  * all that was read. A key's name here is the whole key, with its namespace, as a binary string: two
  * views of one key must meet in one place.
+ *
+ * Every key and value of a run passes this class, which alone charges the work of encoding and decoding them.
  */
 import { RpcError, sumError } from "../../../api/errors.ts";
 import { fromBinaryString, toBinaryString } from "../../../base/bytes.ts";
@@ -27,6 +29,9 @@ import { bytes, encodeValue, keyValueOf } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import type { RunHost } from "./run-host.ts";
 import { Snapshot } from "./stm-snapshot.ts";
+
+/** A range's work for each key that it visits, as the bytes that could be decoded in that time. */
+const VISIT_BYTES = 64;
 
 export type Write = BoundPut<unknown> | BoundRemove<unknown>;
 
@@ -77,7 +82,19 @@ export class RunState {
   /** Validates a key. */
   nameOf({ space }: View<unknown>, key: Key): string {
     this.access();
-    return toBinaryString(space.encode(key));
+    const name = toBinaryString(space.encode(key));
+    this.host.meter?.chargeWork(name.length);
+    return name;
+  }
+
+  /** Precedes each decoding of a value that the run has read or written. */
+  handOut(value: Bytes): void {
+    this.host.meter?.chargeWork(value.length);
+  }
+
+  /** Counts a key that a listing or a count passes. */
+  visit(key: Bytes | string): void {
+    this.host.meter?.chargeWork(VISIT_BYTES + key.length);
   }
 
   /** Reads a key in the snapshot, once. */
@@ -95,7 +112,9 @@ export class RunState {
   /** Encodes a value that the app writes. */
   encode<Value>(codec: Codec<Value>, value: Value): Bytes {
     if (codec.schema !== undefined) this.host.meter?.chargeValidation(value);
-    return encodeValue(codec, value);
+    const encoded = encodeValue(codec, value);
+    this.host.meter?.chargeWork(encoded.length);
+    return encoded;
   }
 
   /** Buffers a write. It replaces an earlier one of its key, unless `combine` makes one of both. */
@@ -111,7 +130,6 @@ export class RunState {
       buffered = put(whole, value, { ...write.options });
       buffered = combine?.(earlier, buffered) ?? buffered;
     }
-    this.host.meter?.chargeWork(valueBytesOf(buffered) + name.length);
     const addedBytes = valueBytesOf(buffered) + (earlier ? -valueBytesOf(earlier) : name.length);
     this.#writtenBytes += addedBytes;
     // The app may catch the error. The commit must still fail then, even after smaller writes.

@@ -102,7 +102,7 @@ export class StmRun<Value> {
   #valueOf(key: string, written?: Buffered, stored?: KeyValue): Value | undefined {
     if (written === undefined) return this.#entryOf(key, stored)?.value;
     if (written.kind === "remove") return undefined;
-    this.#state.host.meter?.chargeWork(written.value.length);
+    this.#state.handOut(written.value);
     const value = isIncrement(written)
       ? added(stored?.value, written.value)
       : written.value.slice();
@@ -121,8 +121,9 @@ export class StmRun<Value> {
   #entryOf(key: string, kv: KeyValue | undefined): Entry<Value> | undefined {
     if (kv === undefined) return undefined;
     const known = this.#entries.get(key);
+    // An entry decodes its value once. A recipe takes the bytes, and decodes them each time.
+    if (known === undefined || !this.#isTracked) this.#state.handOut(kv.value);
     if (known !== undefined) return known;
-    this.#state.host.meter?.chargeWork(kv.value.length);
     const entry = new Entry(kv, this.#view.space, this.#view.codec);
     this.#entries.set(key, entry);
     return entry;
@@ -208,9 +209,7 @@ export class StmRun<Value> {
   }
 
   #nameOf(key: string): string {
-    const name = this.#state.nameOf(this.#view, textFrom(key, "a key"));
-    this.#state.host.meter?.chargeWork(name.length);
-    return name;
+    return this.#state.nameOf(this.#view, textFrom(key, "a key"));
   }
 
   /** @internal Commits the writes. Returns undefined on a conflict. */
