@@ -171,6 +171,9 @@ const TABLE = {
     "aborted",
     "a later write of this client was applied first, so this one was dropped",
   ],
+  // This text is followed by the limit that was exceeded.
+  responseTooLarge: ["outOfRange", "the response is too large"],
+  clientClosed: ["canceled", "the client was closed"],
 } as const satisfies Record<string, readonly [StatusName, string]>;
 
 /**
@@ -247,5 +250,7 @@ export function errorCodeOf(text: string): ErrorCode | undefined {
   codesByText ??= new Map(
     (Object.keys(TABLE) as ErrorCode[]).map((code) => [TABLE[code][1], code]),
   );
-  return codesByText.get(text);
+  return text.startsWith(`${errorText("responseTooLarge")}: `)
+    ? "responseTooLarge"
+    : codesByText.get(text);
 }

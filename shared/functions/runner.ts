@@ -106,7 +106,7 @@ export class FunctionRunner {
       const response = await this.#runLive(admission, liveAt);
       if (response.outcome.length <= resultBytesMax) return response;
       const text = `the response is too large: its connection has room for ${resultBytesMax} bytes`;
-      throw new RpcError("outOfRange", text);
+      throw new RpcError("outOfRange", text, { code: "responseTooLarge" });
     } finally {
       this.#options.scheduler.leave(admission.ticket);
     }

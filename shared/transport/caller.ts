@@ -132,15 +132,13 @@ export function checkSize(bytes: number): void {
   throw new RpcError("invalidArgument", text, { code: "requestTooLarge" });
 }
 
-const CLOSED = "the client was closed";
-
 /** The error of calls that were in flight when the client was closed, or were made afterwards. */
 export function closedError(): RpcError {
-  return new RpcError("canceled", CLOSED);
+  return new RpcError("canceled", "the client was closed", { code: "clientClosed" });
 }
 
 export function isClosed(error: unknown): boolean {
-  return error instanceof RpcError && error.message === CLOSED;
+  return error instanceof RpcError && error.code === "clientClosed";
 }
 
 /** Whether the call had no effect and a retry may succeed. */

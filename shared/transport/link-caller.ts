@@ -20,7 +20,7 @@ import type {
   LinkWelcome,
   PresentedToken,
 } from "../wire/link.ts";
-import { CONNECT_TIMEOUT, backoff, callWithRetries } from "./retry-loop.ts";
+import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { closedError, deadlineError, isEndpointFailure, withOutcome } from "./caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
@@ -94,7 +94,7 @@ function timerUntil(deadline: () => number, platform: ClientPlatform): Schedule 
 }
 
 function connectTimeout(): RpcError {
-  return new RpcError("unavailable", CONNECT_TIMEOUT);
+  return new ConnectTimeoutError();
 }
 
 export class LinkCaller implements Caller {

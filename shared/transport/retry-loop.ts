@@ -47,11 +47,12 @@ export type Attempt = (
   attempt: number,
 ) => Promise<LinkResponse>;
 
-/**
- * Message for a connect that hit the deadline. The previous attempt's error, if any, is reported
- * instead.
- */
-export const CONNECT_TIMEOUT = "timed out while connecting to an endpoint";
+/** A connect has hit the deadline. The previous attempt's error, if any, is reported instead. */
+export class ConnectTimeoutError extends RpcError {
+  constructor() {
+    super("unavailable", "timed out while connecting to an endpoint");
+  }
+}
 
 /** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
 const BACKPRESSURE_DOUBLINGS = 3;
@@ -92,7 +93,7 @@ export async function callWithRetries(
         return await once(attempts, { deadline, signal, traceparent, requireLeader }, attempt);
       } catch (error) {
         const failure = attempts.failed(error);
-        if (last?.outcome !== failure.outcome || failure.message !== CONNECT_TIMEOUT)
+        if (last?.outcome !== failure.outcome || !(error instanceof ConnectTimeoutError))
           last = failure;
         // Back off after every endpoint was tried: an election takes about a second.
         let delay = attempt % round === 0 ? backoff(attempt / round, platform.random()) : 0;

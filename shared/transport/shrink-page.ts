@@ -4,10 +4,8 @@
  */
 import type { RpcError } from "../api/errors.ts";
 
-/** The `outOfRange` errors about revisions have a code; "response too large" has none. */
 export function isResponseTooLarge(error: unknown): boolean {
-  const { status, code } = error as Partial<RpcError>;
-  return status === "outOfRange" && code === undefined;
+  return (error as Partial<RpcError>).code === "responseTooLarge";
 }
 
 /** With these options a `list` is one response of any size, so that `fitting` bounds its memory. */

@@ -18,6 +18,7 @@
  *              delete [2, revision, deleted, [kv...]], txn [3, succeeded, [result...]]
  *   event      [isDelete, key-value, previous|null]
  *   failure    [status, message, code|null, outcomeIsUnknown, retryable]
+ *              responseTooLarge is written as outOfRange without a code, by which clients up to 0.4.0 know it
  */
 import * as LIMITS from "../base/link-limits.ts";
 import { WireError } from "./cbor.ts";
@@ -292,15 +293,18 @@ export function eventOf(value: unknown): WatchedEvent {
 
 export function encodeFailure(failure: LinkFailure): unknown[] {
   const { status, message, code, outcome, retryable } = failure;
-  return [status, message, code ?? null, outcome === "unknown", retryable];
+  const sentCode = code === "responseTooLarge" ? undefined : code;
+  return [status, message, sentCode ?? null, outcome === "unknown", retryable];
 }
 
 export function failureOf(value: unknown): LinkFailure {
   const fields = listOf(value);
+  const status = textOfField(fields[0]);
+  const impliedCode = status === "outOfRange" ? "responseTooLarge" : undefined;
   return {
-    status: textOfField(fields[0]),
+    status,
     message: textOfField(fields[1]),
-    code: optional(textOfField)(fields[2]),
+    code: optional(textOfField)(fields[2]) ?? impliedCode,
     outcome: fields[3] === true ? "unknown" : "none",
     retryable: fields[4] === true,
   };

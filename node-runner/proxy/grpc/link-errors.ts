@@ -27,6 +27,8 @@ export function etcdErrorOf(error: unknown, user: Credentials | undefined): RpcE
   // The edge refuses a hello like this if the token is for another store.
   if (status === "permissionDenied" && code === undefined) return new TokenRefusedError(error);
   if (code === undefined || !isErrorCode(code)) return error;
+  // etcd has no such error, so its text may keep the advice.
+  if (code === "responseTooLarge") return error;
   const beforeDetail = `${errorText(code)}: `;
   if (!message.startsWith(beforeDetail)) return rpcError(code, { outcome });
   return new LimitError(code, message.slice(beforeDetail.length));

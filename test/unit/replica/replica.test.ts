@@ -91,7 +91,9 @@ describe("the copy", () => {
     cluster.before = ({ op }) => {
       if (op.countOnly || op.limit <= 3) return;
       refusals += 1;
-      throw new RpcError("outOfRange", "the answer has too many bytes: ask for fewer keys");
+      throw new RpcError("outOfRange", "the answer has too many bytes: ask for fewer keys", {
+        code: "responseTooLarge",
+      });
     };
     const replica = startReplica({ cluster });
     await caughtUp(replica);

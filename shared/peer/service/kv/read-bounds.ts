@@ -16,9 +16,11 @@ const CARRIED_KEY_VALUE_BYTES_MIN = 7;
 
 const ADVICE = "ask for fewer keys (limit), and read the rest in further pages";
 
-/** The error of a read whose response can't be sent. Clients recognize it by having no code. */
+/** The error of a read whose response can't be sent. */
 export function responseTooLarge(reason: string): RpcError {
-  return new RpcError("outOfRange", `the response is too large: ${reason}: ${ADVICE}`);
+  return new RpcError("outOfRange", `the response is too large: ${reason}: ${ADVICE}`, {
+    code: "responseTooLarge",
+  });
 }
 
 function holdsTooMuch(bytesMax: number): RpcError {

@@ -17,7 +17,7 @@ import * as LIMITS from "../../../base/link-limits.ts";
 import { limit, pause } from "../../../base/time/timers.ts";
 import type { LinkWatchResponse, WatchCreate, WatchedEvent } from "../../../wire/link.ts";
 import { checkOptions, nameFrom, refuse } from "../../../api/arguments.ts";
-import { CONNECT_TIMEOUT, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { ConnectTimeoutError, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
 import { isClosed, mayRepeat } from "../../../transport/caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "../../../transport/caller.ts";
 import type { Connection } from "../../../transport/connection.ts";
@@ -155,7 +155,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
   /** Cancels the timer of `outageMillisecondsMax`; undefined while a member serves the watch. */
   #cancelOutage: (() => void) | undefined;
   /** The latest reason why no member serves the watch. */
-  #lastError = new RpcError("unavailable", CONNECT_TIMEOUT);
+  #lastError: RpcError = new ConnectTimeoutError();
 
   constructor(
     {
