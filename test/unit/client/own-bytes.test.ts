@@ -4,7 +4,7 @@ import quorate from "../../../shared/sdk/adapters/unstorage.ts";
 import { cbor } from "../../../shared/sdk/client/cbor.ts";
 import * as sdk from "../../../shared/sdk/client/index.ts";
 import type { Codec, FunctionTx, StmRun, Store } from "../../../shared/sdk/client/index.ts";
-import { replicate } from "../../../shared/sdk/replica/index.ts";
+import { memoryOutbox, openOutbox, replicate } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 
 /** It passes on the very array that it gets, as an app's codec may. */
@@ -126,6 +126,11 @@ const CALLS: Record<string, (store: Store<Uint8Array>) => Promise<unknown>> = {
     await using near = await replicate(store, { prefix: "k", storage });
     await expect.poll(() => stored.length).toBeGreaterThan(0);
     return [await near.list(ALL), stored];
+  },
+  "an outbox": async (store) => {
+    await using outbox = await openOutbox(store, { name: "ada", storage: memoryOutbox() });
+    const write = await outbox.put(new TextEncoder().encode("k1"), VALUE, { ifRevision: 1 });
+    return [write, await outbox.settled(write)];
   },
   unstorage: (store) => quorate({ store: store.as(sdk.text), base: "" }).getItemRaw("k1"),
 };

@@ -14,7 +14,7 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import type { StatusName } from "../../../api/errors.ts";
-import { hexOf } from "../../../base/bytes.ts";
+import { hexOf, ownBytes } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../base/key-value.ts";
 import { kindOf } from "../../../api/arguments.ts";
@@ -401,6 +401,7 @@ function unpackRow(row: Bytes): object {
 }
 
 function unpack(packed: unknown): unknown {
+  if (packed instanceof Uint8Array) return ownBytes(packed);
   if (!Array.isArray(packed)) return packed;
   const [kind, ...items] = packed as unknown[];
   if (kind === LIST) return items.map(unpack);
