@@ -34,6 +34,7 @@ import { KeySpace } from "../sdk/client/data/keys.ts";
 import { JobQueue } from "../sdk/client/jobs/job-queue.ts";
 import { hostedRun } from "../sdk/client/transactions/stm.ts";
 import type { StmRun } from "../sdk/client/transactions/stm.ts";
+import { proceeds } from "../sdk/client/transactions/stm-work.ts";
 import type { RunQueues } from "../sdk/client/transactions/run-host.ts";
 import { IndexPendingError } from "../sdk/client/collections/declaration.ts";
 import { Store } from "../sdk/client/store/store.ts";
@@ -400,7 +401,14 @@ export class Call {
         const [namespace = ""] = given;
         return run.in(store.as(codec).namespace(namespace));
       },
-      addJob: (job, value, options) => run.do(this.#queueOf(job).job(value, options)),
+      addJob: (job, value, options) => {
+        const queue = this.#queueOf(job);
+        const charge = (): void => {
+          if (job.codec?.schema !== undefined) this.#memory.chargeValidation(value);
+        };
+        if (proceeds(this.#memory, charge)) run.do(queue.job(value, options));
+        else this.#countUse();
+      },
     };
     // Middleware may replace the caller, for example with one that an admin impersonates.
     const plain = { writable: true, enumerable: true, configurable: true };

@@ -10,8 +10,9 @@ import {
   collection,
   defineFunction,
   defineFunctions,
+  defineJob,
 } from "../../../shared/sdk/client/index.ts";
-import { RateLimiter, bytes, json } from "../../../shared/sdk/client/index.ts";
+import { RateLimiter, bytes, functionsOf, json, schema } from "../../../shared/sdk/client/index.ts";
 import type { FunctionTx } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { LinkRequest, LinkResponse } from "../../../shared/wire/link.ts";
@@ -286,6 +287,28 @@ test("records that wait for their turn count as memory", async () => {
   );
   await expect(call()).rejects.toThrow("62914560 bytes of memory");
 });
+
+test.for(["argument", "value", "record", "job"] as const)(
+  "a schema never gets a caller's %s whose issues might not fit the memory",
+  async (name) => {
+    const validate = vi.fn((value: unknown) => ({ value }));
+    const anything = { "~standard": { version: 1, vendor: "test", validate } } as const;
+    const codec = schema(anything);
+    const lists = collection("lists/", { codec });
+    const sort = defineJob({ codec, run: () => undefined });
+    const functions = defineFunctions({
+      sort,
+      argument: defineFunction({ args: [anything], run: (_tx, _list) => undefined }),
+      value: (tx: FunctionTx, list: unknown) => tx.as(codec).put("list", list),
+      record: (tx: FunctionTx, list: unknown) => lists.in(tx).put("1", list),
+      job: (tx: FunctionTx, list: unknown) => tx.addJob(sort, list),
+    });
+    await using cluster = await startTestCluster({ members: 1, functions });
+    const call = functionsOf<typeof functions>(cluster.connect())[name];
+    await expect(call(Array.from({ length: 150_000 }, () => 0))).rejects.toThrow("bytes of memory");
+    expect(validate.mock.calls.length).toBe(0);
+  },
+);
 
 test("an endless loop of writes ends, although its stopped run drops them", async () => {
   let writes = 0;
