@@ -130,7 +130,7 @@ export function idempotencySuite(edgeOf: () => Edge): void {
     await jsonOf(await send("PUT /kv/once/malformed", "x"));
   });
 
-  test("etcd's gateway and Deno KV can't deduplicate, so their writes refuse a key", async () => {
+  test("a compaction and Deno KV's writes can't be deduplicated, so they refuse a key", async () => {
     const body = JSON.stringify({ key: btoa("once/gateway") });
     await problemOf(await withKey()("POST /v3/kv/compaction", '{"revision":1}'), 400);
     expect(await jsonOf(await withKey()("POST /v3/kv/range", body))).not.toHaveProperty("kvs");

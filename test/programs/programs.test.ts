@@ -13,7 +13,7 @@ import { LAST_RELEASE, checkOut, hasLastRelease } from "../workerd-cluster/scrip
 import { runProgram } from "./run-program.ts";
 
 /** The digest of each release's folder. New programs go into the folder of the next release. */
-const FROZEN = { "0.4.0": "533915d03c5d9cce" };
+const FROZEN = { "0.4.0": "132940bf2984cd11" };
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, path), "utf8");
 const files = globSync("*/*.js", { cwd: import.meta.dirname })

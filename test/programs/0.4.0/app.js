@@ -26,10 +26,11 @@ await show("an index on Date.parse", async () => {
 });
 await show("an import of a table", async () => {
   writeFileSync("people.csv", "id,height,active,zip\n1,1.8,t,01234\n2,1.80,f,NULL\n");
-  process.env.QUORATE_SECRET = SECRET;
-  const [code] = await runCommand(`import people.csv --collection=people --edge=${worker.url}`);
+  const target = `--edge=${worker.url} --token=${SECRET}`;
+  const [code] = await runCommand(`import people.csv --collection=people ${target}`);
+  if (code !== 0) throw new Error(`the import exited with ${code}`);
   const { entries } = await store.list({ prefix: "people/records/" });
-  return [code, entries.map(({ value }) => JSON.parse(value))];
+  return entries.map(({ value }) => JSON.parse(value));
 });
 store.close();
 await show("a flag changes in a Durable Object", () => visit("/flags"));
