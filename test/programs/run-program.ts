@@ -29,7 +29,7 @@ function sourceOf(root: string, entry: string, runtime: "node" | "workerd"): str
   return join(root, target.replace("./dist/", "").replace(/\.js$/, ".ts"));
 }
 
-/** `program` is relative to this folder. `NAME.worker.js` is the Worker of the program `NAME.js`. */
+/** `program` is relative to this folder. Its Worker is named after it, as `app.worker.js` is. */
 export async function runProgram(program: string, root: string): Promise<Results> {
   const source = join(import.meta.dirname, dirname(program));
   const folder = makeTempDir("program");
