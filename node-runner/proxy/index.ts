@@ -4,8 +4,10 @@ import { IncomingMessage, ServerResponse, createServer } from "node:http";
 import type { Http2ServerResponse } from "node:http2";
 import type { AddressInfo, Socket } from "node:net";
 import { Readable, pipeline } from "node:stream";
+import { ReadableStream } from "node:stream/web";
 import { getRequestListener } from "@hono/node-server";
 import { WebSocket, WebSocketServer } from "ws";
+import { assert } from "../../shared/base/assert.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { checkSettings, createProxy } from "../../worker/proxy/index.ts";
 import type { ProxyOptions, ProxySettings } from "../../worker/proxy/index.ts";
@@ -128,7 +130,7 @@ function sendSpecial(response: Response, outgoing: ServerResponse | Http2ServerR
   else outgoing.writeHead(status, Object.fromEntries(headers));
   if (body === null) outgoing.end();
   // Either side may end the stream, and `pipeline` then closes the other.
-  else pipeline(Readable.fromWeb(body), outgoing, () => undefined);
+  else pipeline(readableOf(body), outgoing, () => undefined);
   return alreadySent();
 }
 
@@ -151,4 +153,10 @@ class UpgradesToWebSocket extends IncomingMessage {
   set upgrade(isUpgrade: boolean | null) {
     this.isUpgrade = isUpgrade;
   }
+}
+
+/** The edge is also compiled with Workers' types, whose streams differ from Node's. */
+function readableOf(body: object): Readable {
+  assert(body instanceof ReadableStream, "a response's body is a web stream");
+  return Readable.fromWeb(body);
 }

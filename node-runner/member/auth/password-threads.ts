@@ -5,6 +5,7 @@
  * This file is also the threads' entry point; in the bundled executable, `main.ts` loads it there.
  */
 import { availableParallelism } from "node:os";
+import { URL } from "node:url";
 import { parentPort, workerData, Worker } from "node:worker_threads";
 import { assert } from "../../../shared/base/assert.ts";
 import type { PasswordHasher } from "../../../shared/peer/host.ts";

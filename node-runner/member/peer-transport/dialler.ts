@@ -5,6 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
+import { URL } from "node:url";
 import { WebSocket } from "ws";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { CLOSE, PEER_PATH } from "../../../shared/peer/member-links/frame-link.ts";

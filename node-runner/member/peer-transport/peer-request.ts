@@ -5,6 +5,7 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import type { ConnectionOptions } from "node:tls";
+import { URL } from "node:url";
 import { socketPathOf } from "../../network/url.ts";
 
 export interface PeerRequestOptions {

@@ -97,9 +97,10 @@ export class FrameReader {
         ? FRAME_HEADER_BYTES
         : FRAME_HEADER_BYTES + this.#payloadBytes(chunk, at);
     if (this.#isStopped) return;
-    this.#partial = Buffer.allocUnsafeSlow(whole);
+    const partial = Buffer.allocUnsafeSlow(whole);
+    chunk.copy(partial, 0, at);
+    this.#partial = partial;
     this.#partialBytes = rest;
-    chunk.copy(this.#partial, 0, at);
   }
 
   /**
@@ -114,8 +115,9 @@ export class FrameReader {
     const whole = FRAME_HEADER_BYTES + this.#payloadBytes(partial, 0);
     if (this.#isStopped) return at + take;
     if (whole > partial.length) {
-      this.#partial = Buffer.allocUnsafeSlow(whole);
-      partial.copy(this.#partial);
+      const larger = Buffer.allocUnsafeSlow(whole);
+      partial.copy(larger);
+      this.#partial = larger;
     } else {
       this.#partial = undefined;
       this.#deliver(partial, 0, whole);

@@ -271,7 +271,8 @@ export class Http2Server {
       socket.destroy();
     };
     const decide = (chunk: Buffer): void => {
-      first = first === undefined ? chunk : Buffer.concat([first, chunk]);
+      const received: Buffer = first === undefined ? chunk : Buffer.concat([first, chunk]);
+      first = received;
       const length = Math.min(first.length, SNIFFED_BYTES);
       const isHttp2 = PREFACE.subarray(0, length).equals(first.subarray(0, length));
       if (isHttp2 && length < SNIFFED_BYTES) return;

@@ -137,8 +137,9 @@ export class Http2Stream implements SendingStream {
     const length = this.#waitingBytes + chunk.length;
     const waiting = this.#waiting;
     if (waiting === undefined || waiting.length < length) {
-      this.#waiting = Buffer.allocUnsafeSlow(Math.max(1024, 2 * length));
-      waiting?.copy(this.#waiting, 0, 0, this.#waitingBytes);
+      const larger = Buffer.allocUnsafeSlow(Math.max(1024, 2 * length));
+      waiting?.copy(larger, 0, 0, this.#waitingBytes);
+      this.#waiting = larger;
     }
     if (this.#waiting !== undefined) chunk.copy(this.#waiting, this.#waitingBytes);
     this.#waitingBytes = length;

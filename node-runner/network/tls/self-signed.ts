@@ -64,11 +64,13 @@ async function selfSigned({ hosts, validityYears, now }: SelfSignedOptions) {
         ),
         new ExtendedKeyUsageExtension([ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth]),
         new SubjectAlternativeNameExtension(
-          [...new Set(hosts)].map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value })),
+          [...new Set(hosts)].map(
+            (value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const,
+          ),
         ),
       ],
     },
-    webcrypto,
+    crypto,
   );
   const key = await webcrypto.subtle.exportKey("pkcs8", keys.privateKey);
   return { certificate: certificate.toString("pem"), key: PemConverter.encode(key, "PRIVATE KEY") };

@@ -12,7 +12,10 @@ export interface SavedText {
 export function decodeSavedText(bytes: Uint8Array): SavedText {
   const encoding = encodingOf(bytes);
   try {
-    return { text: new TextDecoder(encoding, { fatal: true }).decode(bytes), isLossy: false };
+    return {
+      text: new TextDecoder(encoding, { fatal: true, ignoreBOM: false }).decode(bytes),
+      isLossy: false,
+    };
   } catch {
     return { text: new TextDecoder(encoding).decode(bytes), isLossy: true };
   }

@@ -32,7 +32,7 @@ const RECORD_LENGTH_MAX = 500_000_000;
 /** Throws `RecordError`. */
 export async function* jsonRecords(input: AsyncIterable<Bytes>): AsyncGenerator<JsonRecord> {
   // It drops a byte-order mark.
-  const decoder = new TextDecoder("utf-8", { fatal: true });
+  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: false });
   let line = 0;
   let startLine = 0;
   let depth = 0;

@@ -136,7 +136,7 @@ function decode(input: Bytes, encoding: string | undefined): string {
   if (encoding !== undefined) {
     try {
       // Unless it streams, some versions of Node decode windows-1252 as Latin-1, which lacks the euro sign.
-      const decoder = new TextDecoder(encoding, { fatal: true });
+      const decoder = new TextDecoder(encoding, { fatal: true, ignoreBOM: false });
       return decoder.decode(input, { stream: true }) + decoder.decode();
     } catch (cause) {
       throw new RecordError(`--encoding: ${messageOf(cause)}`, { cause });
