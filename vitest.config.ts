@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { defineConfig } from "vitest/config";
 import { LongFilesFirst } from "./test/runner/long-files-first.ts";
 import {
-  RETRY_TAGS,
+  TAGS,
   allFiles,
   mocksModules,
   sharesProcess,
@@ -62,7 +62,7 @@ function project(name: string, files: string[]) {
       isolate: name !== "unit-core",
       server: { deps: { external: name === "unit-mocks" ? [] : [LOADED_BY_NODE] } },
       environment: "node" as const,
-      tags: [...RETRY_TAGS],
+      tags: [...TAGS],
       setupFiles: [
         "test/support/compile-cache.ts",
         "test/support/package-sources-hook.ts",

@@ -1,4 +1,9 @@
-/** Runs the API suite on the first `etcd` in PATH, usually Debian's, to validate the suite itself. */
+/**
+ * Runs the API suite on the first `etcd` in PATH, usually Debian's, to validate the suite itself.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { CHEAP_PASSWORDS, startEtcd } from "../support/processes/cluster.ts";
 import { describeWithTools, etcdLabel } from "../support/processes/tools.ts";
 import { ALL_SUITES, clusterTarget } from "./all-suites.ts";

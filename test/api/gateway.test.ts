@@ -1,4 +1,8 @@
-/** The API suite through etcd's JSON gateway: Debian's etcd's own, and Quorate's. */
+/**
+ * The API suite through etcd's JSON gateway: Debian's etcd's own, and Quorate's.
+ *
+ * @module-tag long
+ */
 import { describe } from "vitest";
 import { CHEAP_PASSWORDS, startEtcd, startQuorate } from "../support/processes/cluster.ts";
 import { describeWithTools, etcdLabel } from "../support/processes/tools.ts";

@@ -1,4 +1,8 @@
-/** The API suite through `quorate grpc-proxy`, on a serverless store with a secret in local workerd. */
+/**
+ * The API suite through `quorate grpc-proxy`, on a serverless store with a secret in local workerd.
+ *
+ * @module-tag long
+ */
 import { describe } from "vitest";
 import { PATIENT, startServerless } from "../edge/edge.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";

@@ -1,6 +1,8 @@
 /**
  * Tests the console in Chromium, against an edge in workerd and against members. It covers the main
  * flows by mouse and keyboard, and that stored text is never rendered as HTML.
+ *
+ * @module-tag long
  */
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";

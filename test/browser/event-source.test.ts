@@ -1,6 +1,8 @@
 /**
  * Tests the browser's EventSource against an edge that requires tokens, from a page of another
  * origin: how it authenticates, and that it reconnects after every transient failure.
+ *
+ * @module-tag long
  */
 import { createServer } from "node:http";
 import type { Server } from "node:http";

@@ -1,6 +1,8 @@
 /**
  * The API suite through the Worker in local workerd: its JSON gateway in front of one member, and of
  * three, where calls may go to any of them.
+ *
+ * @module-tag long
  */
 import { describe } from "vitest";
 import { GATEWAY_SUITES } from "../api/all-suites.ts";

@@ -1,6 +1,8 @@
 /**
  * The edge's app on Bun. Bun has another engine (JavaScriptCore) and its own `fetch`, streams and
  * crypto, so this catches dependencies on details of workerd or Node.
+ *
+ * @module-tag extended
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";

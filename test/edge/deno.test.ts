@@ -1,4 +1,8 @@
-/** The edge on Deno, which has its own HTTP server, WebSockets, `fetch` and crypto. */
+/**
+ * The edge on Deno, which has its own HTTP server, WebSockets, `fetch` and crypto.
+ *
+ * @module-tag extended
+ */
 import { join } from "node:path";
 import { proxySuite } from "./proxy-suite.ts";
 import { startProgram } from "./runtimes/start.ts";

@@ -1,4 +1,9 @@
-/** The edge in Vercel's `edge-runtime`. It accepts no WebSockets, so clients fall back. */
+/**
+ * The edge in Vercel's `edge-runtime`. It accepts no WebSockets, so clients fall back.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { join } from "node:path";
 import { build } from "esbuild";
 import { afterAll, beforeAll } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * The edge on Node, as `quorate/proxy/node` serves it. There are no Durable Objects, so renewals go
  * to the members one by one.
+ *
+ * @module-tag long
  */
 import { serveProxy } from "../../node-runner/proxy/index.ts";
 import { checkDescribed } from "./described.ts";

@@ -3,6 +3,8 @@
  * hundreds of watchers fed by one upstream watch, repeated aborts and evictions, a compaction that
  * a replica missed, and permissions. The controls use a lagging replica to show the stale value
  * that a linearizable read must not return.
+ *
+ * @module-tag long
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { RpcError } from "../../shared/api/errors.ts";

@@ -1,6 +1,8 @@
 /**
  * An edge in front of members with authentication enabled. It calls as its own user, over every
  * protocol.
+ *
+ * @module-tag quick
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { connect } from "../../shared/sdk/client/index.ts";

@@ -1,4 +1,8 @@
-/** The edge's suites against the published Worker on the strict platform, which calls members over HTTP/2. */
+/**
+ * The edge's suites against the published Worker on the strict platform, which calls members over HTTP/2.
+ *
+ * @module-tag long
+ */
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { startEvictable } from "./edge.ts";
 import { proxySuite } from "./proxy-suite.ts";

@@ -1,4 +1,8 @@
-/** Runs the README's snippets as they are printed there, against a serverless store in workerd. */
+/**
+ * Runs the README's snippets as they are printed there, against a serverless store in workerd.
+ *
+ * @module-tag quick
+ */
 import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

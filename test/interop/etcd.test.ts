@@ -1,4 +1,8 @@
-/** Runs the interop suites on Debian's etcd, to validate the suites themselves. */
+/**
+ * Runs the interop suites on Debian's etcd, to validate the suites themselves.
+ *
+ * @module-tag extended
+ */
 import { startEtcd } from "../support/processes/cluster.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
 import { etcd3Suite } from "./etcd3-suite.ts";

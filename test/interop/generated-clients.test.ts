@@ -1,6 +1,8 @@
 /**
  * Generates a Python and a Go client with the commands of docs/other-languages.md, and runs that page's
  * programs and those in `generated-clients/` against a serverless store that requires a token.
+ *
+ * @module-tag extended
  */
 import { execFile } from "node:child_process";
 import { cpSync, readFileSync, realpathSync, writeFileSync } from "node:fs";

@@ -1,4 +1,9 @@
-/** The real Patroni and PostgreSQL on Node members. `test/package` runs them on a serverless store. */
+/**
+ * The real Patroni and PostgreSQL on Node members. `test/package` runs them on a serverless store.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { startOnMembers } from "../package/patroni.ts";
 import { startQuorate } from "../support/processes/cluster.ts";

@@ -1,4 +1,8 @@
-/** Runs the interop suites on Quorate, with unmodified etcd clients and with Quorate's own commands. */
+/**
+ * Runs the interop suites on Quorate, with unmodified etcd clients and with Quorate's own commands.
+ *
+ * @module-tag long
+ */
 import { describe } from "vitest";
 import { CHEAP_PASSWORDS, startQuorate } from "../support/processes/cluster.ts";
 import { describeWithTools } from "../support/processes/tools.ts";

@@ -3,6 +3,8 @@
  * the registry, on the machine's own Node.
  *
  * @module-tag retry-registry
+ * @module-tag extended
+ * @module-tag long
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";

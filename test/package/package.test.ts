@@ -2,6 +2,8 @@
  * Tests the published package. It is built, packed and unpacked into a fresh project, and used
  * there from Node, a Worker, a browser bundle and TypeScript. The project links this checkout's
  * dependencies, so no registry is contacted.
+ *
+ * @module-tag long
  */
 import { exec as execInShell, execFile } from "node:child_process";
 import { createRequire, isBuiltin } from "node:module";

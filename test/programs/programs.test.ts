@@ -1,6 +1,8 @@
 /**
  * The promise that released programs keep working. Each program runs on the last release and on today's
  * sources, and must print the same, unless `exceptions.txt` says why not.
+ *
+ * @module-tag long
  */
 import { hash } from "node:crypto";
 import { globSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** The test runner behind `npm test`. It runs a set of the plan in vitest, repeats what may be flaky, and sums up. */
+/** The test runner behind `npm test`. It runs a set of the plan in vitest, and sums up. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
@@ -6,14 +6,14 @@ import { setPriority } from "node:os";
 import { join } from "node:path";
 import { ROOT, allFiles, selectFiles, suiteName } from "./plan.ts";
 import type { TestSet } from "./plan.ts";
-import { checkedResults, hasPassed, repeatFailures, summary } from "./results.ts";
+import { checkedResults, hasPassed, summary } from "./results.ts";
 import type { FileResult } from "./results.ts";
 
 const HELP = `Usage:
   npm test                      the quick set: every part once, no external tools
   npm run test:all              every test
   npm run test:all -- --rest    the files that CI runs after npm test
-  npm run test:all -- --extended    the files of CI's second job: mutants, installs, other runtimes
+  npm run test:all -- --extended    the files of CI's second job: mutants, installs, other runtimes, heavy integrations
   npm test -- ARGUMENTS         the tests that vitest's arguments select from all files, for example
                                 test/edge/hedge.test.ts, test/unit/mvcc, --project api, -t "txn: "
 `;
@@ -71,10 +71,7 @@ async function runSet(set: TestSet): Promise<FileResult[]> {
   });
   const results = await vitest(others);
   if (isSimulating) console.log("Waiting for the simulator to finish.");
-  return repeatFailures([...results, ...(await simulation)], (file) => {
-    console.log(`\nRepeating ${file} once, alone.`);
-    return vitest([file]);
-  });
+  return [...results, ...(await simulation)];
 }
 
 const args = process.argv.slice(2);

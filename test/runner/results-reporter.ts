@@ -4,8 +4,8 @@
  */
 import { writeFileSync } from "node:fs";
 import { relative } from "node:path";
-import type { Reporter, SerializedError, TestCase, TestModule } from "vitest/node";
-import { RETRY_TAGS, ROOT } from "./plan.ts";
+import type { Reporter, SerializedError, TestModule } from "vitest/node";
+import { ROOT } from "./plan.ts";
 import { NO_FILE, failedResult } from "./results.ts";
 import type { FileResult } from "./results.ts";
 
@@ -47,10 +47,9 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     const [error] = test.result().errors ?? [];
     return error === undefined ? [] : [[test.fullName, firstLine(error)] as const];
   });
-  const all = [...module.children.allTests()];
-  const failed = all.filter((test) => ["failed", "pending"].includes(test.result().state));
-  // An error outside the tests, as in a hook, could be the fault of any of them.
-  const suspects = failures.length > failed.length ? all : failed;
+  const flaky = [...module.children.allTests("passed")]
+    .filter((test) => test.diagnostic()?.flaky)
+    .map((test) => `${test.fullName}: ${test.result().errors?.map(firstLine).join()}`);
   const { collectDuration, duration } = module.diagnostic();
   return {
     file: relative(ROOT, module.moduleId).replaceAll("\\", "/"),
@@ -58,13 +57,9 @@ function fileResult(module: TestModule, unhandled: readonly SerializedError[]): 
     passed: tests("passed").length,
     skipped: tests("skipped").length,
     failures,
-    mayRepeat: suspects.length > 0 && suspects.every(hasRetryTag),
+    flaky,
     reasons: Object.fromEntries(reasons),
   };
-}
-
-function hasRetryTag(test: TestCase): boolean {
-  return RETRY_TAGS.some(({ name }) => test.tags.includes(name));
 }
 
 function firstLine(error: SerializedError): string {

@@ -1,4 +1,4 @@
-/** The results of a test run: repeating failed files once, and the summary that ends the output. */
+/** The results of a test run, and the summary that ends the output. */
 
 export interface FileResult {
   readonly file: string;
@@ -9,9 +9,7 @@ export interface FileResult {
   readonly failures: readonly string[];
   /** The first line of each failed test's error, by title. It may name the seed of a random test. */
   readonly reasons?: Readonly<Record<string, string>>;
-  /** Whether every failure belongs to a test with one of the plan's `RETRY_TAGS`. */
-  readonly mayRepeat?: boolean;
-  /** The failures of the first run, if the file passed its second. */
+  /** The tests that passed only at their retry, with their first errors. */
   readonly flaky?: readonly string[];
 }
 
@@ -35,22 +33,6 @@ export function checkedResults(
     results.push(failedResult(NO_FILE, `exited with code ${run.exitCode}`));
   }
   return results;
-}
-
-/** Runs each failed file again whose tags allow it, once and alone. A file that fails twice keeps its first result. */
-export async function repeatFailures(
-  results: readonly FileResult[],
-  runAlone: (file: string) => Promise<readonly FileResult[]>,
-): Promise<FileResult[]> {
-  const final: FileResult[] = [];
-  for (const first of results) {
-    const { file } = first;
-    const isRepeated = hasFailed(first) && first.mayRepeat === true;
-    const again = isRepeated ? await runAlone(file) : [];
-    const second = again.some(hasFailed) ? undefined : again.find((each) => each.file === file);
-    final.push(second === undefined ? first : { ...second, flaky: describeFailures(first) });
-  }
-  return final;
 }
 
 /** A run in which no test passed has failed too: its filter matched nothing. */

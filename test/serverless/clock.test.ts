@@ -1,6 +1,8 @@
 /**
  * A lock, a lease and TTLs during long work, on the strict platform's clamped clock. The work runs in
  * many small steps, so that it takes long without many keys.
+ *
+ * @module-tag long
  */
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";

@@ -1,6 +1,9 @@
 /**
  * A serverless store: three voters in Durable Objects of the Worker itself, in local workerd. It
  * runs the same HTTP API, lease, watch and link suites as the edge in front of Node members.
+ *
+ * @module-tag quick
+ * @module-tag long
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";

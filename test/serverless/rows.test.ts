@@ -1,4 +1,8 @@
-/** The rows that Cloudflare would bill for a serverless store's calls, by the strict platform's meter. */
+/**
+ * The rows that Cloudflare would bill for a serverless store's calls, by the strict platform's meter.
+ *
+ * @module-tag long
+ */
 import { afterEach, expect, test } from "vitest";
 import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import { Prng } from "../../shared/base/prng.ts";

@@ -1,6 +1,8 @@
 /**
  * A serverless store sleeps, in local workerd with the production Worker. The evictions are real:
  * workerd refuses one while the object has a timer or a socket that can't hibernate.
+ *
+ * @module-tag long
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";

@@ -2,6 +2,8 @@
  * Serverless voters are aborted and evicted repeatedly, one at a time and all at once. The clients'
  * history is linearizable, so no acknowledged write is lost. The control's voters lose their
  * storage, and the same check must catch that.
+ *
+ * @module-tag long
  */
 import { afterEach, expect, test } from "vitest";
 import { Prng } from "../../shared/base/prng.ts";

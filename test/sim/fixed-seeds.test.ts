@@ -1,4 +1,8 @@
-/** The simulator's share of `npm test`: a few fixed seeds. `simulation.test.ts` runs many new ones. */
+/**
+ * The simulator's share of `npm test`: a few fixed seeds. `simulation.test.ts` runs many new ones.
+ *
+ * @module-tag quick
+ */
 import { expect, test } from "vitest";
 import { expectClean, total } from "./runner/expect-clean.ts";
 

@@ -1,4 +1,8 @@
-/** Whole clusters of production members in a simulated world: regressions first, then fresh seeds. */
+/**
+ * Whole clusters of production members in a simulated world: regressions first, then fresh seeds.
+ *
+ * @module-tag long
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { expectClean, freshRuns, total } from "./runner/expect-clean.ts";

@@ -1,4 +1,8 @@
-/** The types of the package's entries still fit the programs that were written for each release. */
+/**
+ * The types of the package's entries still fit the programs that were written for each release.
+ *
+ * @module-tag slow
+ */
 import { globSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";

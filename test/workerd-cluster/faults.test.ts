@@ -4,6 +4,9 @@
  *
  * `ROUNDS=n` repeats the faults, `DELAY=ms` slows each durable write, and `SEED=n` repeats the requests.
  * `APP_VOTERS=3` gives the store with the locks, functions and jobs three voters too.
+ *
+ * @module-tag extended
+ * @module-tag long
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { AwsClient } from "aws4fetch";

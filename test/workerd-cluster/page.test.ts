@@ -1,4 +1,8 @@
-/** Runs the commands of `docs/serverless/self-host.md`, with the package's build and on loopback. */
+/**
+ * Runs the commands of `docs/serverless/self-host.md`, with the package's build and on loopback.
+ *
+ * @module-tag extended
+ */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";

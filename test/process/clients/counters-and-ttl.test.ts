@@ -1,4 +1,8 @@
-/** Tests `quorate incr`, and the TTLs of `quorate put` and `quorate import`, on Quorate and on etcd. */
+/**
+ * Tests `quorate incr`, and the TTLs of `quorate put` and `quorate import`, on Quorate and on etcd.
+ *
+ * @module-tag long
+ */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { startEtcd, startQuorate } from "../../support/processes/cluster.ts";
 import type { Cluster } from "../../support/processes/cluster.ts";

@@ -1,4 +1,8 @@
-/** Tests requests that cover more keys than a member's heap could hold as objects. */
+/**
+ * Tests requests that cover more keys than a member's heap could hold as objects.
+ *
+ * @module-tag long
+ */
 import { hash } from "node:crypto";
 import { create, toJsonString } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";

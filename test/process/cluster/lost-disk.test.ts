@@ -2,6 +2,8 @@
  * Tests members that restart with an empty disk and unchanged flags. In any start order they get no
  * vote, and no acknowledged write is lost. Bootstrapping still needs no manual step, even with one
  * member late.
+ *
+ * @module-tag long
  */
 import { rmSync } from "node:fs";
 import { afterEach, describe, expect, test } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * The life of a member set as real processes: the rules of `node-runner/member/member-set/README.md`. The
  * tests run in order on one cluster, and act as the StatefulSet controller would.
+ *
+ * @module-tag long
  */
 import { existsSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,8 @@
 /**
  * Tests membership changes on real processes. A cluster grows and shrinks under load, a removed
  * member exits for good, one that can't join says why, and the last of three continues alone.
+ *
+ * @module-tag long
  */
 import { afterEach, describe, expect, test } from "vitest";
 import { runCommand } from "../../../node-runner/cli/commands.ts";

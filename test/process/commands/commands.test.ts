@@ -2,6 +2,8 @@
  * Tests that the commands shared with etcdctl print the same bytes and exit with the same codes,
  * against a real member. etcdctl 3.7 wrote `test/transcripts/commands`. To regenerate them:
  * `ETCDCTL=/path/to/etcdctl npx vitest run --project process commands.test -u`
+ *
+ * @module-tag long
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { startQuorate } from "../../support/processes/cluster.ts";

@@ -3,6 +3,8 @@
  * torn) at failpoints and at random, pauses, one-way partitions, and a crash of all at once.
  * Afterwards every member must serve, no acknowledged write may be lost, the history must be
  * linearizable, and all hashes must agree.
+ *
+ * @module-tag long
  */
 import { readdirSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

@@ -3,6 +3,8 @@
  * lost or torn) at each failpoint and at random, sometimes with its database rolled back to an
  * earlier commit. No acknowledged write may be lost, and the history must be linearizable. Two
  * controls show that a log that doesn't sync is caught.
+ *
+ * @module-tag long
  */
 import { expect, test } from "vitest";
 import { Maintenance } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";

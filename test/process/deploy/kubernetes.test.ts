@@ -1,4 +1,9 @@
-/** A real kube-apiserver on Node members and on a serverless store, and the chart under its validation. */
+/**
+ * A real kube-apiserver on Node members and on a serverless store, and the chart under its validation.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { setTimeout as pause } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { CleanupStack } from "../../../node-runner/system/cleanup-stack.ts";

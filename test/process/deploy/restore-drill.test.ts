@@ -1,4 +1,9 @@
-/** The drill of `docs/operate/kubernetes.md`: the page's commands, on the pods that the chart renders. */
+/**
+ * The drill of `docs/operate/kubernetes.md`: the page's commands, on the pods that the chart renders.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { expect, onTestFailed, onTestFinished, test } from "vitest";
 import { describeWithTools } from "../../support/processes/tools.ts";
 import { blocksOf } from "./manual.ts";

@@ -1,4 +1,8 @@
-/** Tests --enable-console: a member serves the console to browsers unless it is disabled. */
+/**
+ * Tests --enable-console: a member serves the console to browsers unless it is disabled.
+ *
+ * @module-tag quick
+ */
 import { afterEach, expect, test } from "vitest";
 import { startQuorate, type Cluster } from "../../support/processes/cluster.ts";
 

@@ -1,5 +1,7 @@
 /**
  * Continuous backup with real members and commands: to a directory, and to SeaweedFS over S3.
+ *
+ * @module-tag long
  */
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { rmSync, writeFileSync } from "node:fs";

@@ -2,6 +2,8 @@
  * Tests that data stored by released versions still opens: directories of Node members (one killed,
  * one lagging), a backup, and the storage of voters and a replica in Durable Objects.
  * `test/released/record.ts` describes the fixtures and records new ones.
+ *
+ * @module-tag long
  */
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,8 @@
 /**
  * Tests that a member's storage, killed at any moment, keeps what it reported durable, with log and
  * database consistent.
+ *
+ * @module-tag long
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

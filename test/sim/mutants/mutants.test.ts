@@ -1,4 +1,9 @@
-/** The simulator finds known bugs: each mutant is caught within its bound of seeds, and no hollow one is. */
+/**
+ * The simulator finds known bugs: each mutant is caught within its bound of seeds, and no hollow one is.
+ *
+ * @module-tag extended
+ * @module-tag long
+ */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";

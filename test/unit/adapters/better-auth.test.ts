@@ -4,6 +4,9 @@ import { secondaryStorage } from "../../../shared/sdk/adapters/better-auth.ts";
 import type { SecondaryStorage } from "../../../shared/sdk/adapters/better-auth.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 let cluster: TestCluster;
 let servers: SecondaryStorage[];

@@ -8,6 +8,9 @@ import type { QuorateDriver } from "../../../shared/sdk/adapters/unstorage.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 let store: Store<string>;

@@ -1,6 +1,8 @@
 /**
  * The load generator against faulty servers: it must detect each wrong response, and pass a correct
  * server.
+ *
+ * @module-tag slow
  */
 import { createServer } from "node:http";
 import { afterEach, expect, test } from "vitest";

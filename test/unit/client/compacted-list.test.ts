@@ -1,6 +1,9 @@
 /** A listing of several pages that a compaction interrupts. */
 import { expect, test, vi } from "vitest";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 test("starts again, unless it names its revision, and not for ever", async () => {
   await using cluster = await startTestCluster();

@@ -1,4 +1,8 @@
-/** Client transports: size limits, rejected and expiring tokens, and unresponsive members. */
+/**
+ * Client transports: size limits, rejected and expiring tokens, and unresponsive members.
+ *
+ * @module-tag slow
+ */
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";

@@ -6,6 +6,9 @@ import * as sdk from "../../../shared/sdk/client/index.ts";
 import type { Codec, FunctionTx, StmRun, Store } from "../../../shared/sdk/client/index.ts";
 import { memoryOutbox, openOutbox, replicate } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 /** It passes on the very array that it gets, as an app's codec may. */
 const raw: Codec<Uint8Array> = { encode: (value) => value, decode: (value) => value };

@@ -8,6 +8,9 @@ import type { Store } from "../../../shared/sdk/client/index.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 let cluster: TestCluster;
 let store: Store<string>;

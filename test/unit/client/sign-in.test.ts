@@ -4,6 +4,9 @@ import { LiveValue, Mutex } from "../../../shared/sdk/client/index.ts";
 import { replicate } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const ANN = { user: "ann", password: "a" };
 const BOB = { user: "bob", password: "b" };

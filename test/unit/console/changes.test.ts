@@ -4,6 +4,9 @@ import { bytes } from "../../../shared/sdk/client/index.ts";
 import { follow } from "../../../shared/console/page/changes/changes.ts";
 import type { Change } from "../../../shared/console/page/changes/changes.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const shown = ({ kind, name, value }: Change): string =>
   `${kind} ${name} ${new TextDecoder().decode(value)}`.trim();

@@ -3,6 +3,9 @@ import { expect, test, vi } from "vitest";
 import { formatFolderSize, readFolderSize } from "../../../shared/console/page/keys/folder-size.ts";
 import { Quotas, bytes } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const keysOf = (prefix: string, length: number, size: number) =>
   Array.from({ length }, (_, n) => [`${prefix}${1000 + n}`, new Uint8Array(size)] as const);

@@ -5,6 +5,9 @@ import { exportKeys } from "../../../shared/console/page/keys/key-export.ts";
 import { parseSearch } from "../../../shared/console/page/keys/key-pattern.ts";
 import { bytes } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const OPTIONS = { signal: new AbortController().signal, onProgress: () => undefined };
 

@@ -1,6 +1,8 @@
 /**
  * Fuzzing of what clients send: protobuf requests of every method, JSON of the gateway, HTTP/2
  * frames and header blocks. (A whole server under random frames: test/unit/node-runner/network/http2/fuzz.test.ts.)
+ *
+ * @module-tag slow
  */
 import { Socket } from "node:net";
 import { create, toBinary, toJson } from "@bufbuild/protobuf";

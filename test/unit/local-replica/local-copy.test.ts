@@ -10,6 +10,9 @@ import { machineHost } from "../../../shared/sdk/replica/local-host.ts";
 import { wholeRange } from "../../../shared/mvcc/types.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 test("a copy that is being re-copied serves no stale values", async () => {
   await using cluster = await startTestCluster();

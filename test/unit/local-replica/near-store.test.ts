@@ -15,6 +15,9 @@ import type { NearStore } from "../../../shared/sdk/replica/index.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster, TestClusterOptions } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 let cluster: TestCluster;
 let store: Store<string>;

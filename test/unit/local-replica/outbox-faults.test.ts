@@ -1,6 +1,8 @@
 /**
  * The outbox under faults: crashes between any two steps, lost responses, concurrent tabs, and a
  * replaced storage or cluster. Every write is applied once, or the outbox says why not.
+ *
+ * @module-tag slow
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { setTimeout as sleep } from "node:timers/promises";

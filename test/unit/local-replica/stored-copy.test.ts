@@ -7,7 +7,10 @@ import type { NearStore } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { failureOf } from "../../support/failure-of.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
 import { MemoryStorage } from "./memory-storage.ts";
+
+useVirtualTime();
 
 const SERIALIZABLE = { consistency: "serializable" } as const;
 

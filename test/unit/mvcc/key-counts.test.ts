@@ -1,6 +1,8 @@
 /**
  * Range counts, compared with a plain set of keys: under churn, at earlier revisions, and in steps
  * with writes between them. Blocks have their production size, so the sets have thousands of keys.
+ *
+ * @module-tag slow
  */
 import { describe, expect, test } from "vitest";
 import { EMPTY } from "../../../shared/base/bytes.ts";

@@ -1,6 +1,8 @@
 /**
  * The Bloom filter spares puts of new keys a lookup, and never hides an existing key: after
  * restarts, while it is being filled, and while compaction removes the rows that it is filled from.
+ *
+ * @module-tag slow
  */
 import { expect, test } from "vitest";
 import { FILTERED_KEYS_MIN } from "../../../shared/mvcc/key-filter.ts";

@@ -3,6 +3,8 @@
  * intermittently full sinks, cancellations, compactions and restored snapshots, while writes
  * continue. Each watcher gets each matching change once, in order and in whole revisions, or is
  * told that it was compacted.
+ *
+ * @module-tag slow
  */
 import { expect, test } from "vitest";
 import { type Bytes, EMPTY, hexOf, utf8 } from "../../../shared/base/bytes.ts";

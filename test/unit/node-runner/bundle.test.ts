@@ -1,4 +1,8 @@
-/** The executable as one file. */
+/**
+ * The executable as one file.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { bundle, licensesOf } from "../../../node-runner/bin/bundle.js";
 

@@ -1,4 +1,8 @@
-/** Quotas per prefix on whole members: what is counted, what is refused, and that members agree. */
+/**
+ * Quotas per prefix on whole members: what is counted, what is refused, and that members agree.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { EMPTY, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";

@@ -1,4 +1,8 @@
-/** What still works under a full quota: a serverless store's, a prefix's and a Node member's. */
+/**
+ * What still works under a full quota: a serverless store's, a prefix's and a Node member's.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, test, vi } from "vitest";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { JobQueue, Mutex, Quotas, key, put } from "../../../shared/sdk/client/index.ts";

@@ -1,4 +1,8 @@
-/** Tests what keeps the users of a member apart: read leases, idempotency keys, limits and TTLs. */
+/**
+ * Tests what keeps the users of a member apart: read leases, idempotency keys, limits and TTLs.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, test } from "vitest";
 import { EMPTY, concatBytes, prefixEnd, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";

@@ -2,6 +2,8 @@
  * Two users edit one board without awaiting anything, through outages and deploys. Every render must
  * equal the store at one revision, a call must be on the page when it resolves, and each user's
  * actions must apply in order. `SEED=7 npx vitest run two-pages` replays a run, and `SEEDS` runs more.
+ *
+ * @module-tag slow
  */
 import { Window } from "happy-dom";
 import { createElement, useState } from "react";

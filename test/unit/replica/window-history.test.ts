@@ -1,6 +1,8 @@
 /**
  * A regional relay's core under random writes, fragments, compactions, full sinks and broken or held
  * connections. Its watchers and gets are compared with the history that the test has written.
+ *
+ * @module-tag slow
  */
 import { expect, test } from "vitest";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";

@@ -1,4 +1,8 @@
-/** `simulate`: virtual time and randomness for an app's programs, faults, and failure reports. */
+/**
+ * `simulate`: virtual time and randomness for an app's programs, faults, and failure reports.
+ *
+ * @module-tag slow
+ */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";

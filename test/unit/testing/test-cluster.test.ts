@@ -1,4 +1,8 @@
-/** The in-memory test cluster, and the faults that it offers. */
+/**
+ * The in-memory test cluster, and the faults that it offers.
+ *
+ * @module-tag slow
+ */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { NOT_STARTED } from "../../../shared/peer/host.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";

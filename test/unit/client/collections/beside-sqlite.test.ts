@@ -1,4 +1,8 @@
-/** Random writes and queries on a collection, and on the same table in SQLite, give equal results. */
+/**
+ * Random writes and queries on a collection, and on the same table in SQLite, give equal results.
+ *
+ * @module-tag slow
+ */
 import { DatabaseSync } from "node:sqlite";
 import type { SQLInputValue } from "node:sqlite";
 import * as fc from "fast-check";

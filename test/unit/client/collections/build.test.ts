@@ -1,4 +1,8 @@
-/** Building, dropping and checking the indexes of a collection that has records. */
+/**
+ * Building, dropping and checking the indexes of a collection that has records.
+ *
+ * @module-tag slow
+ */
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { atomically, collection, json } from "../../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../../shared/sdk/client/index.ts";

@@ -13,6 +13,9 @@ import type { Admin } from "../../../../shared/sdk/client/functions/admin.ts";
 import { check } from "../../../../shared/sdk/client/collections/check.ts";
 import { bytes } from "../../../../shared/sdk/client/data/values.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 interface Message {
   readonly at: number;

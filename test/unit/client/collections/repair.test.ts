@@ -1,4 +1,8 @@
-/** `build()` after writes around a collection, and after changes of its declaration. */
+/**
+ * `build()` after writes around a collection, and after changes of its declaration.
+ *
+ * @module-tag slow
+ */
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";

@@ -1,4 +1,8 @@
-/** The last release's client, bundled from git's history, competes with this one for the same locks. */
+/**
+ * The last release's client, bundled from git's history, competes with this one for the same locks.
+ *
+ * @module-tag slow
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeAll, describe, expect, test } from "vitest";
 import type { Holding, Store } from "../../../../shared/sdk/client/index.ts";

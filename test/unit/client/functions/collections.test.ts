@@ -1,4 +1,8 @@
-/** Declared collections under `runJobs`, and the built-in functions of the console and the command line. */
+/**
+ * Declared collections under `runJobs`, and the built-in functions of the console and the command line.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { cbor } from "../../../../shared/sdk/client/cbor.ts";
 import type { Admin } from "../../../../shared/sdk/client/functions/admin.ts";

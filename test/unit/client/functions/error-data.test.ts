@@ -10,6 +10,9 @@ import {
   functionsOf,
 } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const users = collection("users/", {
   indexes: { byName: { key: ({ name }: { name: string }) => name, unique: true } },

@@ -1,4 +1,8 @@
-/** Which code may use an index: by its fields, by its version, and for declarations of earlier releases. */
+/**
+ * Which code may use an index: by its fields, by its version, and for declarations of earlier releases.
+ *
+ * @module-tag slow
+ */
 import { execFileSync } from "node:child_process";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { json } from "../../../../shared/sdk/client/index.ts";

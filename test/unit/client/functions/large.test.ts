@@ -1,4 +1,8 @@
-/** Functions that change many records, and counts in transactions. */
+/**
+ * Functions that change many records, and counts in transactions.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   atomically,

@@ -1,4 +1,8 @@
-/** Live functions as their users see them, in the members of an in-memory cluster. */
+/**
+ * Live functions as their users see them, in the members of an in-memory cluster.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { pause } from "../../../../shared/base/time/timers.ts";

@@ -1,4 +1,8 @@
-/** Indexes while releases of an app overlap, and under steady writes. */
+/**
+ * Indexes while releases of an app overlap, and under steady writes.
+ *
+ * @module-tag slow
+ */
 import { build, type BuildOptions } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { queueIn } from "../../../../shared/sdk/client/functions/index-upkeep.ts";

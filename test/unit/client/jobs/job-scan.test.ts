@@ -3,6 +3,9 @@ import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { JobQueue } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const FOLDERS = ["ready", "ready/!0000001", "later", "held", "held/1f", "dead", "workers", "alive"];
 const TIME = "0000000000000001";

@@ -1,6 +1,8 @@
 /**
  * The job queue in virtual time, while workers, the producer and members crash, pause and are
  * partitioned.
+ *
+ * @module-tag slow
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";

@@ -6,6 +6,9 @@ import type { Entry, LiveQuery } from "../../../../shared/sdk/client/index.ts";
 import { fixedWindow, rangeSource } from "../../../../shared/sdk/client/live/live-query.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const NEWEST = { by: "create", order: "descend" } as const;
 

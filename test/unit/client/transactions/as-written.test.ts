@@ -14,6 +14,9 @@ import {
 import type { StmRun, Store } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 interface Letter {
   to: string;

@@ -1,4 +1,8 @@
-/** Many large live results on one link, with a real runner and a client that reads when it likes. */
+/**
+ * Many large live results on one link, with a real runner and a client that reads when it likes.
+ *
+ * @module-tag slow
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../../shared/base/bytes.ts";
 import { LiveLink } from "../../../../shared/functions/live/live-link.ts";

@@ -1,4 +1,8 @@
-/** Live functions with a page, an edge or a store of the last release, bundled from git's history. */
+/**
+ * Live functions with a page, an edge or a store of the last release, bundled from git's history.
+ *
+ * @module-tag slow
+ */
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import type { LinkPort, LinkSession } from "../../../../shared/peer/link/link-service.ts";

@@ -1,4 +1,8 @@
-/** Tests the bbolt writer by reading its output with the restore's reader. */
+/**
+ * Tests the bbolt writer by reading its output with the restore's reader.
+ *
+ * @module-tag slow
+ */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { BboltFile } from "../../../../node-runner/storage/snapshot/bbolt.ts";

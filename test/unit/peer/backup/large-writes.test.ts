@@ -1,4 +1,8 @@
-/** Restores of a log whose deletes, revocations and expiries are too large for one step of the replay. */
+/**
+ * Restores of a log whose deletes, revocations and expiries are too large for one step of the replay.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { listTimelines } from "../../../../shared/peer/backup/catalog.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";

@@ -1,4 +1,8 @@
-/** Snapshots to members: the sender's rate, and a receiver that slows it down. */
+/**
+ * Snapshots to members: the sender's rate, and a receiver that slows it down.
+ *
+ * @module-tag slow
+ */
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";

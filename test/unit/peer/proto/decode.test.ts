@@ -1,6 +1,8 @@
 /**
  * Tests that the hand-written decoders agree with protobuf-es: on requests of all shapes, on
  * unknown, repeated and reordered fields, and on malformed bytes.
+ *
+ * @module-tag slow
  */
 import {
   create,

@@ -1,4 +1,8 @@
-/** Entries in steps leave the same rows and results as in one, whoever waits and whenever it restarts. */
+/**
+ * Entries in steps leave the same rows and results as in one, whoever waits and whenever it restarts.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { TABLES } from "../../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";

@@ -1,4 +1,8 @@
-/** What a serverless store reads when it wakes with many quotas, leases or past clients. */
+/**
+ * What a serverless store reads when it wakes with many quotas, leases or past clients.
+ *
+ * @module-tag slow
+ */
 import { expect, test, vi } from "vitest";
 import type { Backend } from "../../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";

@@ -1,4 +1,8 @@
-/** A serverless store manages its space: compaction by space and by age, and the quota. */
+/**
+ * A serverless store manages its space: compaction by space and by age, and the quota.
+ *
+ * @module-tag slow
+ */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";

@@ -1,4 +1,8 @@
-/** The clock and timers of a Durable Object, on the platform's clamped clock in virtual time. */
+/**
+ * The clock and timers of a Durable Object, on the platform's clamped clock in virtual time.
+ *
+ * @module-tag slow
+ */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * A socket at a regional relay behaves as one at the voter: every test file of the client that shares a
  * cluster (`caseStores`) runs again, with a relay in front of that cluster.
+ *
+ * @module-tag slow
  */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";

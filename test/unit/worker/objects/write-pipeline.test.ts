@@ -6,6 +6,9 @@ import { unaryCall } from "../../../../shared/transport/unary-call.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { WritePipeline } from "../../../../worker/objects/relay/write-pipeline.ts";
 import { failureOf } from "../../../support/failure-of.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const MEBIBYTE = "x".repeat(1024 * 1024);
 const HOW = {

@@ -3,6 +3,8 @@
  * Rows, hashes, ranges and counts must be equal, also after a crash at each statement of a turn, and
  * after a rollback in the middle of a writeback.
  * `COUNT=50` runs more seeds.
+ *
+ * @module-tag slow
  */
 import { expect, test, vi } from "vitest";
 import { TABLES, type Backend, type BatchWriter } from "../../../../shared/backend/backend.ts";

@@ -1,4 +1,8 @@
-/** The migration from rows to pages: the stores of every release, room, rollbacks and snapshots. */
+/**
+ * The migration from rows to pages: the stores of every release, room, rollbacks and snapshots.
+ *
+ * @module-tag slow
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";

@@ -1,4 +1,8 @@
-/** What a serverless store reads at a cold start and writes for a request, and why that is safe. */
+/**
+ * What a serverless store reads at a cold start and writes for a request, and why that is safe.
+ *
+ * @module-tag slow
+ */
 import { expect, test, vi } from "vitest";
 import type { Backend } from "../../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";

@@ -1,4 +1,8 @@
-/** Writebacks in steps: their rows in a turn and in total, their timers, and key counts in between. */
+/**
+ * Writebacks in steps: their rows in a turn and in total, their timers, and key counts in between.
+ *
+ * @module-tag slow
+ */
 import { expect, test, vi } from "vitest";
 import type { BatchWriter } from "../../../../shared/backend/backend.ts";
 import { utf8 } from "../../../../shared/base/bytes.ts";

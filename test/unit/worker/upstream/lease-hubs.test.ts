@@ -1,4 +1,8 @@
-/** What the call path does with renewals when their lease hub responds, fails or is silent. */
+/**
+ * What the call path does with renewals when their lease hub responds, fails or is silent.
+ *
+ * @module-tag slow
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { openStore } from "../../../../worker/api/binding/open-store.ts";
 import { EVERYTHING } from "../../../../worker/auth/grant.ts";

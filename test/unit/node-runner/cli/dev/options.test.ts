@@ -1,4 +1,8 @@
-/** The ports of `npm start`: the same for the same options, for ever, and none twice. */
+/**
+ * The ports of `npm start`: the same for the same options, for ever, and none twice.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { parseStartOptions } from "../../../../../node-runner/cli/dev/options.ts";
 

@@ -1,4 +1,8 @@
-/** The transport between members on real sockets: delivery, order, refusals, reconnection, dead links, snapshots. */
+/**
+ * The transport between members on real sockets: delivery, order, refusals, reconnection, dead links, snapshots.
+ *
+ * @module-tag slow
+ */
 import { createServer } from "node:http";
 import type { Server } from "node:http";
 import { connect, createServer as createTcpServer } from "node:net";

@@ -1,4 +1,8 @@
-/** `MemberClient` with several endpoints, some of which hang, are learners, or limit their streams. */
+/**
+ * `MemberClient` with several endpoints, some of which hang, are learners, or limit their streams.
+ *
+ * @module-tag slow
+ */
 import { once } from "node:events";
 import type { ServerHttp2Stream } from "node:http2";
 import { connect, createServer } from "node:net";

@@ -1,4 +1,8 @@
-/** `MemberClient` against scripted members that shut down, forget tokens, hang or are learners. */
+/**
+ * `MemberClient` against scripted members that shut down, forget tokens, hang or are learners.
+ *
+ * @module-tag slow
+ */
 import { once } from "node:events";
 import { createServer as createHttpServer } from "node:http";
 import { connect, createServer, type AddressInfo, type Server } from "node:net";

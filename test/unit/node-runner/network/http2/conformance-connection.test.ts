@@ -1,6 +1,8 @@
 /**
  * RFC 9113 at the connection: preface, frame sizes, SETTINGS, PING, GOAWAY and header blocks in
  * several frames.
+ *
+ * @module-tag slow
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ERROR, FLAG, FRAME, PREFACE } from "../../../../../node-runner/network/http2/protocol.ts";

@@ -1,6 +1,8 @@
 /**
  * One port for both protocols: prior knowledge, HTTP/1.1, upgrades, TLS with ALPN, and the graceful
  * end.
+ *
+ * @module-tag slow
  */
 import { once } from "node:events";
 import { Agent, get, request as request1, createServer } from "node:http";

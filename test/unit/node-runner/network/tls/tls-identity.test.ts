@@ -1,4 +1,8 @@
-/** Certificates that are renewed, broken or out of date while a member runs. */
+/**
+ * Certificates that are renewed, broken or out of date while a member runs.
+ *
+ * @module-tag slow
+ */
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,8 @@
-/** The gRPC proxy's watches and calls over a link that breaks, against a real member in memory. */
+/**
+ * The gRPC proxy's watches and calls over a link that breaks, against a real member in memory.
+ *
+ * @module-tag slow
+ */
 import { Registry } from "prom-client";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { openStreamsOf } from "../../../../../node-runner/proxy/grpc/grpc-proxy.ts";

@@ -1,4 +1,8 @@
-/** A batch that LMDB takes in steps is whole for readers, and after a crash between any two of them. */
+/**
+ * A batch that LMDB takes in steps is whole for readers, and after a crash between any two of them.
+ *
+ * @module-tag slow
+ */
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32, gunzipSync } from "node:zlib";

@@ -1,4 +1,8 @@
-/** A member reads no more than a response can carry, and applies no write whose response can't be sent. */
+/**
+ * A member reads no more than a response can carry, and applies no write whose response can't be sent.
+ *
+ * @module-tag slow
+ */
 import { afterEach, expect, test } from "vitest";
 import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../../shared/base/limits.ts";

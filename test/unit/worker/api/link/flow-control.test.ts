@@ -1,4 +1,8 @@
-/** Bulk reads on a line of 10 Mbit/s with a round trip of 100 ms, through the edge, in virtual time. */
+/**
+ * Bulk reads on a line of 10 Mbit/s with a round trip of 100 ms, through the edge, in virtual time.
+ *
+ * @module-tag slow
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { openStreamsOf } from "../../../../../node-runner/proxy/grpc/grpc-proxy.ts";
 import { kvService } from "../../../../../node-runner/proxy/grpc/link-services.ts";

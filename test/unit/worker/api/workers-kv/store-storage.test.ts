@@ -1,4 +1,8 @@
-/** How a KV namespace is stored and cached, on simulated members in virtual time. */
+/**
+ * How a KV namespace is stored and cached, on simulated members in virtual time.
+ *
+ * @module-tag slow
+ */
 import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { concatAll, equalBytes, textOf, utf8 } from "../../../../../shared/base/bytes.ts";

@@ -3,6 +3,8 @@
  * happens to hubs, sockets, alarms and leaders. And a dead owner's lease expires soon. Both hold
  * for one and for two levels of hubs. Each negative control drops one rule, and the same check
  * catches it.
+ *
+ * @module-tag slow
  */
 import { array, assert, asyncProperty, constantFrom, double, nat, record } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";

@@ -1,6 +1,8 @@
 /**
  * Which cluster a voter's object belongs to, across upgrades, changed settings and lost storage. The
  * objects run on Node over SQLite, so that they can start from the data of an earlier release.
+ *
+ * @module-tag slow
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,8 @@
-/** `check datascale` against a member that serves no metrics. */
+/**
+ * `check datascale` against a member that serves no metrics.
+ *
+ * @module-tag slow
+ */
 import { expect, test } from "vitest";
 import { runCommand } from "../../../../../../node-runner/cli/commands.ts";
 import { ScriptedMember, answer } from "../../../../../support/peers/scripted-member.ts";

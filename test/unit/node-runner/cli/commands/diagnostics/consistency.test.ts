@@ -1,4 +1,8 @@
-/** The steps of `check consistency`, beside another writer and with clients that break a promise, and their report. */
+/**
+ * The steps of `check consistency`, beside another writer and with clients that break a promise, and their report.
+ *
+ * @module-tag slow
+ */
 import { EventEmitter } from "node:events";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { onInterrupts } from "../../../../../../node-runner/cli/commands/diagnostics/consistency/interrupts.ts";

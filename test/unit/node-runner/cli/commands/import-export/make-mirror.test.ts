@@ -1,4 +1,8 @@
-/** How `quorate make-mirror` connects: with a private CA, and to a server without gRPC. */
+/**
+ * How `quorate make-mirror` connects: with a private CA, and to a server without gRPC.
+ *
+ * @module-tag slow
+ */
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
