@@ -34,8 +34,8 @@ class App {
   }
 
   /** Cuts the requests in flight. New ones wait for the new code. */
-  async deploy(script: string): Promise<void> {
-    const variables = { ...PATIENT, QUORATE_VOTERS: "1", QUORATE_SECRET: SECRET };
+  async deploy(script: string, more: Readonly<Record<string, string>> = {}): Promise<void> {
+    const variables = { ...PATIENT, QUORATE_VOTERS: "1", QUORATE_SECRET: SECRET, ...more };
     const options = { port: this.#port, dataDir: this.#dataDir, variables, script };
     this.#running = this.#stop().then(() => startEdge({ ...options, peers: "durable" }));
     await this.#running;
@@ -108,6 +108,9 @@ test("stores go back to the last release under load", { timeout: 400_000 }, asyn
 
   await app.deploy(released);
   await load.progress("after the rollback");
+
+  await app.deploy(current, { QUORATE_CHECKSUMS: "on" });
+  await load.progress("while the stores gain checksums");
   await load.finish();
   await Promise.all(checks.map((check) => check()));
 });

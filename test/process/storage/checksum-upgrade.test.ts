@@ -12,7 +12,10 @@ const WITHOUT_CHECKSUMS = "3d876e5";
 const UPGRADED = "all stored rows have checksums now";
 const PATIENCE = { timeout: 60_000, interval: 200 };
 
-async function at<Result>(member: Member, call: (client: EtcdClient) => Promise<Result>): Promise<Result> {
+async function at<Result>(
+  member: Member,
+  call: (client: EtcdClient) => Promise<Result>,
+): Promise<Result> {
   const client = new EtcdClient(new GrpcChannel(member.address));
   return call(client).finally(() => client.close());
 }
@@ -34,7 +37,9 @@ test("an upgrade from 0.4.0", { timeout: 400_000 }, async ({ skip }) => {
   const addLearner = async (): Promise<Member> => {
     const member = await cluster.prepare([...cluster.members]);
     const request = { peerURLs: [member.peerUrl], isLearner: true };
-    await expect.poll(() => at(voter, (client) => client.memberAdd(request)), PATIENCE).toBeDefined();
+    await expect
+      .poll(() => at(voter, (client) => client.memberAdd(request)), PATIENCE)
+      .toBeDefined();
     return member;
   };
   const [voter] = cluster.members as [Member];
