@@ -173,6 +173,7 @@ const TABLE = {
   ],
   // This text is followed by the limit that was exceeded.
   responseTooLarge: ["outOfRange", "the response is too large"],
+  tooManyConflicts: ["aborted", "other writes kept conflicting: nothing was written, try again"],
   clientClosed: ["canceled", "the client was closed"],
 } as const satisfies Record<string, readonly [StatusName, string]>;
 

@@ -1,6 +1,12 @@
 /** What a rate-limiting algorithm provides, so that it can run in the store, in memory and in a transaction. */
 import type { PutOperation, Transaction } from "../data/operations.ts";
 
+/**
+ * A caller's state ends at most one window from now, or this much later if another server's clock is ahead.
+ * A state that ends even later was written under a longer window, and no longer counts.
+ */
+export const AHEAD_MILLISECONDS_MAX = 10_000;
+
 /** The verdict of a `RateLimiter`. */
 export interface RateLimitResult {
   /** Whether the request is within the limit. A refused request spends nothing. */

@@ -7,6 +7,7 @@
 import { key as keyIs, nested, put } from "../data/operations.ts";
 import type { PutOperation } from "../data/operations.ts";
 import type { Algorithm, Request } from "./algorithm.ts";
+import { AHEAD_MILLISECONDS_MAX } from "./algorithm.ts";
 
 /** Values compare as bytes. With this base every count has 16 digits, and so compares as a number. */
 export const COUNT_BASE = 10 ** 15;
@@ -21,11 +22,13 @@ export function fixedWindow(limit: number, milliseconds: number, base = COUNT_BA
   const add = ({ keys: [hits = ""], cost }: Request): PutOperation<string>[] => [
     put(hits, `${cost}`, { adds: true, ttl }),
   ];
+  const horizonOf = ({ now }: Request): number => now + milliseconds + AHEAD_MILLISECONDS_MAX;
   return {
     suffixes: ["/hits", "/reset"],
     evaluate(request, [hits, reset]) {
       const { cost, now } = request;
-      const isOpen = hits !== undefined && Number(reset) > now;
+      const isOpen =
+        hits !== undefined && Number(reset) > now && Number(reset) < horizonOf(request);
       const spent = isOpen ? Number(hits) - base : 0;
       const resetAt = isOpen ? Number(reset) : now + milliseconds;
       const allowed = spent + cost <= limit;
@@ -39,9 +42,10 @@ export function fixedWindow(limit: number, milliseconds: number, base = COUNT_BA
       const { value } = keyIs(hits);
       const full = `${base + limit - request.cost + 1}`;
       const hasRoom = base === 0 ? value.notEquals(full) : value.lessThan(full);
+      const isOwnWindow = keyIs(reset).value.lessThan(sortable(horizonOf(request)));
       return {
         if: [keyIs(hits).exists(), keyIs(reset).value.greaterThan(sortable(request.now))],
-        do: [nested({ if: [hasRoom], do: add(request) })],
+        do: [nested({ if: [hasRoom, isOwnWindow], do: add(request) })],
         else: begin(request),
       };
     },

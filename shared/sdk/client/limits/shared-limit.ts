@@ -77,7 +77,7 @@ export class SharedLimit {
     try {
       return await calls({ ...options, timeoutMilliseconds });
     } catch (error) {
-      if (!isUnserved(error)) throw error;
+      if (!isStoreDown(error)) throw error;
       return fallback(error as RpcError);
     }
   }
@@ -102,23 +102,26 @@ export class SharedLimit {
         if (result.remaining === 0) this.#remember(request, stateAfter(request, state, writes));
         return result;
       }
-      if (result.allowed) {
-        const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
-        const otherwise = [nested(this.#algorithm.spend(request))];
-        transaction = { if: [isUnchanged], do: writes, else: otherwise };
-        continue;
-      }
       // Later requests may have overtaken this one, whose own time then shows too little room.
       request = { ...request, now: Date.now() };
-      const current = this.#algorithm.evaluate(request, state).result;
-      if (!current.allowed) {
+      const current = this.#algorithm.evaluate(request, state);
+      if (!current.result.allowed) {
         this.#remember(request, state);
-        return current;
+        return current.result;
       }
-      if (request.now - first.now >= (options.timeoutMilliseconds ?? Infinity)) return result;
       transaction = this.#algorithm.spend(request);
+      if (result.allowed) {
+        const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
+        transaction = { if: [isUnchanged], do: current.writes, else: [nested(transaction)] };
+        continue;
+      }
+      // If a round trip outlasts a token's interval, every response seems to show a new token. So a
+      // refused request tries only once more, and only if it has the time.
+      const hasTime = 2 * (request.now - first.now) < (options.timeoutMilliseconds ?? Infinity);
+      if (attempt > 0 || !hasTime) return result;
     }
-    throw new RpcError("aborted", "the rate limit kept changing: nothing was spent, try again");
+    const text = "the rate limit kept changing: nothing was spent, try again";
+    throw new RpcError("aborted", text, { code: "tooManyConflicts" });
   }
 
   async #rememberedRefusal(
@@ -173,6 +176,14 @@ export class SharedLimit {
   #remember(request: Request, state: State): void {
     this.#slot(request)?.store({ state, readAt: Date.now() }, 2 * state.join().length);
   }
+}
+
+/** A caller can cause contention, a full quota or the edge's own limit, so these must not let it pass. */
+function isStoreDown(error: unknown): boolean {
+  if (!isUnserved(error)) return false;
+  const { code, status } = error as RpcError;
+  if (status === "resourceExhausted") return code === "requestTooManyRequests";
+  return code !== "tooManyConflicts";
 }
 
 function hasPut(results: readonly OperationResult<string>[]): boolean {

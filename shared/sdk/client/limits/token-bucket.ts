@@ -10,6 +10,7 @@
 import { key as keyIs, nested, put } from "../data/operations.ts";
 import type { PutOperation } from "../data/operations.ts";
 import type { Algorithm, Request } from "./algorithm.ts";
+import { AHEAD_MILLISECONDS_MAX } from "./algorithm.ts";
 
 const PERIOD_MILLISECONDS_MIN = 3_600_000;
 /** A key outlives its last use by this much, for servers whose clocks are behind. */
@@ -22,6 +23,7 @@ const TIME_BASE = 1_000_000_000_000_000_000n;
 export function tokenBucket(limit: number, milliseconds: number): Algorithm {
   const interval = dividedUp(BigInt(milliseconds) * NANOSECONDS, BigInt(limit));
   const depth = interval * BigInt(limit);
+  const horizon = depth + BigInt(AHEAD_MILLISECONDS_MAX) * NANOSECONDS;
   const periodMilliseconds = Math.max(2 * milliseconds, PERIOD_MILLISECONDS_MIN);
   const period = BigInt(periodMilliseconds) * NANOSECONDS;
   const ttl = Math.ceil((periodMilliseconds + 2 * milliseconds + SKEW_MILLISECONDS) / 1000);
@@ -36,7 +38,8 @@ export function tokenBucket(limit: number, milliseconds: number): Algorithm {
     suffixes: ["/full"],
     evaluate(request, [stored]) {
       const { start, step } = timesOf(request);
-      const before = BigInt(stored ?? 0) > start ? BigInt(stored ?? 0) - start : 0n;
+      const untilFull = BigInt(stored ?? 0) - start;
+      const before = untilFull > 0n && untilFull < horizon ? untilFull : 0n;
       const allowed = before + step <= depth;
       const used = allowed ? before + step : before;
       const result = {

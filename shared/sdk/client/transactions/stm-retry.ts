@@ -81,7 +81,7 @@ async function retry<Result>(
   }
   const times = STM_ATTEMPTS_MAX;
   const text = `the transaction conflicted ${times} times: nothing was written, try again later`;
-  throw new RpcError("aborted", text);
+  throw new RpcError("aborted", text, { code: "tooManyConflicts" });
 }
 
 const processQueues: RunQueues = new Map();

@@ -166,3 +166,44 @@ test("bad arguments are refused with advice", () =>
     await expect(make("a", {})().take("ada", { cost: 6 })).rejects.toThrow("from 1 to 5");
     await expect(make("a", {})().take(null as never)).rejects.toThrow("a caller must be a string");
   }));
+
+test.each(["fixedWindow", "tokenBucket"] as const)(
+  "a shorter window applies at once: %s",
+  async (algorithm) => {
+    await simulate(CALM, async ({ store }) => {
+      const limiter = (windowMilliseconds: number) =>
+        new RateLimiter(store, "api", { algorithm, limit: 5, windowMilliseconds });
+      for (const cost of [2, 5]) {
+        await limiter(24 * HOUR).take(`spent ${cost}`, { cost });
+        const allowed = [];
+        for (let each = 0; each < 6; each += 1)
+          allowed.push((await limiter(60_000).take(`spent ${cost}`)).allowed);
+        expect(allowed).toEqual([true, true, true, true, true, false]);
+      }
+    });
+  },
+);
+
+test("a bucket stays exact if a round trip outlasts a token's interval", () =>
+  simulate(CALM, async ({ store }) => {
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    const calls = callsOf(store).mockImplementation((...args) =>
+      sleep(80).then(() => call(...args)),
+    );
+    const limiter = new RateLimiter(store, "api", {
+      algorithm: "tokenBucket",
+      limit: 25,
+      windowMilliseconds: 1000,
+      onOutage: "allow",
+    });
+    const takes = Array.from({ length: 300 }, (_, at) =>
+      sleep(10 * at).then(() => limiter.take("ada")),
+    );
+    const allowed = (await Promise.all(takes)).filter((each) => each.allowed);
+    // The bucket starts with 25 tokens, and gains 75 in three seconds.
+    expect(Math.abs(allowed.length - 100)).toBeLessThanOrEqual(3);
+    expect(calls.mock.calls.length).toBeLessThan(600);
+    calls.mockRejectedValue(new RpcError("resourceExhausted", "full", { code: "quotaExceeded" }));
+    await expect(limiter.take("bob")).rejects.toThrow("full");
+  }));
