@@ -464,9 +464,9 @@ export const SERVERLESS_MUTANTS: readonly Mutant[] = [
     failsWith: /a get of .*maxAgeMilliseconds.* found /,
     edits: [
       {
-        file: "shared/sdk/client/store/cache/client-cache.ts",
-        find: " && age < maxAgeMilliseconds",
-        replace: "",
+        file: "shared/sdk/client/store/cache/bounded-read.ts",
+        find: "age < this.#read.maxAgeMilliseconds",
+        replace: "age >= 0",
       },
     ],
   }),

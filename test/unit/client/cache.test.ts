@@ -1,7 +1,7 @@
 /** Reads with `maxAgeMilliseconds`: served from memory, never older than their bound, and never another user's. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
-import { bytes, put } from "../../../shared/sdk/client/index.ts";
+import { bytes, collection, json, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 
@@ -133,3 +133,93 @@ test("a listing that its limit has cut is not the first page of a whole one", ()
     await store.compact((await store.put("other", "")).revision);
     expect((await store.list({ prefix: "k/" }, MINUTE)).count).toBe(1001);
   }));
+
+test("600 reads in seven seconds take about five calls, and few of them wait", () =>
+  simulate(CALM, async ({ store }) => {
+    await store.put("flag", "on");
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    const calls = callsOf(store).mockImplementation((...args) =>
+      sleep(150).then(() => call(...args)),
+    );
+    const waited = async (_: unknown, at: number): Promise<boolean> => {
+      await sleep((7000 * at) / 600);
+      const began = performance.now();
+      expect((await store.get("flag", within(2000)))?.value).toBe("on");
+      return performance.now() > began;
+    };
+    const waits = await Promise.all(Array.from({ length: 600 }, waited));
+    expect(calls.mock.calls.length).toBeLessThanOrEqual(6);
+    expect(waits.filter(Boolean).length).toBeLessThan(25);
+  }));
+
+test("a reader outlasts another whose call never ends", () =>
+  simulate(CALM, async ({ store }) => {
+    await store.put("flag", "on");
+    callsOf(store).mockReturnValueOnce(new Promise(() => undefined));
+    void store.get("flag", MINUTE);
+    expect((await store.get("flag", { ...MINUTE, timeoutMilliseconds: 400 }))?.value).toBe("on");
+  }));
+
+test.each([0, 1100])(
+  "a lagging response never hides an own write, with %i writes between",
+  async (count) => {
+    await simulate(CALM, async ({ store }) => {
+      await store.put("flag", "old");
+      const calls = callsOf(store);
+      await store.get("flag");
+      const lagging = { ...(await calls.mock.results[0]?.value), ageMilliseconds: 0 };
+      await store.put("flag", "new");
+      await store.putMany(Array.from({ length: count }, (_, at) => [`other/${at}`, ""] as const));
+      calls.mockClear().mockResolvedValueOnce(lagging);
+      for (let each = 0; each < 3; each += 1)
+        expect((await store.get("flag", MINUTE))?.value).toBe("new");
+      expect(calls).toHaveBeenCalledTimes(2);
+    });
+  },
+);
+
+test("a late response doesn't replace a newer one", () =>
+  simulate(CALM, async ({ store, start }) => {
+    await store.put("flag", "old");
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    callsOf(store).mockImplementationOnce((...args) =>
+      call(...args).then((response) => sleep(5000, response)),
+    );
+    const late = store.get("flag", MINUTE);
+    await sleep(500);
+    await start("other", (own) => own.store.put("flag", "new").then(() => sleep(1500))).done;
+    expect((await store.get("flag", MINUTE))?.value).toBe("new");
+    await late;
+    expect((await store.get("flag", MINUTE))?.value).toBe("new");
+  }));
+
+test.each([false, true])("a repeated index query takes no call (idsOnly: %s)", async (idsOnly) => {
+  await simulate(CALM, async ({ store }) => {
+    const books = collection("books/", {
+      codec: json<{ shelf: string }>(),
+      indexes: { byShelf: { fields: ["shelf"], idsOnly } },
+    }).in(store);
+    for (const id of ["2", "3", "4", "5"]) await books.put(id, { shelf: "a" });
+    const query = books.query("byShelf", { limit: 2 });
+    const read = async (how?: typeof MINUTE) => [
+      (await query.list(how)).entries,
+      await query.first(how),
+      await query.count(how),
+    ];
+    const expected = await read();
+    expect(await read(MINUTE)).toEqual(expected);
+    await store.compact((await store.put("other", "")).revision);
+    const calls = callsOf(store);
+    expect(await read(MINUTE)).toEqual(expected);
+    expect(calls).not.toHaveBeenCalled();
+    const secondPage = async () =>
+      query.list({ ...MINUTE, cursor: (await query.list(MINUTE)).cursor });
+    await expect(secondPage()).rejects.toMatchObject({ code: "compacted" });
+    await sleep(1000);
+    expect((await secondPage()).entries).toHaveLength(2);
+    await books.put("1", { shelf: "a" });
+    expect(await read(MINUTE)).toEqual(await read());
+  });
+});

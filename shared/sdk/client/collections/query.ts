@@ -14,6 +14,7 @@ import { cursorAfter, decodeCursor, restOf } from "../data/cursor.ts";
 import type { RangeSelector } from "../data/cursor.ts";
 import { KeySpace } from "../data/keys.ts";
 import type { View } from "../data/operations.ts";
+import { ownerId } from "../store/cache/slots.ts";
 import type { Store } from "../store/store.ts";
 import { Entry, bytes, keyValueOf } from "../data/values.ts";
 import { LiveRange } from "../live/live.ts";
@@ -24,6 +25,8 @@ import type { ListOptions, StmRun } from "../transactions/stm.ts";
 import { ownWritesIn, readRange } from "../transactions/stm-range.ts";
 import type { OwnWrites } from "../transactions/stm-range.ts";
 import { workOf } from "../transactions/stm-work.ts";
+import { cachedQuery } from "./cached-query.ts";
+import type { Found } from "./cached-query.ts";
 import type { Declaration } from "./declaration.ts";
 import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
 import type { IndexRange, Selection } from "./index-key.ts";
@@ -229,7 +232,27 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
   async list(options: RecordReadOptions & Continued = {}): Promise<QueryPage<Value>> {
     checkOptions(options, ["cursor", "endCursor"]);
     const limit = options.endCursor ? undefined : this.#plan.limit;
-    return endingAt(await this.#list(options, limit, recordOf), options);
+    const page = await this.#cached("list", options, (query, how) =>
+      query.#list(how, limit, recordOf),
+    );
+    return endingAt(page, options);
+  }
+
+  #cached<Result extends Found<Value>>(
+    method: string,
+    options: RecordReadOptions & Continued,
+    read: (query: Query<Value>, options: RecordReadOptions & Continued) => Promise<Result>,
+  ): Promise<Result> {
+    const { declared } = this.#plan;
+    const variant = (): string =>
+      JSON.stringify([method, ownerId(declared), this.name, options.cursor, options.endCursor]);
+    const run = (keys: Store<Bytes>, other: RecordReadOptions): Promise<Result> =>
+      read(keys === this.#keys ? this : new Query(keys, this.#plan), { ...options, ...other });
+    return cachedQuery(
+      this.#keys,
+      { codec: declared.codec, watched: this.watched, variant, run },
+      options,
+    );
   }
 
   async #list(
@@ -248,24 +271,28 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
   /** Reads the first record; undefined if there is none. */
   async first(options: RecordReadOptions = {}): Promise<Entry<Value> | undefined> {
     checkOptions(options, []);
-    for await (const { entries } of this.#pages(options, 1)) {
-      if (entries.length > 0) return entries[0];
-    }
-    return undefined;
+    const page = await this.#cached("first", options, (query, how) =>
+      query.#list(how, 1, recordOf),
+    );
+    return page.entries[0];
   }
 
   /** Counts the matches without reading them, whatever the limit. */
   async count(options: RecordReadOptions = {}): Promise<number> {
     checkOptions(options, []);
+    return (await this.#cached("count", options, (query, how) => query.#count(how))).count;
+  }
+
+  async #count(options: RecordReadOptions): Promise<Found<Value> & { readonly count: number }> {
     const counting = this.#keys.list(this.#plan.range, { ...options, countOnly: true });
     const { count, revision } = await this.#checked(counting, options);
     const { gap } = this.#plan;
-    if (gap === undefined || count === 0) return count;
+    if (gap === undefined || count === 0) return { entries: [], revision, count };
     const others = await this.#keys.list(gap, {
       ...atRevision(revision, options),
       countOnly: true,
     });
-    return count - others.count;
+    return { entries: [], revision, count: count - others.count };
   }
 
   /** Iterates over the records at one revision, holding one page in memory at a time. */

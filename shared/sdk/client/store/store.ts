@@ -12,6 +12,9 @@ import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions, Caller } from "../../../transport/caller.ts";
 import type { Connection } from "../../../transport/connection.ts";
 import { readLevel } from "../data/consistency.ts";
+import type { LoadOptions } from "./cache/bounded-read.ts";
+import { rangeToCache } from "./cache/client-cache.ts";
+import { readCached } from "./cached-read.ts";
 import type { ClientCore } from "./core.ts";
 import { fitting } from "../../../transport/shrink-page.ts";
 import type { Key, Selector } from "../data/keys.ts";
@@ -591,13 +594,15 @@ export class Store<Value> implements AsyncDisposable {
     options: CallOptions,
   ): Promise<LinkResponseOf<Method>> {
     const { caller, cache, session } = this.#core;
+    let revision: number | undefined;
     try {
       const response = await caller.call(request, this.#filled(options));
-      session.saw(response.header.revision);
+      revision = response.header.revision;
+      session.saw(revision);
       return response;
     } finally {
       // A write that fails may still have been applied.
-      if ("op" in request) cache?.wrote(request.op as Op);
+      if ("op" in request) cache?.wrote(request.op as Op, revision);
     }
   }
 
@@ -620,27 +625,18 @@ export class Store<Value> implements AsyncDisposable {
   #read(op: RangeOp, options: ReadOptions): Promise<LinkResponseOf<"range">> {
     const { session } = this.#core;
     const consistency = options.serializable ? "serializable" : options.consistency;
-    const level = () => readLevel(consistency ?? "linearizable", session);
-    const read = () => this.#call({ method: "range", op, ...level() }, options);
-    if (consistency === "session") return session.guard(read);
-    const maxAge = level().fresh?.maxAgeMilliseconds;
-    return maxAge === undefined ? read() : this.#readCached(op, maxAge, options, read);
-  }
-
-  async #readCached(
-    op: RangeOp,
-    maxAgeMilliseconds: number,
-    options: ReadOptions,
-    read: () => Promise<LinkResponseOf<"range">>,
-  ): Promise<LinkResponseOf<"range">> {
-    const { cache, caller, endpoints, session } = this.#core;
-    // The transport reports a closed client and a cancelled call.
-    if (!cache || caller.closed || this.#filled(options).signal?.aborted) return read();
+    const level = (asked = consistency) => readLevel(asked ?? "linearizable", session);
+    const load = (other?: LoadOptions) =>
+      this.#call(
+        { method: "range", op, ...level(other?.consistency) },
+        other ? { ...options, ...other } : options,
+      );
+    if (consistency === "session") return session.guard(load);
+    const maxAgeMilliseconds = level().fresh?.maxAgeMilliseconds;
+    if (maxAgeMilliseconds === undefined) return load();
     // A caller that sets `limitBytes` may go on beyond its limit, at this revision.
-    const limit = options.limitBytes ? undefined : options.limit;
-    const response = await cache.range(op, maxAgeMilliseconds, endpoints, read, limit);
-    session.saw(response.header.revision);
-    return response;
+    const range = rangeToCache(op, options.limitBytes ? undefined : options.limit);
+    return readCached(this.#core, { ...range, maxAgeMilliseconds, load }, this.#filled(options));
   }
 
   /**

@@ -1,31 +1,21 @@
 /**
  * One user's part of the cache, for one store. It serves reads with `maxAgeMilliseconds`, and holds
  * what recipes remember between requests.
- *
- * A response says how stale it was at most when it was served. That age is counted from when the
- * request was sent, so the time in a replica, on the network and in this cache shares one bound.
  */
 import { toBinaryString } from "../../../../base/bytes.ts";
 import type { KeyRange } from "../../../../base/key-value.ts";
 import type { Op, RangeOp } from "../../../../wire/command.ts";
 import type { LinkResponseOf } from "../../../../wire/link.ts";
 import type { Connection } from "../../../../transport/connection.ts";
-import { OVERHEAD_BYTES, dropSlots, isCacheEmpty, ownerId, takeSlot } from "./slots.ts";
+import { BoundedRead } from "./bounded-read.ts";
+import type { Cacheable, ReadToCache, SharedRead } from "./bounded-read.ts";
+import { recordWrite } from "./recent-writes.ts";
+import type { Keys } from "./recent-writes.ts";
+import { dropSlots, isCacheEmpty, ownerId, takeSlot } from "./slots.ts";
 import type { Slot, Span } from "./slots.ts";
 
-type Response = LinkResponseOf<"range">;
-
-/** A larger result would evict too many others. */
-const RESULT_BYTES_MAX = 1024 * 1024;
 /** It sorts after every byte of a key. */
 const AFTER_KEYS = "\u0100";
-
-interface Cached {
-  readonly response: Response;
-  /** A time at which the store had no newer state. */
-  readonly freshAt: number;
-  readonly clusterId: bigint | undefined;
-}
 
 export class ClientCache {
   /** The clock by which cached things age. */
@@ -48,51 +38,41 @@ export class ClientCache {
     return takeSlot({ key: this.#scope + AFTER_KEYS + name }, "");
   }
 
-  /**
-   * Returns a response that is younger than the bound, from memory if there is one. A response
-   * with `listingLimit` keys is the whole of its listing.
-   */
-  async range(
+  /** Returns a result that is younger than its bound, from memory if there is one. */
+  read<Result extends Cacheable>(read: ReadToCache<Result>): Promise<Result> {
+    const slot = takeSlot<SharedRead<Result>>(this.#span(read.keys), read.variant);
+    return new BoundedRead(read, slot, this.#scope, this.now).perform();
+  }
+
+  /** @deprecated Use `read`. */
+  range(
     op: RangeOp,
     maxAgeMilliseconds: number,
     connection: Pick<Connection, "clusterId" | "storedClusterId">,
-    read: () => Promise<Response>,
+    read: () => Promise<LinkResponseOf<"range">>,
     listingLimit?: number,
-  ): Promise<Response> {
-    const slot = this.slot<Cached>(
-      op,
-      JSON.stringify({ ...op, key: 0, rangeEnd: 0, listingLimit }),
-    );
-    const sentAt = this.now();
-    const cached = slot.value;
-    // A Worker's only clock is the wall clock, which may step back.
-    const age = cached && cached.freshAt <= sentAt ? sentAt - cached.freshAt : Infinity;
-    // A named store may have been deleted and created again, with revisions of its own.
-    const isSameStore = (connection.clusterId ?? cached?.clusterId) === cached?.clusterId;
-    if (cached && isSameStore && age < maxAgeMilliseconds) {
-      connection.storedClusterId ??= cached.clusterId;
-      return copyOf(cached.response);
-    }
-    const response = await read();
-    const { kvs, more, ageMilliseconds = Infinity } = response;
-    let bytes = 0;
-    for (const { key, value } of kvs) bytes += OVERHEAD_BYTES + key.length + value.length;
-    // A listing's later pages are read at the first one's revision, which may be compacted by then.
-    if (bytes <= RESULT_BYTES_MAX && !(more && op.limitBytes && kvs.length !== listingLimit)) {
-      const freshAt = sentAt - ageMilliseconds;
-      slot.store({ response: copyOf(response), freshAt, clusterId: connection.clusterId }, bytes);
-    }
-    return response;
+  ): Promise<LinkResponseOf<"range">> {
+    const bounds = { maxAgeMilliseconds, timeoutMilliseconds: Infinity, signal: undefined };
+    return this.read({ ...rangeToCache(op, listingLimit), ...bounds, connection, load: read });
   }
 
-  /** Drops the results that this operation may have outdated. */
-  wrote(op: Op): void {
-    if (isCacheEmpty() || op.kind === "range") return;
-    if (op.kind !== "txn") return dropSlots(this.#span(op));
-    for (const each of [...op.success, ...op.failure]) this.wrote(each);
+  /** Drops the results that this operation may have outdated. A write that has failed has no revision. */
+  wrote(op: Op, revision?: number): void {
+    if (op.kind === "range") return;
+    if (op.kind === "txn") {
+      for (const each of [...op.success, ...op.failure]) this.wrote(each, revision);
+      return;
+    }
+    if (revision !== undefined) recordWrite(this.#scope, op, revision);
+    this.drop(op);
   }
 
-  #span({ key, rangeEnd }: Partial<KeyRange> & Pick<KeyRange, "key">): Span {
+  /** Drops the results that cover one of these keys. */
+  drop(keys: Keys): void {
+    if (!isCacheEmpty()) dropSlots(this.#span(keys));
+  }
+
+  #span({ key, rangeEnd }: Keys): Span {
     const last = rangeEnd?.length ? toBinaryString(rangeEnd) : undefined;
     return {
       key: this.#scope + toBinaryString(key),
@@ -101,12 +81,15 @@ export class ClientCache {
   }
 }
 
-/** The app may change the bytes that it gets, and a view would keep its whole message in memory. */
-function copyOf(response: Response): Response {
-  const kvs = response.kvs.map((kv) => ({
-    ...kv,
-    key: new Uint8Array(kv.key),
-    value: new Uint8Array(kv.value),
-  }));
-  return { ...response, kvs };
+/** Describes a plain read. A response with `listingLimit` keys is the whole of its listing. */
+export function rangeToCache(
+  op: RangeOp,
+  listingLimit: number | undefined,
+): Pick<ReadToCache<LinkResponseOf<"range">>, "keys" | "variant" | "mayKeep"> {
+  return {
+    keys: op,
+    variant: JSON.stringify({ ...op, key: 0, rangeEnd: 0, listingLimit }),
+    // A listing's later pages are read at the first one's revision, which may be compacted by then.
+    mayKeep: ({ kvs, more }) => !(more && op.limitBytes && kvs.length !== listingLimit),
+  };
 }

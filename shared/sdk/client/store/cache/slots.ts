@@ -64,7 +64,7 @@ export function takeSlot<Value>({ key, end }: Span, variant: string): Slot<Value
     value: results.byVariant.get(variant)?.value as Value | undefined,
     store(value, valueBytes) {
       if (all.get(name) !== results) return;
-      const bytes = OVERHEAD_BYTES + valueBytes;
+      const bytes = OVERHEAD_BYTES + variant.length + valueBytes;
       const growth = bytes - (results.byVariant.get(variant)?.bytes ?? 0);
       results.byVariant.set(variant, { value, bytes });
       results.bytes += growth;
