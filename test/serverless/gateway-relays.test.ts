@@ -12,7 +12,7 @@ const CROWD = 40;
 /** The tree grows with the number of calls, and a batch gathers for long: neither depends on the machine. */
 const EDITS = [
   ...treeAfter(DIRECT_CALLS, 1e9),
-  { file: CORE, find: "isPaced: false", replace: "isPaced: true" },
+  { file: CORE, find: "this.#host.isPaced?.() === true", replace: "true" },
   { file: CORE, find: "intervalMilliseconds: 20", replace: "intervalMilliseconds: 100" },
 ];
 

@@ -20,14 +20,18 @@ import { RelayCore, type RelayLimits, type RelayRequest } from "../relay/relay-c
 /** A unit is one lease id. */
 export const HUB_LIMITS: RelayLimits = {
   intervalMilliseconds: 75,
-  // A renewal has seconds to spare, and a hub exists to save the members messages.
-  isPaced: true,
   // This is half of the object's connections.
   inFlightMax: 3,
   unitBytes: 8,
   batchUnitsMax: LIMITS.leaseRenewIdsMax,
   waitingUnitsMax: 20_000,
 };
+
+/**
+ * A hub paces its batches only while this many different leases are renewed within this time. A crowd's
+ * renewals have seconds to spare, and pacing saves the members messages. For a few leases it saves none.
+ */
+const CROWD = { leases: 5, milliseconds: 300 };
 
 const FULL = "too many renewals are waiting at the lease hub: try again";
 
@@ -51,12 +55,33 @@ interface Renewal extends RelayRequest {
 
 export class RenewalBatcher {
   readonly #core: RelayCore<Renewal, HubResponse>;
+  readonly #now: () => number;
+  /** The last different leases that were renewed, oldest first, with the time of each. */
+  readonly #recent = new Map<bigint, number>();
 
   constructor({ now, after, renew }: HubHost, limits: RelayLimits = HUB_LIMITS) {
+    this.#now = now;
     this.#core = new RelayCore(
-      { now, after, forward: (renewals, settle) => send(renew, renewals, settle) },
+      {
+        now,
+        after,
+        isPaced: () => this.#isCrowded,
+        forward: (renewals, settle) => send(renew, renewals, settle),
+      },
       limits,
     );
+  }
+
+  get #isCrowded(): boolean {
+    const [oldest = 0] = this.#recent.values();
+    return this.#recent.size === CROWD.leases && this.#now() - oldest < CROWD.milliseconds;
+  }
+
+  #noteRenewal(id: bigint): void {
+    this.#recent.delete(id);
+    this.#recent.set(id, this.#now());
+    const [oldest = id] = this.#recent.keys();
+    if (this.#recent.size > CROWD.leases) this.#recent.delete(oldest);
   }
 
   /** A keepalive uses the share of its first lease's tenant. */
@@ -67,6 +92,7 @@ export class RenewalBatcher {
         resolve({ ok: true, ttlSeconds: [], revision: 0, raftTerm: 0 });
         return;
       }
+      this.#noteRenewal(first);
       const bytes = separated(ids).length * HUB_LIMITS.unitBytes;
       const renewal = { ids, bytes, tenant: Number(tagOf(first) ?? 0) };
       if (this.#core.add(renewal, resolve)) this.#core.flush();

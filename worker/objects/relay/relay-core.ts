@@ -17,8 +17,6 @@ import { GROUP_BYTES_MAX, GROUP_CALLS_MAX } from "../../cluster/call-group.ts";
 export interface RelayLimits {
   /** How long a batch in flight holds back the next one, unless that is full. */
   readonly intervalMilliseconds: number;
-  /** Whether the interval also holds after the response. That trades latency for fewer batches. */
-  readonly isPaced: boolean;
   readonly inFlightMax: number;
   readonly unitBytes: number;
   /** A larger request is sent alone. */
@@ -29,7 +27,6 @@ export interface RelayLimits {
 const TREE_LIMITS: RelayLimits = {
   // A slow call or a slow disk delays later calls by at most this at each level.
   intervalMilliseconds: 20,
-  isPaced: false,
   // An object has six connections.
   inFlightMax: 4,
   unitBytes: GROUP_BYTES_MAX / GROUP_CALLS_MAX,
@@ -49,6 +46,8 @@ export interface RelayHost<Request, Result> {
   /** The time in milliseconds. If it jumps, a batch waits for at most one interval. */
   now(): number;
   readonly after: Schedule;
+  /** Whether the interval now also holds after the response. That trades latency for fewer batches. */
+  isPaced?(): boolean;
   /**
    * Sends a batch, and calls `settle` once for each position. The promise resolves when the batch no
    * longer needs a connection, which may be before its last result. It never rejects.
@@ -125,11 +124,11 @@ export class RelayCore<Request extends RelayRequest, Result> {
   }
 
   #sendDueBatches(): void {
-    const { intervalMilliseconds, isPaced, inFlightMax, batchUnitsMax } = this.#limits;
+    const { intervalMilliseconds, inFlightMax, batchUnitsMax } = this.#limits;
     while (this.#queues.size > 0 && this.#inFlight < inFlightMax) {
       const sinceLastBatch = Math.max(0, this.#host.now() - this.#sentAt);
       const wait = intervalMilliseconds - sinceLastBatch;
-      const mayWait = isPaced || this.#inFlight > 0;
+      const mayWait = this.#inFlight > 0 || this.#host.isPaced?.() === true;
       const fillsBatch = this.#held.total >= batchUnitsMax;
       if (mayWait && wait > 0 && !fillsBatch) {
         this.#cancelTimer ??= this.#host.after(wait, () => {

@@ -83,6 +83,23 @@ describe("lease hub", () => {
     expect(late.told).toEqual([9]);
   });
 
+  test.each([
+    { leases: 3, messages: 100 },
+    { leases: 100, messages: 11 },
+  ])(
+    "100 renewals of $leases leases in 500 ms take $messages messages",
+    async ({ leases, messages }) => {
+      const { clock, batches, ask, first } = start();
+      await first.batch.respond([10]);
+      for (let turn = 0; turn < 120; turn += 1) {
+        if (turn < 100) ask([BigInt(1 + (turn % leases))]);
+        for (const batch of batches.slice(-1)) await batch.respond(batch.ids.map(() => 10));
+        await clock.advance(5);
+      }
+      expect(batches).toHaveLength(messages);
+    },
+  );
+
   test("renewals by group name and by id don't affect each other's results", async () => {
     const { clock, batches, ask } = start();
     const [groups, ids] = [new LeaseGroups(), [1n, 2n, 3n]];
