@@ -1,16 +1,25 @@
 /**
  * Proxies one HTTP request to a member. A read fails over to the next member. A write is sent once,
- * to a member that has just responded to a probe; if that request breaks, its outcome is unknown. This serves
- * etcd's JSON gateway and the operator's routes. Calls in the link's form take `path/call-path.ts`.
+ * and if that request breaks, its outcome is unknown. So a member that hasn't responded lately gets a probe first.
+ * This serves etcd's JSON gateway and the operator's routes.
+ * Calls in the link's form take `path/call-path.ts`.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
 import { withMember } from "./members/failover.ts";
-import type { Member } from "./members/members.ts";
+import type { Member, Members } from "./members/members.ts";
 
 /** The status of a member that can't serve right now. */
 const UNAVAILABLE = 503;
+
+/** A member counts as healthy for this long after a response. It covers Patroni's loop of ten seconds. */
+const HEALTHY_MILLISECONDS = 15_000;
+/** Each named store has members of its own. */
+const MEMBERS_MAX = 1024;
+
+/** When each member last responded, by its name. A failure removes it. */
+const respondedAt = new Map<string, number>();
 
 type Route = Pick<EdgeConfig, "members" | "settings">;
 
@@ -44,11 +53,14 @@ export function requestPeer(
   const init = { method, headers, body: method === "GET" ? null : new Uint8Array(request.body) };
   return withMember(members, settings.timeoutMilliseconds, async (member, turn) => {
     // The write has not been sent yet, so a failed probe can still fail over.
-    if (isOnce) await probe(member, turn.milliseconds);
+    if (until !== undefined || (write && !isTrusted(member, members)))
+      await probe(member, turn.milliseconds);
     if (isOnce) turn.sendingWrite();
-    const response = await (until === undefined
-      ? headWithin(member, path, init, isOnce ? turn.rest() : turn.milliseconds)
-      : member.fetch(path, { ...init, signal: until }));
+    const responding =
+      until === undefined
+        ? headWithin(member, path, init, isOnce ? turn.rest() : turn.milliseconds)
+        : member.fetch(path, { ...init, signal: until });
+    const response = await noteHealth(member, responding);
     if (response.status !== UNAVAILABLE) return { response, member };
     // This member has no leader or is shutting down. The others may be healthy.
     if (isOnce || turn.isLast) {
@@ -58,6 +70,18 @@ export function requestPeer(
     await response.body?.cancel();
     throw new Error(`HTTP ${UNAVAILABLE}`);
   });
+}
+
+/** If there is only one member, a failed probe would leave none to take over. */
+function isTrusted({ name }: Member, { count }: Members): boolean {
+  return count === 1 || Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS;
+}
+
+async function noteHealth({ name }: Member, responding: Promise<Response>): Promise<Response> {
+  const response = await responding.finally(() => respondedAt.delete(name));
+  if (respondedAt.size >= MEMBERS_MAX) respondedAt.clear();
+  if (response.status !== UNAVAILABLE) respondedAt.set(name, Date.now());
+  return response;
 }
 
 /** Rejects unless the member responds. */
