@@ -44,6 +44,8 @@ export interface SimulationOptions {
   readonly jointChanges?: number;
   /** 1: disks are replaced by empty ones. By default in a quarter of the seeds. */
   readonly lostDisks?: number;
+  /** 1: the disks of a minority are damaged, or hang (`world/damage.ts`). */
+  readonly badDisks?: number;
   /** 1: users with changing permissions. By default in an eighth of the seeds. */
   readonly users?: number;
   /** 1: keys with a TTL, and counters. By default in a quarter of the seeds. */
@@ -141,8 +143,9 @@ async function runCluster(
   const hasTtl = (options.ttl ?? Number(TTL_SEEDS.has(options.seed % 8))) > 0;
   const onDemand = options.onDemand === 1;
   const contestsElections = options.elections === 1;
+  const hasBadDisks = options.badDisks === 1;
   const cluster = new SimCluster(world, {
-    size: contestsElections ? 5 : prng.pick([1, 3, 3, 3, 5]),
+    size: contestsElections ? 5 : prng.pick([hasBadDisks ? 5 : 1, 3, 3, 3, 5]),
     electionTicks: prng.pick([10, 10, 2]),
     compactLogEvery: prng.pick([10, 20, 100, 1000]),
     catchUpEntries: prng.pick([0, 5, 50]),
@@ -152,6 +155,7 @@ async function runCluster(
     strictReconfigCheck: prng.chance(0.7),
     leaseReads: leaderLease,
     onDemand,
+    hasBadDisks,
     ...race?.cluster,
   });
   const stepFaults = options.steps === 1 ? new StepFaults(cluster) : undefined;
@@ -171,7 +175,8 @@ async function runCluster(
     operators: prng.chance(MEMBER_CHANGES) || changesSeveral ? operators : undefined,
     replacer: operators,
     changesSeveral,
-    losesDisks,
+    losesDisks: losesDisks && !hasBadDisks,
+    hasBadDisks,
     movesLeader: leaderLease,
     contestsElections,
     keepsWallClocks: hasTtl || onDemand,
@@ -302,7 +307,7 @@ async function answers(member: SimMember, clients: Clients): Promise<boolean> {
 }
 
 /**
- * True if all members have the same revision and hash and no joint change is pending. Different
+ * True if all members are healthy, have the same revision and hash and no joint change is pending. Different
  * hashes at one revision fail the run.
  */
 async function converged(world: World, members: readonly SimMember[]): Promise<boolean> {
@@ -310,7 +315,13 @@ async function converged(world: World, members: readonly SimMember[]): Promise<b
   for (const { peer, name } of members) {
     if (peer === undefined || peer.raftStatus().membership.autoLeave) return false;
     const { maintenance } = peer.services;
-    const { hashRevision, compactRevision, hash } = await maintenance.hashKv(0, OWN_CALL);
+    const isHealthy = (): boolean => peer.counts().storage.kind === "healthy";
+    // The hash may meet damage that nothing has read yet.
+    const hashed = await maintenance.hashKv(0, OWN_CALL).catch((error: unknown) => {
+      if (isHealthy()) throw error;
+    });
+    if (hashed === undefined || !isHealthy()) return false;
+    const { hashRevision, compactRevision, hash } = hashed;
     // A compaction changes the hash, but not the revision.
     const position = `${hashRevision} ${compactRevision}`;
     const other = hashes.get(position);
@@ -392,6 +403,7 @@ function summary(
       memberChanges: operators.changes,
       jointChanges: operators.jointChanges,
       removals: cluster.removals,
+      repairs: cluster.repairs,
       losses: cluster.losses,
       snapshots: cluster.network.snapshots,
       resumed: cluster.resumed,

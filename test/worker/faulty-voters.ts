@@ -2,6 +2,7 @@
  * The Worker with voters that a test can break, by `POST /fault/<action>/<argument>`:
  *
  *   wipe/<object>    the object loses its storage and restarts
+ *   damage/<table>/<object>  the rows of its table `journal` or `values` are cut short, and it restarts
  *   down/<object>    every call of the object fails, until up/<object>
  *   crash/<n>        about one in n control calls restarts its object before it responds; 0 ends that
  *   resign/<object>  the leader proposes its own removal; once that has reached another voter,
@@ -35,6 +36,16 @@ export class PeerObject extends Peer {
       await this.ctx.storage.deleteAll();
       await this.ctx.storage.sync();
       this.ctx.abort("wiped by the test");
+    });
+  }
+
+  async damage(table: string): Promise<void> {
+    const name = this.tables().find((each) => new RegExp(`^g\\d+_${table}$`).test(each));
+    const column = table === "journal" ? "record" : "v";
+    await this.ctx.blockConcurrencyWhile(async () => {
+      this.ctx.storage.sql.exec(`UPDATE ${name} SET ${column} = substr(${column}, 1, length(${column}) - 1)`);
+      await this.ctx.storage.sync();
+      this.ctx.abort("damaged by the test");
     });
   }
 
@@ -123,6 +134,10 @@ export default {
       for (const { prototype } of [Peer, PeerObject]) {
         for (const method of ["link", "linkGroup"]) Reflect.deleteProperty(prototype, method);
       }
+    }
+    if (action === "damage") {
+      const [table = "", ...name] = argument.split("/");
+      await Promise.allSettled([objects.getByName(name.join("/")).damage(table)]);
     }
     if (action === "crash") crashEvery = Number(argument);
     if (action === "up") down.delete(argument);

@@ -63,6 +63,11 @@ export class EventHistory {
 
   /** Watches all keys on this member while it runs. */
   observe(cluster: SimCluster, name: string, peer: Peer): void {
+    if (peer.counts().storage.kind === "damaged") return;
+    if (peer.counts().storage.kind === "refilling") {
+      void peer.refilled().then(() => this.observe(cluster, name, peer));
+      return;
+    }
     let next = 2;
     // A watch could start at the compacted revision itself, but that revision's deletions are gone.
     const alive = (): boolean => cluster.members.some((member) => member.peer === peer);

@@ -112,6 +112,7 @@ function* seedsOf(mutant: Mutant): Generator<SimulationOptions> {
       users: users === true ? 1 : 0,
       ttl: ttl === true ? 1 : 0,
       ...(mutant.readLeases && { readLeases: 1 }),
+      ...(mutant.badDisks && { badDisks: 1 }),
       ...(mutant.merges && { merges: 1 }),
       ...(mutant.steps && { steps: 1 }),
       ...(mutant.elections && { elections: 1 }),

@@ -9,6 +9,7 @@ import { SLEEP_MUTANTS } from "../sleep/mutants.ts";
 import { STEP_MUTANTS } from "./step-mutants.ts";
 import { WATCH_AND_LEASE_MUTANTS } from "./watch-and-lease-mutants.ts";
 import { DIVERGENCE, STALE_READ, TWO_LEADERS, UNEXPLAINED_WRITE } from "./violations.ts";
+import { REPAIR_MUTANTS } from "./repair-mutants.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   // The log and the disk.
@@ -529,6 +530,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...WATCH_AND_LEASE_MUTANTS,
   ...READ_LEASE_MUTANTS,
   ...SHRINK_MUTANTS,
+  ...REPAIR_MUTANTS,
   ...SERVERLESS_MUTANTS,
   ...MEMBER_SET_MUTANTS,
   ...SLEEP_MUTANTS,

@@ -33,6 +33,8 @@ export interface Mutant extends Bug {
   readonly jointChanges?: true;
   /** Needs runs in which disks are replaced by empty ones. */
   readonly lostDisks?: true;
+  /** Needs runs in which disks are damaged, or hang. */
+  readonly badDisks?: true;
   /** Needs runs with users and changing permissions. */
   readonly users?: true;
   /** Needs runs with TTL keys. */

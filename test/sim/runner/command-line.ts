@@ -25,6 +25,12 @@ export const RACE_NAMES = [
   "overlappingReads",
   "lateHeartbeatResponses",
   "putDuringExpiry",
+  "damagedLastRecord",
+  "powerCut",
+  "damagedFollower",
+  "hungLeader",
+  "renewalsDuringStall",
+  "equallySlowDisks",
 ] as const;
 
 export type RaceName = (typeof RACE_NAMES)[number];
@@ -57,6 +63,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
       leaderLease: text,
       jointChanges: text,
       lostDisks: text,
+      badDisks: text,
       users: text,
       ttl: text,
       merges: text,
@@ -95,6 +102,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
     ...(sleep !== undefined && { sleep: count(sleep) }),
     ...(values.backup !== undefined && { backup: count(values.backup) }),
     ...(values.memberSet !== undefined && { memberSet: count(values.memberSet) }),
+    ...(values.badDisks !== undefined && { badDisks: count(values.badDisks) }),
     ...(values.merges !== undefined && { merges: count(values.merges) }),
     ...(values.steps !== undefined && { steps: count(values.steps) }),
     ...(values.elections !== undefined && { elections: count(values.elections) }),

@@ -13,6 +13,7 @@ import type { SimCluster, SimMember } from "./sim-cluster.ts";
 import { PERFECT } from "./sim-network.ts";
 import type { NetworkQuality } from "./sim-network.ts";
 import type { Operators } from "../workloads/operators.ts";
+import { DAMAGE_KINDS } from "./damage.ts";
 
 const BETWEEN_MILLISECONDS = { low: 100, high: 2500 } as const;
 const DOWN_MILLISECONDS = { low: 50, high: 2500 } as const;
@@ -65,6 +66,8 @@ export interface NemesisParts {
   readonly changesSeveral: boolean;
   /** Disks are replaced by empty ones, and their members replaced once they detect it. */
   readonly losesDisks: boolean;
+  /** The disks of a minority are damaged, or hang. */
+  readonly hasBadDisks?: boolean;
   /** Enables leadership transfers. */
   readonly movesLeader: boolean;
   /** The only faults are those that contest elections: leaders crash, and so do voters after a vote. */
@@ -101,10 +104,9 @@ export class Nemesis {
     const joint = operators === undefined || !changesSeveral ? [] : this.#jointChanges(operators);
     const moves = movesLeader ? this.#leaderMoves() : [];
     const losses = losesDisks ? this.#losses() : [];
-    this.#faults =
-      parts.contestsElections === true
-        ? this.#electionFaults()
-        : [...this.#allFaults(), ...changes, ...joint, ...moves, ...losses];
+    const usual = [...this.#allFaults(), ...changes, ...joint, ...moves, ...losses];
+    const faults = parts.hasBadDisks === true ? this.#withBadDisks(usual) : usual;
+    this.#faults = parts.contestsElections === true ? this.#electionFaults() : faults;
     cluster.sent = (message) => {
       if (parts.contestsElections === true && this.#running) this.#ambush = "voteReply";
       this.#sent(message);
@@ -298,6 +300,32 @@ export class Nemesis {
           });
         }),
       },
+    ];
+  }
+
+  /** No member is removed in these runs, since that could leave the healthy ones without a majority. */
+  #withBadDisks(usual: readonly Fault[]): readonly Fault[] {
+    const cluster = this.#cluster;
+    const atMinority = (name: string, weight: number, strike: Fault["strike"]): Fault => ({
+      name,
+      weight,
+      strike: (prng, drawnMember) => {
+        const member = prng.chance(0.3) ? (this.#leader() ?? drawnMember) : drawnMember;
+        if (cluster.toleratesDamageAt(member)) strike(prng, member);
+      },
+    });
+    return [
+      ...usual.filter(({ name }) => !/^(rot|remove|replace|swap|several)/.test(name)),
+      atMinority("hung disk", 15, (prng, { disk }) =>
+        disk.hang(prng.between(1000, 9000), prng.pick(["all", "database"])),
+      ),
+      ...DAMAGE_KINDS.flatMap((kind) => [
+        atMinority(`${kind} in the database`, 15, (prng, { disk }) => disk.damageRows(prng, kind)),
+        atMinority(`${kind} in the log`, 12, (prng, member) => {
+          cluster.damageLog(member, kind, prng.pick(["at the end", "anywhere"]));
+          this.#startLater(prng, member);
+        }),
+      ]),
     ];
   }
 

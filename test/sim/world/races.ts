@@ -8,6 +8,7 @@ import type { Clients } from "../workloads/clients.ts";
 import type { TtlClients } from "../workloads/ttl-clients.ts";
 import type { ClusterOptions, SimCluster, SimMember } from "./sim-cluster.ts";
 import { PERFECT } from "./sim-network.ts";
+import { DISK_RACES } from "./disk-races.ts";
 
 const POLL_MILLISECONDS = 5;
 /** By then all members of a new cluster follow their leader. */
@@ -16,12 +17,14 @@ const SETTLE_MILLISECONDS = 1000;
 /** Nothing is truncated, so members catch up by entries. */
 const PLAIN: Partial<ClusterOptions> = { size: 3, electionTicks: 10, compactLogEvery: 1000 };
 
-interface Race {
+export interface Race {
   readonly cluster: Partial<ClusterOptions>;
   play(stage: Stage, leader: SimMember): Promise<void>;
 }
 
 export const RACES: Readonly<Record<RaceName, Race>> = {
+  ...DISK_RACES,
+
   /** A member crashes when its log's truncation is durable, and its database's flush may not be. */
   crashAfterTruncation: {
     cluster: { ...PLAIN, compactLogEvery: 10, catchUpEntries: 0, flushMilliseconds: 30 },

@@ -6,6 +6,7 @@
  */
 import type {
   Backend,
+  BackendReader,
   BackendSizes,
   BatchWriter,
   PinnedReader,
@@ -18,6 +19,7 @@ import type { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { takingBack, takingBackPinned } from "../../support/disks/lent-rows.ts";
 import type { SimProcess } from "../../../shared/sdk/testing/simulation/sim-process.ts";
+import { verifying, type BadRows } from "./damage.ts";
 
 /** Probability that an apply becomes durable without a flush. */
 const SPONTANEOUS_FLUSH = 0.2;
@@ -39,6 +41,9 @@ export interface SimBackendOptions {
   logDurableIndex(): number;
   /** The disk's current fault, if any. */
   fault(): Error | undefined;
+  /** While the disk hangs, a commit is in flight and the buffer of writes is full. */
+  isHung(): boolean;
+  badRows(): BadRows | undefined;
   onFault(fault: Error): void;
   reached(point: DiskPoint): void;
   /** A received snapshot is durable: the log may end before this index. */
@@ -48,6 +53,7 @@ export interface SimBackendOptions {
 export class SimBackend implements Backend {
   readonly #process: SimProcess;
   readonly #base: MemoryBackend;
+  readonly #reader: BackendReader;
   readonly #options: SimBackendOptions;
   #durableIndex: number;
   #flushing = false;
@@ -56,6 +62,7 @@ export class SimBackend implements Backend {
   constructor(process: SimProcess, base: MemoryBackend, options: SimBackendOptions) {
     this.#process = process;
     this.#base = base;
+    this.#reader = verifying(base, () => options.badRows());
     this.#options = options;
     this.#durableIndex = base.durableIndex;
   }
@@ -67,17 +74,22 @@ export class SimBackend implements Backend {
     return Math.min(this.#durableIndex, this.visibleIndex);
   }
   get congested(): boolean {
-    return false;
+    return this.#options.isHung();
+  }
+  get writeInFlight(): number | undefined {
+    return this.#options.isHung() ? 1 : undefined;
   }
 
   get(table: Table, key: Bytes): Bytes | undefined {
-    return this.#base.get(table, key);
+    return this.#reader.get(table, key);
   }
   scan(table: Table, options: ScanOptions, visit: (key: Bytes, value: Bytes) => boolean): void {
-    takingBack((...scan) => this.#base.scan(...scan))(table, options, visit);
+    takingBack((...scan) => this.#reader.scan(...scan))(table, options, visit);
   }
   pin(): PinnedReader {
-    return takingBackPinned(this.#base.pin());
+    const pin = this.#base.pin();
+    const reader = verifying(pin, () => this.#options.badRows());
+    return takingBackPinned({ ...reader, index: pin.index, release: () => pin.release() });
   }
   sizes(): BackendSizes {
     return this.#base.sizes();
@@ -128,6 +140,7 @@ export class SimBackend implements Backend {
 
   /** True if the durable log covers all applied entries, or the order doesn't require it. */
   get #mayFlush(): boolean {
+    if (this.#options.isHung()) return false;
     if (this.#options.order === "ahead of the log") return true;
     return this.#options.logDurableIndex() >= this.#base.visibleIndex;
   }

@@ -16,16 +16,20 @@ import type { LogStore } from "../../../shared/raft/log-store.ts";
 import { WalDamageError } from "../../../node-runner/storage/wal/replay.ts";
 import { urlOf } from "../workloads/operators.ts";
 import type { BackendOrder, DiskPoint } from "./sim-backend.ts";
-import { SimDisk } from "./sim-disk.ts";
+import { SimDisk, type LogPlace } from "./sim-disk.ts";
 import { SimNetwork } from "./sim-network.ts";
 import type { StepFaults } from "../workloads/steps.ts";
 import { SimProcess } from "../../../shared/sdk/testing/simulation/sim-process.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import { plainPasswords } from "../../support/peers/plain-passwords.ts";
+import { RestartForRepair } from "../../../shared/peer/repair/repair-record.ts";
+import { REPAIRED } from "../../../shared/peer/repair/storage-guard.ts";
+import type { DamageKind } from "./damage.ts";
 
 export const TICK_MILLISECONDS = 100;
 /** The maximum clock drift in either direction. */
 export const CLOCK_DRIFT = 0.02;
+const RESTART_MILLISECONDS = 20;
 const CLUSTER_ID = 0x51n;
 
 export interface SimMember {
@@ -62,6 +66,8 @@ export interface ClusterOptions {
   readonly leaseReads: boolean;
   /** Members may sleep, though they are never evicted. */
   readonly onDemand: boolean;
+  /** Logs keep receipts, and members repair themselves. */
+  readonly hasBadDisks?: boolean;
 }
 
 export class SimCluster {
@@ -94,6 +100,8 @@ export class SimCluster {
   removals = 0;
   /** Stops of members that detected their data loss. */
   losses = 0;
+  /** Repairs that have ended. */
+  repairs = 0;
   /** Ids of members that have left. */
   readonly #former = new Set<bigint>();
   /** Reads under the leader lease, counted before members restarted. */
@@ -153,6 +161,7 @@ export class SimCluster {
         backend: this.stepFaults?.wrap(member, backend) ?? backend,
       });
       const peer = startPeer(host, { ...this.#config(member), ...this.configure(process) });
+      if (!process.alive) return;
       member.peer = peer;
       member.recoveredAt = Infinity;
       if (!this.#options.onDemand) void peer.ready().then(() => (member.recoveredAt = world.now));
@@ -209,6 +218,23 @@ export class SimCluster {
     member.hasLostDisk = true;
   }
 
+  /** Whether this member runs, and the healthy voters are a majority without it. */
+  toleratesDamageAt(member: SimMember): boolean {
+    const damaged = this.members.filter((each) => each === member || each.disk.isDamaged);
+    const isKnown = this.members.every(({ disk, joins }) => joins || disk.knowsOthers);
+    return (
+      member.peer !== undefined &&
+      member.disk.knowsOthers &&
+      isKnown &&
+      2 * damaged.length < this.#options.size
+    );
+  }
+
+  /** Crashes a running member, and damages its log. */
+  damageLog(member: SimMember, kind: DamageKind, where: LogPlace): void {
+    member.disk.damageLog(this.world.prng, { kind, where }, () => this.crash(member));
+  }
+
   /** Compares newly committed entries across members. Call it often. */
   check(): void {
     for (const member of this.members) {
@@ -239,7 +265,13 @@ export class SimCluster {
       ...options,
       id,
       name,
-      disk: new SimDisk({ ...identity, flushMilliseconds, segmentBytes, order }),
+      disk: new SimDisk({
+        ...identity,
+        flushMilliseconds,
+        segmentBytes,
+        order,
+        repairs: this.#options.hasBadDisks === true,
+      }),
       process: undefined,
       peer: undefined,
       log: undefined,
@@ -287,6 +319,7 @@ export class SimCluster {
       },
       passwords: plainPasswords,
       report: (level, message, fields) => {
+        if (message === REPAIRED) this.#repaired(member);
         if (message === RESUMED) this.resumed += 1;
         if (level !== "warn" && level !== "error") return;
         const error = fields?.["error"];
@@ -296,11 +329,26 @@ export class SimCluster {
     };
   }
 
+  #repaired({ name, disk, log }: SimMember): void {
+    this.repairs += 1;
+    this.world.note(`${name} is repaired`);
+    if (!disk.holdsLaterTerm(log)) this.world.fail(`${name} ends its repair before that is durable`);
+  }
+
+  #restartForRepair(member: SimMember, error: Error): void {
+    this.world.note(`${member.name} stopped: ${error.message}`);
+    this.crash(member);
+    this.world.schedule(RESTART_MILLISECONDS, () => this.start(member));
+  }
+
   /** The process exits. That is only acceptable after a disk fault. */
   #failed(member: SimMember, process: SimProcess, error: Error): void {
     const { world } = this;
     if (!process.alive) return;
     if (error instanceof MemberRemovedError) return this.#left(member);
+    // Without damage, a member that doubts its storage has diverged, or accuses itself falsely.
+    if (error instanceof RestartForRepair && this.#options.hasBadDisks === true)
+      return this.#restartForRepair(member, error);
     // A removed member was restarted from a stale list, and the others reject it.
     if (error instanceof DataLostError && this.#former.has(member.id)) return this.#left(member);
     if (error instanceof DataLostError && member.hasLostDisk) {
@@ -323,6 +371,7 @@ export class SimCluster {
     const { disk, process } = member;
     if (member.peer !== undefined || process?.alive !== true) return;
     if (error instanceof MemberRemovedError) return this.#left(member);
+    if (error instanceof RestartForRepair) return this.#failed(member, process, error);
     const text = error instanceof Error ? error.message : String(error);
     if (error instanceof WalDamageError && disk.isRotten) {
       this.refusals += 1;

@@ -5,23 +5,40 @@
  */
 import { MemoryFiles } from "../../support/disks/memory-files.ts";
 import type { Files } from "../../../node-runner/system/files/files.ts";
-import { replay } from "../../../node-runner/storage/wal/replay.ts";
-import { WriteAheadLog } from "../../../node-runner/storage/wal/write-ahead-log.ts";
+import { replay, WalDamageError } from "../../../node-runner/storage/wal/replay.ts";
+import {
+  WriteAheadLog,
+  type WalOptions,
+} from "../../../node-runner/storage/wal/write-ahead-log.ts";
 import type { Backend } from "../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import { EMPTY, textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { crc32c } from "../../../shared/base/crc32c.ts";
 import type { Prng } from "../../../shared/base/prng.ts";
-import type { RecordStore } from "../../../shared/peer/admission/disk-record.ts";
+import { DiskRecord, type RecordStore } from "../../../shared/peer/admission/disk-record.ts";
 import { appliedTermOf } from "../../../shared/peer/state/member-table.ts";
 import type { BackendOrder, DiskPoint } from "./sim-backend.ts";
 import { SimBackend } from "./sim-backend.ts";
 import type { SimProcess } from "../../../shared/sdk/testing/simulation/sim-process.ts";
+import {
+  condemnAtStart,
+  isUnderRepair,
+  REMEDIES,
+  setAsideCondemned,
+} from "../../../shared/peer/repair/repair-record.ts";
+import { setLogAside } from "../../../node-runner/storage/data-dir/damaged-files.ts";
+import { readReceipt } from "../../../node-runner/storage/wal/receipt.ts";
+import { damageFile, drawBadRows, type BadRows, type DamageKind } from "./damage.ts";
+import type { LogStore } from "../../../shared/raft/log-store.ts";
 
 const DIRECTORY = "wal";
+const PLACE = { directory: DIRECTORY, receiptPath: "receipt", damagedFolder: "damaged" };
+const HANG_POLL_MILLISECONDS = 20;
 /** The marker of a record (`node-runner/storage/wal/layout.ts`); no value of the workload holds it. */
 const RECORD_MARKER = Buffer.from("QREC");
+
+export type LogPlace = "at the end" | "anywhere";
 
 export interface SimDiskOptions {
   readonly clusterId: bigint;
@@ -30,7 +47,11 @@ export interface SimDiskOptions {
   /** Small ones make segment changes frequent. */
   readonly segmentBytes: number;
   readonly order: BackendOrder;
+  /** The log keeps a receipt, so that damage to it begins a repair. */
+  readonly repairs?: boolean;
 }
+
+type LogOptions = Pick<WalOptions, "salt" | "onFault" | "schedule" | "receiptPath">;
 
 export interface DiskListener {
   /** A fatal disk fault. */
@@ -65,6 +86,12 @@ export class SimDisk {
   #fault: Error | undefined;
   #record: Bytes | undefined;
   #rot: { readonly path: string; readonly position: number; readonly before: string } | undefined;
+  #badRows: BadRows | undefined;
+  /** The log was damaged, and has not been opened since. */
+  #hasBadLog = false;
+  /** The member's term when its latest repair began. */
+  #repairTerm = 0;
+  #hung: { readonly part: "all" | "database" } | undefined;
 
   constructor(options: SimDiskOptions) {
     this.#options = options;
@@ -79,6 +106,54 @@ export class SimDisk {
   /** Returns an empty replacement disk. */
   replaced(): SimDisk {
     return new SimDisk(this.#options);
+  }
+
+  /** Whether the record lists enough other members for a repair. */
+  get knowsOthers(): boolean {
+    return this.takesPart && (DiskRecord.stored(this.record)?.took.length ?? 0) >= 2;
+  }
+
+  /** True from the damage until the end of its repair. */
+  get isDamaged(): boolean {
+    return this.#hasBadLog || this.#badRows !== undefined || isUnderRepair(this.record);
+  }
+
+  /** Whether a crash would leave an entry of a later term than the one in which the repair began. */
+  holdsLaterTerm(log: LogStore | undefined): boolean {
+    const { durableIndex, visibleIndex } = this.#backend;
+    const term = durableIndex === visibleIndex ? appliedTermOf(this.#backend) : log?.termOf(durableIndex);
+    return (term ?? 0) > this.#repairTerm;
+  }
+
+  /** No write ends for this long, or until the process crashes. */
+  hang(milliseconds: number, part: "all" | "database" = "all"): void {
+    const hung = { part };
+    this.#hung = hung;
+    this.#process?.after(milliseconds, () => {
+      if (this.#hung === hung) this.#hung = undefined;
+    });
+  }
+
+  damageRows(prng: Prng, kind: DamageKind): void {
+    this.#badRows = drawBadRows(this.#backend, prng, kind) ?? this.#badRows;
+  }
+
+  /** Calls `crash`, which leaves the receipt exact as the crash of a process does, and then damages the log. */
+  damageLog(
+    prng: Prng,
+    { kind, where }: { kind: DamageKind; where: LogPlace },
+    crash: () => void,
+  ): void {
+    const files = this.#files;
+    this.setFull(false);
+    files.open(PLACE.receiptPath, { create: false }).sync();
+    crash();
+    const log = replay({ files, directory: DIRECTORY, identity: this.#options }, () => {});
+    const { path } = prng.pick(where === "anywhere" ? log.segments : log.segments.slice(-1));
+    const position =
+      where === "anywhere" ? prng.below(log.position) : log.position - prng.between(8, 32);
+    damageFile(files, path, position, kind);
+    this.#hasBadLog = true;
   }
 
   get isRotten(): boolean {
@@ -97,7 +172,7 @@ export class SimDisk {
       this.hasFailed = true;
       listener.onFault(fault);
     };
-    const log = this.#openLog(this.#files, {
+    const log = this.#openOrRepairLog({
       salt: process.prng.uint32(),
       onFault,
       schedule: (run) => process.after(0, run),
@@ -108,10 +183,13 @@ export class SimDisk {
       delay: () => this.#delay(),
       logDurableIndex: () => log.durableIndex,
       fault: () => this.#fault,
+      isHung: () => this.#hung !== undefined,
+      badRows: () => this.#badRows,
       onFault,
       reached: (point) => listener.reached(point),
       installed: (index) => {
         this.#installedIndex = index;
+        this.#badRows = undefined;
       },
     });
     this.#join(log);
@@ -121,6 +199,7 @@ export class SimDisk {
   /** Simulates a crash of the process that uses it. */
   crash(prng: Prng): void {
     this.#process = undefined;
+    this.#hung = undefined;
     this.#files.crash(prng);
     this.#files.fail(this.#fault);
     this.#backend = this.#backend.crashed();
@@ -157,6 +236,7 @@ export class SimDisk {
   /** Removes all faults, including corruption. */
   repair(): void {
     this.flushMillisecondsMax = 2;
+    this.#hung = undefined;
     this.setFull(false);
     if (this.#rot === undefined) return;
     const { path, position } = this.#rot;
@@ -172,16 +252,39 @@ export class SimDisk {
   #complete(run: () => void): void {
     const process = this.#process;
     process?.after(this.#delay(), () => {
+      if (this.#hung?.part === "all") {
+        process.after(HANG_POLL_MILLISECONDS, () => this.#complete(run));
+        return;
+      }
       const before = this.#files.failures;
       run();
       if (this.#files.failures > before && process.alive) this.#listener?.ignored();
     });
   }
 
-  #openLog(
-    files: Files,
-    options: Pick<Parameters<typeof WriteAheadLog.open>[0], "salt" | "onFault" | "schedule">,
-  ): WriteAheadLog {
+  /** Takes the steps of `openStorage`. */
+  #openOrRepairLog(options: LogOptions): WriteAheadLog {
+    const files = this.#files;
+    if (this.#options.repairs !== true) return this.#openLog(files, options);
+    setAsideCondemned(this.record, { wallClock: 0, isAttended: true }, (order) => {
+      setLogAside(files, PLACE, order);
+      if (order.lost === "log") return;
+      this.#backend = new MemoryBackend({ durability: "flush" });
+      this.#badRows = undefined;
+    });
+    this.#repairTerm = DiskRecord.stored(this.record)?.repair?.term ?? 0;
+    try {
+      const log = this.#openLog(files, { ...options, receiptPath: PLACE.receiptPath });
+      this.#hasBadLog = false;
+      return log;
+    } catch (damage) {
+      const hardState = readReceipt(files, PLACE.receiptPath);
+      if (!(damage instanceof WalDamageError) || hardState === undefined) throw damage;
+      throw condemnAtStart(this.record, { damage, lost: "log", hardState }, REMEDIES.members);
+    }
+  }
+
+  #openLog(files: Files, options: LogOptions): WriteAheadLog {
     const { clusterId, memberId, segmentBytes } = this.#options;
     const identity = { clusterId, memberId };
     return WriteAheadLog.open({ ...options, files, directory: DIRECTORY, identity, segmentBytes });
@@ -191,6 +294,7 @@ export class SimDisk {
   #join(log: WriteAheadLog): void {
     const applied = this.#backend.visibleIndex;
     if (this.#options.order === "ahead of the log" || applied <= log.lastIndex) return;
+    if (isUnderRepair(this.record)) return;
     const term = appliedTermOf(this.#backend);
     if (this.#installedIndex !== applied || term === undefined) {
       throw new Error(`the backend ends with ${applied}, the log already with ${log.lastIndex}`);

@@ -1,0 +1,113 @@
+/** One mutant for each rule about damaged and hung disks. */
+import type { RaceName } from "../runner/command-line.ts";
+import type { Mutant } from "./mutants.ts";
+
+const GUARD = "shared/peer/repair/storage-guard.ts";
+const REFILL = "shared/peer/repair/refill.ts";
+const DEADLINES = "shared/peer/repair/write-deadlines.ts";
+const TAIL = "node-runner/storage/wal/tail.ts";
+const LOST_WRITE = /two entries committed at|not linearizable|conflicts with entry/;
+
+/** Without a race, it needs random faults. */
+function mutant(
+  name: string,
+  breaks: string,
+  { race, failsWith }: { race?: RaceName; failsWith: RegExp },
+  [file, find, replace]: readonly [string, string, string],
+): Mutant {
+  const runs = race === undefined ? ({ badDisks: true } as const) : { race };
+  return { name, breaks, failsWith, edits: [{ file, find, replace }], seedsMax: 60, ...runs };
+}
+
+export const REPAIR_MUTANTS: readonly Mutant[] = [
+  mutant(
+    "receiptIgnored",
+    "a lost last record counts as a torn write",
+    { race: "damagedLastRecord", failsWith: LOST_WRITE },
+    [TAIL, "isOfThisLog && receipt.ordinal > end.ordinal", "false"],
+  ),
+  mutant(
+    "tornWriteIsDamage",
+    "a torn write counts as damage",
+    { race: "powerCut", failsWith: /expected a leader after/ },
+    [TAIL, "return hasFlip ?", "return tornRemains(end) ?"],
+  ),
+  mutant(
+    "refillingMemberVotes",
+    "a member votes although it has forgotten entries",
+    { race: "damagedLastRecord", failsWith: LOST_WRITE },
+    ["shared/raft/election.ts", "if (core.isAbstaining)", "if (false)"],
+  ),
+  mutant(
+    "refillingMemberCampaigns",
+    "a member leads although it has forgotten entries",
+    { race: "damagedLastRecord", failsWith: LOST_WRITE },
+    ["shared/raft/core.ts", "!this.isAbstaining", "true"],
+  ),
+  mutant(
+    "repairEndsEarly",
+    "a repair ends without an entry of a later term",
+    { race: "damagedLastRecord", failsWith: /ends its repair before/ },
+    [REFILL, "state.appliedTerm <= this.repair.term", "false"],
+  ),
+  mutant(
+    "repairEndsUnflushed",
+    "a repair ends while a crash could undo it",
+    { failsWith: /ends its repair before/ },
+    [REFILL, "state.backend.durableIndex >= this.#goal", "true"],
+  ),
+  mutant(
+    "repairForgetsTerm",
+    "a member sets its term aside with its log",
+    { race: "damagedFollower", failsWith: /expected the term/ },
+    ["shared/peer/start-peer.ts", "kept: this.#admission.record.repair", "kept: undefined"],
+  ),
+  mutant(
+    "oldLeaderStays",
+    "a refilling member asks for no new leader",
+    { race: "damagedFollower", failsWith: /expected the repair/ },
+    [REFILL, "this.#askForNewTerm(from);", ""],
+  ),
+  mutant(
+    "refillingMemberServes",
+    "a member serves its empty store",
+    { race: "damagedFollower", failsWith: /expected a refusal/ },
+    [GUARD, 'kind === "healthy" || kind === "unrepairable"', 'kind !== "stalled"'],
+  ),
+  mutant(
+    "damageIsFatal",
+    "damage outside a request stops the member for good",
+    { failsWith: /stopped: StorageDamage/ },
+    ["shared/peer/start-peer.ts", "this.#storage.fail(error)", "unguarded.fatal(error)"],
+  ),
+  mutant(
+    "stalledLeaderStays",
+    "a leader whose disk hangs keeps leading",
+    { race: "hungLeader", failsWith: /expected another leader/ },
+    [DEADLINES, "this.#handOver(now);", "return;"],
+  ),
+  mutant(
+    "stalledMemberServes",
+    "a member whose disk hangs keeps its clients",
+    { race: "hungLeader", failsWith: /expected a refusal/ },
+    [GUARD, "!this.#deadlines.blocksRequests", "true"],
+  ),
+  mutant(
+    "renewalsWaitForDisk",
+    "leases expire while their renewals wait for the disk",
+    { race: "renewalsDuringStall", failsWith: /expected a renewal/ },
+    ["shared/peer/consensus/consensus.ts", "isMidEntry || this.#applier.congested", "isMidEntry"],
+  ),
+  mutant(
+    "handOverWithoutMajority",
+    "a stalled leader hands over although its own vote is needed",
+    { race: "renewalsDuringStall", failsWith: /expected the same leader/ },
+    [DEADLINES, "able.length > membership.voters.length / 2", "true"],
+  ),
+  mutant(
+    "leadershipCircles",
+    "a member with a slow disk takes the leadership over",
+    { race: "equallySlowDisks", failsWith: /expected the same term/ },
+    [GUARD, "this.#deadlines.declinesLeadership", "false"],
+  ),
+];
