@@ -68,12 +68,13 @@ const UNFLUSHED_BYTES_MAX = 64 * 1024;
 
 type WriteDone = (fault: Error | undefined) => void;
 
-/** Returns the callback for two writes. It calls `done` after the second, with the first fault. */
+/** Returns the callback for two writes. It calls `done` once: at the first fault, or else after both. */
 function afterBoth(done: WriteDone): WriteDone {
-  const faults: (Error | undefined)[] = [];
+  let awaited = 2;
   return (fault) => {
-    faults.push(fault);
-    if (faults.length === 2) done(faults[0] ?? faults[1]);
+    if (awaited === 0) return;
+    awaited = fault === undefined ? awaited - 1 : 0;
+    if (awaited === 0) done(fault);
   };
 }
 
