@@ -140,7 +140,14 @@ class RunningPeer implements Peer {
     const { clusterId } = config;
     const checkState = (receiver?: bigint): Promise<void> =>
       this.#corruption.checkBeforeCopy(receiver);
-    this.#outgoing = new OutgoingSnapshots({ host, state, consensus, clusterId, checkState });
+    this.#outgoing = new OutgoingSnapshots({
+      damaged: (damage) => this.#storage.noticeDamage(damage),
+      host,
+      state,
+      consensus,
+      clusterId,
+      checkState,
+    });
     this.#incoming = new IncomingSnapshots({
       host,
       state,

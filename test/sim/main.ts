@@ -15,7 +15,7 @@ Runs whole clusters in a simulated world, with faults, and checks what their cli
   --minimize N     finds a smaller run that still fails
   --mutant NAME    with a known bug put in
   --time MS --clients N --leases N --locks N --watchers N --users 0|1 --leaderLease 0|1
-  --jointChanges 0|1 --lostDisks 0|1 --onDemand 0|1 --strikes 3,9
+  --jointChanges 0|1 --lostDisks 0|1 --badDisks 0|1 --onDemand 0|1 --strikes 3,9
                    a smaller or other run
   --ttl 0|1        with keys that expire
   --merges 1       with Deno KV's sum, min and max

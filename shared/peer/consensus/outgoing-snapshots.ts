@@ -17,7 +17,7 @@ import type { StateMachine } from "../state/state-machine.ts";
 import type { Consensus } from "./consensus.ts";
 import { ResumableChunks } from "./resumable-chunks.ts";
 import { whenWhole } from "../whole-state.ts";
-import { findDamage } from "../../base/storage-damage.ts";
+import { findDamage, type StorageDamage } from "../../base/storage-damage.ts";
 
 /** A snapshot stream's rate. Building a chunk takes the sender about 3 ms of every 8. */
 const SNAPSHOT_BYTES_PER_SECOND = 32 * 1024 * 1024;
@@ -32,6 +32,8 @@ export interface OutgoingParts {
   readonly state: StateMachine;
   readonly consensus: Consensus;
   readonly clusterId: bigint;
+  /** Called if a snapshot meets a damaged row. Its stream fails. */
+  damaged(damage: StorageDamage): void;
   /** Rejects if the other members dispute the state, which must not spread then. */
   readonly checkState: (receiver: bigint) => Promise<void>;
 }
@@ -131,7 +133,7 @@ export class OutgoingSnapshots implements Duty {
       yield* chunks;
     } catch (error) {
       const damage = findDamage(error);
-      if (damage !== undefined) this.#parts.host.fatal(damage);
+      if (damage !== undefined) this.#parts.damaged(damage);
       throw error;
     }
   }

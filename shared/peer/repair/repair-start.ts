@@ -20,7 +20,9 @@ export function resumeRepair(host: Host, config: PeerConfig, record: DiskRecord)
   assert(repair.stage === "refilling", "the host sets condemned data aside before a start");
   if (config.forceNewCluster && host.backend.visibleIndex === 0) {
     throw new UnrepairableError(
-      `this member has set its damaged data aside, and has none to make a new cluster from. ${remedyFor(config)}`,
+      `this member has set its damaged data aside, and has none to make a new cluster from. ${remedyFor(config)}. ` +
+        "If those data are the last copy, put member/damaged/NUMBER-db in the place of member/db, and start again: the " +
+        "member then serves the rows that are intact, without its latest writes",
     );
   }
   if (config.forceNewCluster) return config;

@@ -38,6 +38,8 @@ export class StorageGuard implements Duty {
   /** Defined while the record holds a repair that this start carries out. */
   #refill: Refill | undefined;
   #state: StorageState = { kind: "healthy" };
+  /** With `forceNewCluster`, the entry that removes the other members, which are gone already. Otherwise 0. */
+  readonly #forcedIndex: number;
   #reportedAt = -Infinity;
   readonly #awaitingRepair: (() => void)[] = [];
 
@@ -45,6 +47,7 @@ export class StorageGuard implements Duty {
     this.#parts = parts;
     this.#deadlines = new WriteDeadlines(parts);
     const { record, consensus } = parts;
+    this.#forcedIndex = parts.config.forceNewCluster ? consensus.raft.lastIndex : 0;
     if (record.repair === undefined) return;
     const others = (): NodeId[] => record.took.map(({ member }) => String(member));
     this.#refill = new Refill(parts, record.repair, others);
@@ -124,8 +127,10 @@ export class StorageGuard implements Duty {
 
   /** Only voters that can elect a leader without this member can refill it. */
   get #hasMajorityOfOthers(): boolean {
-    if (this.#refill !== undefined) return true;
     const { state, config } = this.#parts;
+    if (state.appliedIndex < this.#forcedIndex) return false;
+    // The membership that a refilling member knows may be old, or empty.
+    if (this.#refill !== undefined) return !config.forceNewCluster;
     const { voters } = state.members.membership;
     return voters.length > 2 || !voters.includes(String(config.memberId));
   }

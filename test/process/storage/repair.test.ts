@@ -1,5 +1,5 @@
 /** Damages the files of real members, which must repair themselves or refuse. */
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { REPAIRED } from "../../../shared/peer/repair/storage-guard.ts";
@@ -85,6 +85,35 @@ test("a member refills after a page on which LMDB would abort, and keeps one dam
   // The next leader needs its vote.
   await a.stop();
   await expect.poll(() => read(b), { timeout: 30_000 }).toBe(PAID);
+});
+
+test("the last survivor's damaged database can be put back, and serves its intact rows", async () => {
+  const members = await start(3);
+  const [member] = members;
+  await clientOf(member).put({ key: utf8("spoiled"), value: utf8(PAID.repeat(1000)) });
+  for (const key of ["p", "order"])
+    await clientOf(member).put({ key: utf8(key), value: utf8("unpaid") });
+  await Promise.all(members.map((each) => each.stop()));
+  damage(databaseOf(member), flipBit);
+  await member.launch();
+  const body = JSON.stringify({ key: btoa("spoiled"), serializable: true });
+  const readSpoiled = (): Promise<unknown> =>
+    fetch(`http://${member.address}/v3/kv/range`, { method: "POST", body }).then(
+      (response) => response.text(),
+      String,
+    );
+  await expect.poll(readSpoiled, { timeout: 60_000 }).toMatch("server stopped");
+  await member.child.logged("refills its damaged storage", 60_000);
+  await member.stop();
+  await member.launch({}, ["--force-new-cluster"]);
+  await member.child.ended();
+  expect(member.child.log).toContain("put member/damaged/NUMBER-db in the place of member/db");
+  rmSync(`${member.dataDir}/member/db`, { recursive: true });
+  renameSync(`${member.dataDir}/member/damaged/1-db`, `${member.dataDir}/member/db`);
+  await member.launch({}, ["--force-new-cluster"]);
+  await member.ready();
+  expect(await readSpoiled()).toMatch("snapshot restore");
+  expect(await read(member)).toBe("unpaid");
 });
 
 test("a single member refuses a damaged last record, until its operator accepts the loss", async () => {

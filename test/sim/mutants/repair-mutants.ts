@@ -1,5 +1,4 @@
 /** One mutant for each rule about damaged and hung disks. */
-import type { RaceName } from "../runner/command-line.ts";
 import type { Mutant } from "./mutants.ts";
 
 const GUARD = "shared/peer/repair/storage-guard.ts";
@@ -12,11 +11,11 @@ const LOST_WRITE = /two entries committed at|not linearizable|conflicts with ent
 function mutant(
   name: string,
   breaks: string,
-  { race, failsWith }: { race?: RaceName; failsWith: RegExp },
+  { race, ...search }: Pick<Mutant, "race" | "failsWith" | "seedsFrom">,
   [file, find, replace]: readonly [string, string, string],
 ): Mutant {
   const runs = race === undefined ? ({ badDisks: true } as const) : { race };
-  return { name, breaks, failsWith, edits: [{ file, find, replace }], seedsMax: 60, ...runs };
+  return { name, breaks, ...search, edits: [{ file, find, replace }], seedsMax: 150, ...runs };
 }
 
 export const REPAIR_MUTANTS: readonly Mutant[] = [
@@ -29,7 +28,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   mutant(
     "tornWriteIsDamage",
     "a torn write counts as damage",
-    { race: "powerCut", failsWith: /expected a leader after/ },
+    { race: "powerCut", failsWith: /expected a leader after/, seedsFrom: 30 },
     [TAIL, "return hasFlip ?", "return tornRemains(end) ?"],
   ),
   mutant(
@@ -41,7 +40,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   mutant(
     "refillingMemberCampaigns",
     "a member leads although it has forgotten entries",
-    { race: "damagedLastRecord", failsWith: LOST_WRITE },
+    { race: "damagedLastRecord", failsWith: LOST_WRITE, seedsFrom: 36 },
     ["shared/raft/core.ts", "!this.isAbstaining", "true"],
   ),
   mutant(

@@ -159,6 +159,22 @@ describe("replication", () => {
     expect(host.raft.status().commit).toBe(1);
   });
 
+  test("a leader's conflict with a committed entry is reported", () => {
+    const { raft } = new Cluster().host("2");
+    const start = {
+      type: "append",
+      to: "2",
+      previousIndex: 0,
+      previousTerm: 0,
+      commit: 2,
+    } as const;
+    raft.step({ ...start, from: "1", term: 1, entries: [entry(1, 1), entry(1, 2)] });
+    const rival = { ...start, from: "3", term: 2, entries: [entry(1, 1), entry(2, 2)] };
+    for (const append of [rival, { ...rival, previousIndex: 2, previousTerm: 2, entries: [] }]) {
+      expect(() => raft.step(append)).toThrow(/conflicts with entry 2.*Keep this data directory/);
+    }
+  });
+
   test("an older copy of a member's data: what it acknowledged since is missed, and named", () => {
     const host = new Cluster().host("2");
     const heartbeat = { type: "heartbeat", from: "1", to: "2", term: 1, round: 0 } as const;
