@@ -21,7 +21,8 @@ test("damage that a start or a read meets is repaired, and no client sees it", a
     removeTempDir(dataDir);
   });
   const edge = edgeAt(port);
-  const fault = async (path: string): Promise<unknown> => jsonOf(await edge.fetch(`/fault/${path}`, { method: "POST" }));
+  const fault = async (path: string): Promise<unknown> =>
+    jsonOf(await edge.fetch(`/fault/${path}`, { method: "POST" }));
   const repairs = async (voter: number): Promise<string | undefined> => {
     const headers = { "x-quorate-member": `quorate/${voter}` };
     const metrics = await edge.fetch("/metrics", { headers });

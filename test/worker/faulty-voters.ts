@@ -43,7 +43,9 @@ export class PeerObject extends Peer {
     const name = this.tables().find((each) => new RegExp(`^g\\d+_${table}$`).test(each));
     const column = table === "journal" ? "record" : "v";
     await this.ctx.blockConcurrencyWhile(async () => {
-      this.ctx.storage.sql.exec(`UPDATE ${name} SET ${column} = substr(${column}, 1, length(${column}) - 1)`);
+      this.ctx.storage.sql.exec(
+        `UPDATE ${name} SET ${column} = substr(${column}, 1, length(${column}) - 1)`,
+      );
       await this.ctx.storage.sync();
       this.ctx.abort("damaged by the test");
     });

@@ -5,7 +5,7 @@
 import { StorageDamage } from "../../shared/base/storage-damage.ts";
 
 const REMEDY =
-  'run "quorate voters replace" if the other voters are a majority, or else "quorate snapshot restore" into a new store';
+  'the other voters repair it if they are a majority, or else run "quorate snapshot restore" into a new store';
 
 export class DamagedStorageError extends StorageDamage {
   constructor(proof: string, options?: ErrorOptions) {

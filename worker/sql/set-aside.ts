@@ -10,6 +10,7 @@ import {
   condemnAtStart,
   REMEDIES,
   setAsideCondemned,
+  UnrepairableError,
 } from "../../shared/peer/repair/repair-record.ts";
 import type { Finding, SetAside } from "../../shared/peer/repair/repair-record.ts";
 import { consume, type Sql } from "./sql.ts";
@@ -27,8 +28,13 @@ export function openUndamaged<Storage>(
     return open();
   } catch (error) {
     const damage = findDamage(error);
-    const hardState = damage && storedVote(sql);
-    if (damage === undefined || hardState === undefined) throw error;
+    if (damage === undefined) throw error;
+    const hardState = storedVote(sql);
+    if (hardState === undefined) {
+      throw new UnrepairableError(
+        `${damage.message}. This voter's term is lost too, so a repair needs "quorate voters replace"`,
+      );
+    }
     throw condemnAtStart(record, { damage, lost: "all", hardState }, REMEDIES.serverless);
   }
 }

@@ -19,6 +19,8 @@ export interface HttpRequest {
   readonly timeoutMilliseconds?: number;
   /** Returns a response with an error status, instead of throwing. */
   readonly acceptsAnyStatus?: boolean;
+  /** Asks the first endpoint once, without waiting for its gRPC connection. */
+  readonly isProbe?: boolean;
 }
 
 export interface HttpResult {

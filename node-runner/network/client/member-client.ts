@@ -201,7 +201,11 @@ export class MemberClient implements ClusterClient {
     const { fetchHttp } = await import("./http-request.ts");
     const isGet = request.method === "GET";
     const policy = { ...request, isRepeatable: isGet, needsToken: !isGet };
-    return this.#retry(policy, ({ endpoint, token, millisecondsLeft }) => {
+    const send = (
+      endpoint: Endpoint,
+      millisecondsLeft: number,
+      token?: string,
+    ): Promise<HttpResult> => {
       const timeout = AbortSignal.timeout(millisecondsLeft);
       // Node 20 collects a timeout signal that has no listener, and it then never fires.
       timeout.addEventListener("abort", () => undefined, { once: true });
@@ -210,7 +214,12 @@ export class MemberClient implements ClusterClient {
         headers: { ...(token !== undefined && { authorization: token }), ...this.#options.headers },
         signal: AbortSignal.any([this.#closed.signal, timeout]),
       });
-    });
+    };
+    if (request.isProbe === true) {
+      const { endpoints, callMilliseconds } = this.#options;
+      return send(endpoints[0] as Endpoint, request.timeoutMilliseconds ?? callMilliseconds);
+    }
+    return this.#retry(policy, (each) => send(each.endpoint, each.millisecondsLeft, each.token));
   }
 
   async link(): Promise<Link> {

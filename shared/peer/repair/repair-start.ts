@@ -21,7 +21,7 @@ export function resumeRepair(host: Host, config: PeerConfig, record: DiskRecord)
   if (config.forceNewCluster && host.backend.visibleIndex === 0) {
     throw new UnrepairableError(
       `this member has set its damaged data aside, and has none to make a new cluster from. ${remedyFor(config)}. ` +
-        "If those data are the last copy, put member/damaged/NUMBER-db in the place of member/db, and start again: the " +
+        "If those data are the last copy, put member/damaged/NUMBER-db in the place of member/db, and start again: unless a start needs the damaged part, the " +
         "member then serves the rows that are intact, without its latest writes",
     );
   }

@@ -1,11 +1,12 @@
 /** Damages the files of real members, which must repair themselves or refuse. */
+import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { REPAIRED } from "../../../shared/peer/repair/storage-guard.ts";
 import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
-import { startQuorate, type Member } from "../../support/processes/cluster.ts";
+import { BUNDLED, startQuorate, type Member } from "../../support/processes/cluster.ts";
 
 const KEY = utf8("order");
 const PAID = "paid-in-full";
@@ -62,6 +63,9 @@ test("a member with a damaged last record waits for the one that has the write",
   expect((await get("/livez")).status).toBe(200);
   expect(await (await get("/readyz")).text()).toContain("waiting for a leader");
   expect(await (await get("/metrics")).text()).toContain("quorate_storage_refilling 1");
+  const flags = [`--endpoints=${b.address}`, "--dial-timeout=300ms"];
+  const doctor = spawnSync(BUNDLED.command, [...BUNDLED.args, "doctor", ...flags]);
+  expect(String(doctor.stdout)).toContain(`${b.address} has a storage problem: refilling`);
   await Promise.all([a.start(), b.ready(), c.ready()]);
   expect([await read(b), await read(c)]).toEqual([PAID, PAID]);
 });
@@ -91,7 +95,7 @@ test("the last survivor's damaged database can be put back, and serves its intac
   const members = await start(3);
   const [member] = members;
   await clientOf(member).put({ key: utf8("spoiled"), value: utf8(PAID.repeat(1000)) });
-  for (const key of ["p", "order"])
+  for (const key of ["a", "order", "p", "x", "y"])
     await clientOf(member).put({ key: utf8(key), value: utf8("unpaid") });
   await Promise.all(members.map((each) => each.stop()));
   damage(databaseOf(member), flipBit);

@@ -58,7 +58,7 @@ export const DISK_RACES = {
       const follower = stage.anyExcept(leader);
       const term = follower.peer?.raftStatus().term;
       follower.peer?.storageFailed(new StorageDamage("staged"));
-      stage.cluster.start(follower);
+      stage.restart(follower);
       await demand(
         stage,
         "the term from before the damage",

@@ -332,12 +332,18 @@ export class SimCluster {
   #repaired({ name, disk, log }: SimMember): void {
     this.repairs += 1;
     this.world.note(`${name} is repaired`);
-    if (!disk.holdsLaterTerm(log)) this.world.fail(`${name} ends its repair before that is durable`);
+    if (!disk.holdsLaterTerm(log))
+      this.world.fail(`${name} ends its repair before that is durable`);
   }
 
   #restartForRepair(member: SimMember, error: Error): void {
     this.world.note(`${member.name} stopped: ${error.message}`);
-    this.crash(member);
+    const { process } = member;
+    process?.kill();
+    // The damage may have been met in a callback of the log, which still uses its files afterwards.
+    this.world.schedule(0, () => {
+      if (member.process === process) this.crash(member);
+    });
     this.world.schedule(RESTART_MILLISECONDS, () => this.start(member));
   }
 

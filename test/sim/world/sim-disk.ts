@@ -121,7 +121,8 @@ export class SimDisk {
   /** Whether a crash would leave an entry of a later term than the one in which the repair began. */
   holdsLaterTerm(log: LogStore | undefined): boolean {
     const { durableIndex, visibleIndex } = this.#backend;
-    const term = durableIndex === visibleIndex ? appliedTermOf(this.#backend) : log?.termOf(durableIndex);
+    const term =
+      durableIndex === visibleIndex ? appliedTermOf(this.#backend) : log?.termOf(durableIndex);
     return (term ?? 0) > this.#repairTerm;
   }
 

@@ -23,6 +23,8 @@ export interface MemberReport {
   readonly milliseconds?: number;
   /** Why there is no status. */
   readonly problem?: string;
+  /** The reason that `/health` gives, if there is no status. */
+  readonly health?: string | undefined;
   readonly metrics?: MemberMetrics | undefined;
   /** Quorate's version; undefined for etcd. */
   readonly release?: string | undefined;
@@ -155,7 +157,9 @@ function reachability(cluster: ClusterReport): Finding[] {
   );
   return [
     ...orOk(
-      cluster.reports.filter(({ status }) => status === undefined),
+      cluster.reports.filter(
+        (each) => each.status === undefined && storageProblem(each) === undefined,
+      ),
       ({ endpoint, problem }) => ({
         level: "problem",
         text: `${endpoint} doesn't respond: ${problem}`,
@@ -274,8 +278,8 @@ function membership({ members, mode }: ClusterReport): Finding[] {
 }
 
 /** Returns what a member says about its storage, unless that is healthy. */
-export function storageProblem({ status }: MemberReport): string | undefined {
-  const line = status?.errors.find((error) => error.startsWith(STORAGE_PROBLEM));
+export function storageProblem({ status, health = "" }: MemberReport): string | undefined {
+  const line = (status?.errors ?? [health]).find((error) => error.startsWith(STORAGE_PROBLEM));
   return line?.slice(STORAGE_PROBLEM.length);
 }
 

@@ -18,6 +18,8 @@ import { targetOf, withClientAt } from "../../target/target.ts";
 import type { Address, Target } from "../../target/target.ts";
 import { isServerless, tryReadVoters } from "../cluster/voters.ts";
 
+/** The member has already let one request time out, so the second gets less. */
+const HEALTH_MILLISECONDS = 2000;
 const LABELS = { ok: "ok     ", warning: "warning", problem: "PROBLEM" };
 
 export const doctor: Action = async (parsed, output) => {
@@ -90,7 +92,21 @@ async function examine(address: Address): Promise<Examined> {
     const [metrics, release] = await Promise.all([readMetrics(client), releaseOf(client)]);
     return { status, milliseconds, metrics, release };
   }).catch(problemOf);
-  return { address, report: { endpoint: address.name, ...report } };
+  const health = "problem" in report ? await withClientAt(address, healthOf) : undefined;
+  return { address, report: { endpoint: address.name, ...report, health } };
+}
+
+/** A member under repair accepts no gRPC connection, so that clients go elsewhere. `/health` says why. */
+async function healthOf(client: ClusterClient): Promise<string | undefined> {
+  const json = await requestJson(client, {
+    method: "GET",
+    path: "/health?serializable=true",
+    timeoutMilliseconds: HEALTH_MILLISECONDS,
+    acceptsAnyStatus: true,
+    isProbe: true,
+  }).catch(problemOf);
+  const { reason } = (json ?? {}) as { readonly reason?: unknown };
+  return typeof reason === "string" ? reason : undefined;
 }
 
 /** Status reports etcd's API version, which is the same in all releases of Quorate. */
