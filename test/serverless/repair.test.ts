@@ -1,4 +1,8 @@
-/** A voter with damaged tables refills from the others, in local workerd. */
+/**
+ * A voter with damaged tables refills from the others, in local workerd.
+ *
+ * @module-tag slow
+ */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { answered, edgeAt, FAST, jsonOf, PATIENT } from "../edge/edge.ts";

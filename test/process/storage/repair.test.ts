@@ -1,4 +1,8 @@
-/** Damages the files of real members, which must repair themselves or refuse. */
+/**
+ * Damages the files of real members, which must repair themselves or refuse.
+ *
+ * @module-tag slow
+ */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
@@ -95,8 +99,11 @@ test("the last survivor's damaged database can be put back, and serves its intac
   const members = await start(3);
   const [member] = members;
   await clientOf(member).put({ key: utf8("spoiled"), value: utf8(PAID.repeat(1000)) });
-  for (const key of ["a", "order", "p", "x", "y"])
-    await clientOf(member).put({ key: utf8(key), value: utf8("unpaid") });
+  // A start verifies the first and the last of the large values.
+  for (const key of ["a", "b", "x", "y"]) {
+    await clientOf(member).put({ key: utf8(key), value: new Uint8Array(5000) });
+  }
+  await clientOf(member).put({ key: KEY, value: utf8("unpaid") });
   await Promise.all(members.map((each) => each.stop()));
   damage(databaseOf(member), flipBit);
   await member.launch();

@@ -80,6 +80,16 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     ["shared/peer/start-peer.ts", "this.#storage.fail(error)", "unguarded.fatal(error)"],
   ),
   mutant(
+    "outvotedMemberStays",
+    "a member ignores that the majority has another hash",
+    { race: "silentDamage", failsWith: /expected the repair/ },
+    [
+      "shared/peer/service/maintenance/corruption.ts",
+      "if (verdict.odd.includes(config.memberId)) {",
+      "if (false) {",
+    ],
+  ),
+  mutant(
     "stalledLeaderStays",
     "a leader whose disk hangs keeps leading",
     { race: "hungLeader", failsWith: /expected another leader/ },

@@ -28,6 +28,7 @@ export const RACE_NAMES = [
   "damagedLastRecord",
   "powerCut",
   "damagedFollower",
+  "silentDamage",
   "hungLeader",
   "renewalsDuringStall",
   "equallySlowDisks",

@@ -8,6 +8,7 @@ import { DAMAGE_KINDS } from "./damage.ts";
 import type { Race, Stage } from "./races.ts";
 import type { ClusterOptions, SimMember } from "./sim-cluster.ts";
 import { errorText } from "../../../shared/api/errors.ts";
+import { DEFAULT_UPKEEP } from "../../../shared/peer/peer.ts";
 
 const CLUSTER: Partial<ClusterOptions> = {
   size: 3,
@@ -68,6 +69,20 @@ export const DISK_RACES = {
       await demandRefusal(stage, follower);
       await demand(stage, "the repair", 2500, () => !follower.disk.isDamaged);
       await stage.read(follower);
+    },
+  },
+
+  /** Only the comparison of hashes can show that one member has another value. */
+  silentDamage: {
+    cluster: CLUSTER,
+    async play(stage) {
+      const { cluster } = stage;
+      cluster.configure = () => ({ upkeep: { ...DEFAULT_UPKEEP, storageCheckMilliseconds: 1000 } });
+      for (const member of cluster.members) stage.restart(member);
+      await stage.put(await stage.leaderExcept());
+      await stage.sleep(500, 1000);
+      stage.anyExcept().disk.changeValue();
+      await demand(stage, "the repair", 10_000, () => cluster.repairs === 1);
     },
   },
 

@@ -10,7 +10,7 @@ import {
   WriteAheadLog,
   type WalOptions,
 } from "../../../node-runner/storage/wal/write-ahead-log.ts";
-import type { Backend } from "../../../shared/backend/backend.ts";
+import type { Backend, Row } from "../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
 import { EMPTY, textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
@@ -133,6 +133,17 @@ export class SimDisk {
     this.#process?.after(milliseconds, () => {
       if (this.#hung === hung) this.#hung = undefined;
     });
+  }
+
+  /** Changes the first value in a way that no checksum shows. */
+  changeValue(): void {
+    const backend = this.#backend;
+    const rows: Row[] = [];
+    backend.scan("key", {}, (key, value) => {
+      rows.push([key, Uint8Array.of(...value, 0)]);
+      return false;
+    });
+    backend.apply(backend.visibleIndex, (writer) => writer.put("key", ...(rows[0] as Row)));
   }
 
   damageRows(prng: Prng, kind: DamageKind): void {
