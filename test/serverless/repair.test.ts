@@ -1,8 +1,4 @@
-/**
- * A voter with damaged tables refills from the others, in local workerd.
- *
- * @module-tag slow
- */
+/** A voter with damaged tables refills from the others, in local workerd. */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { answered, edgeAt, FAST, jsonOf, PATIENT } from "../edge/edge.ts";

@@ -1,8 +1,4 @@
-/**
- * Damages the files of real members, which must repair themselves or refuse.
- *
- * @module-tag slow
- */
+/** Damages the files of real members, which must repair themselves or refuse. */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
