@@ -296,7 +296,11 @@ export class Environment {
     this.refresh();
     const stats = (tree: Database): Record<string, unknown> => ({ ...tree.getStats() });
     let pages = 2;
-    for (const { database } of this.#trees.all) pages += pagesOf(stats(database));
+    for (const tree of this.#trees.all) {
+      // etcd's tools use quotas of a dozen pages, so the root that only checksums need doesn't count.
+      const exempt = tree === this.#trees.large ? 1 : 0;
+      pages += Math.max(pagesOf(stats(tree.database)) - exempt, 0);
+    }
     const root = stats(this.#root);
     pages += pagesOf(root) + pagesOf(root["free"] as Record<string, unknown>);
     const totalBytes = (Number(root["lastPageNumber"]) + 1) * PAGE_BYTES;

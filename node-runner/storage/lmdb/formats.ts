@@ -26,6 +26,7 @@ export interface Trees {
   readonly format: number;
   readonly store: Tree;
   readonly long: Tree;
+  readonly large: Tree | undefined;
   readonly tables: Record<Table, Tree>;
   readonly all: readonly Tree[];
 }
@@ -50,7 +51,7 @@ export function openTrees(root: Root, directory: string, newFormat: number): Tre
   checkStored(!hasLostTree && rowCount(root) === all.length, "a table of the database is missing");
   const isKnown = stored !== undefined || all.every(({ database }) => rowCount(database) === 0);
   checkStored(isKnown, "the database has rows, but no format");
-  return { format, store, long, tables, all };
+  return { format, store, long, large, tables, all };
 }
 
 /** Returns undefined for a new environment. */

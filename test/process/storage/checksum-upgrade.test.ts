@@ -1,4 +1,8 @@
-/** Real members of release 0.4.0 exchange snapshots with today's, roll back, and gain checksums only at the end. */
+/**
+ * Real members of release 0.4.0 exchange snapshots with today's, roll back, and gain checksums only at the end.
+ *
+ * @module-tag extended
+ */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../shared/base/bytes.ts";

@@ -1,4 +1,8 @@
-/** Members compare their hashes: the odd one doubts itself, and only a lack of a majority stops the cluster. */
+/**
+ * Members compare their hashes: the odd one doubts itself, and only a lack of a majority stops the cluster.
+ *
+ * @module-tag slow
+ */
 import { expect, test, vi } from "vitest";
 import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { DEFAULT_UPKEEP, type UpkeepConfig } from "../../../shared/peer/peer.ts";
@@ -108,9 +112,7 @@ test("the initial check fails only at the member that differs", async () => {
   damage(odd);
   await settled(other.peer.checkInitially());
   await expect(settled(odd.peer.checkInitially())).rejects.toThrow("stopped");
-  expect(odd.fatal?.message).toContain(
-    `member ${odd.id} found data inconsistency with peers`,
-  );
+  expect(odd.fatal?.message).toContain(`member ${odd.id} found data inconsistency with peers`);
   expect(doubters()).toEqual([odd.id]);
 });
 
