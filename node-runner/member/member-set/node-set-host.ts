@@ -1,12 +1,13 @@
 /** The `SetHost` of a Node member. */
 import { existsSync, rmSync } from "node:fs";
+import { isUnderRepair } from "../../../shared/peer/repair/repair-record.ts";
 import { MemberTable } from "../../../shared/peer/state/member-table.ts";
 import type { MemberSetConfig } from "../../config/member-set-config.ts";
 import { openEngine } from "../../storage/data-dir/engine.ts";
 import { noteForced } from "../../storage/data-dir/forced-cluster.ts";
 import { memberPath, wasRemoved } from "../../storage/data-dir/identity.ts";
 import { DirectoryLock } from "../../storage/data-dir/lock.ts";
-import { recordPath } from "../../storage/data-dir/record-file.ts";
+import { recordFile, recordPath } from "../../storage/data-dir/record-file.ts";
 import { identityOf } from "../../storage/data-dir/storage.ts";
 import { NodeFiles } from "../../system/files/node-files.ts";
 import { deleteRemovedData, holdsRemovedData, setDataAside } from "./removed-data.ts";
@@ -33,7 +34,10 @@ export function createSetHost(set: MemberSetConfig, parts: SetParts): SetHost {
       identity: () => identityOf(dataDir),
       wasRemoved: () => wasRemoved(dataDir),
       hasRun: () => existsSync(recordPath(dataDir)),
-      membership: () => readMembership(dataDir),
+      membership: async () => ({
+        isUnderRepair: isUnderRepair(recordFile(new NodeFiles(), dataDir)),
+        ...(await readMembership(dataDir)),
+      }),
       noteForced: () => noteForced(new NodeFiles(), dataDir),
       holdsRemovedData: () => holdsRemovedData(dataDir),
       setDataAside: () => setDataAside(dataDir),
@@ -68,7 +72,7 @@ async function readMembership(dataDir: string): Promise<Membership> {
   } catch (error) {
     if (findDamage(error) === undefined) throw error;
     // The start meets the same damage, and begins the repair.
-    return { members: [], removed: [] };
+    return { members: [], removed: [], isUnderRepair: true };
   } finally {
     noteCleanEnd?.();
     lock.release();

@@ -71,7 +71,8 @@ export function isRemoved(own: Own, replies: readonly Reply[]): boolean {
 
 /** Whether this member and its allies are a quorum, so that there is nothing to recover from. */
 export function haveQuorum(own: Own, allies: readonly WithData[]): boolean {
-  const present = new Set([own.member, ...allies.map(({ member }) => member)]);
+  const voting = allies.filter(({ isUnderRepair }) => isUnderRepair !== true);
+  const present = new Set([own.member, ...voting.map(({ member }) => member)]);
   const running = allies.filter(({ state }) => state === "running");
   return [own, ...running].some((membership) => {
     const voters = votersOf(membership);

@@ -77,6 +77,7 @@ export class SetKeeper implements SetHandlers {
     this.#hasRemovedData = parts.host.volume.holdsRemovedData();
     this.#timer = setInterval(() => void this.#review(), REVIEW_MILLISECONDS).unref();
     for (const url of parts.unheard) void this.#keepAsking(url).catch(parts.onFatal);
+    void this.#askWhileRefilling().catch(parts.onFatal);
   }
 
   async standing(): Promise<Running> {
@@ -84,7 +85,7 @@ export class SetKeeper implements SetHandlers {
       ? await this.#members({ linearizable: true }).catch(() => undefined)
       : undefined;
     const standing = this.#describe(confirmed ?? (await this.#members()));
-    return { ...standing, isCurrent: confirmed !== undefined };
+    return { ...standing, isCurrent: confirmed !== undefined, isUnderRepair: this.#isRefilling };
   }
 
   join(ordinal: number): Promise<Running> {
@@ -132,6 +133,10 @@ export class SetKeeper implements SetHandlers {
     host.report("error", text, { reason });
   }
 
+  get #isRefilling(): boolean {
+    return this.#parts.peer.services.storage?.state.kind === "refilling";
+  }
+
   get #leads(): boolean {
     return this.#parts.peer.raftStatus().role === "leader";
   }
@@ -158,6 +163,20 @@ export class SetKeeper implements SetHandlers {
       if (isRemoved(own, [reply])) throw new MemberRemovedError();
       if (reply.state !== "silent" && !hasData(reply)) return;
       if (reply.state === "running" && !this.#isAbsent(BigInt(`0x${reply.member}`))) return;
+    }
+  }
+
+  /** A member that refills never campaigns, so it hears of its removal only if it asks. Rejects then. */
+  async #askWhileRefilling(): Promise<void> {
+    const { host } = this.#parts;
+    while (this.#isRefilling) {
+      await sleep(UNHEARD_MILLISECONDS, undefined, { ref: false });
+      const size = await host.readSize().catch(() => 0);
+      const urls = Array.from({ length: size }, (_, ordinal) => memberUrl(this.#set, ordinal));
+      const replies = await Promise.all(urls.map((url) => host.ask(url)));
+      if (this.#isStopped) return;
+      const own = { ...this.#describe([]), dataDir: host.volume.path, isUnused: false };
+      if (isRemoved(own, replies)) throw new MemberRemovedError();
     }
   }
 

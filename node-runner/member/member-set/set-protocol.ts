@@ -27,6 +27,8 @@ export interface Membership {
   }[];
   /** The ids of all former members. */
   readonly removed: readonly string[];
+  /** True if the member that reports these lists must refill its storage before it can vote. */
+  readonly isUnderRepair?: boolean;
 }
 
 interface Signed {

@@ -4,7 +4,7 @@
  *
  * @module-tag long
  */
-import { existsSync, renameSync, rmSync } from "node:fs";
+import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFailed, test } from "vitest";
 import { askSet } from "../../../node-runner/member/member-set/set-protocol.ts";
@@ -255,6 +255,21 @@ step("a rollback to the flags of a recovery leaves a healthy cluster as it is", 
   expect(pod(1).log).toContain("ignoring --member-set-recover-from");
   expect(((await ask(1)) as Running).members).toHaveLength(3);
   expect(await untilVoters(0, 1, 2)).toEqual(before);
+});
+
+step("a member that waits for its repair doesn't keep the survivor from recovering", async () => {
+  const { member } = (await ask(0)) as Running;
+  await kill(1, 2);
+  rmSync(volume(1), { recursive: true });
+  writeFileSync(`${volume(2)}/member/db/CURRENT`, "damaged");
+  await start([1, 2]);
+  await expect.poll(() => ask(2), PATIENT).toMatchObject({ state: "running", isUnderRepair: true });
+  await kill(0);
+  await start([0], [`--member-set-recover-from=${member}`]);
+  await expect.poll(() => pod(2).exitCode, PATIENT).toBeTypeOf("number");
+  await start([2]);
+  expect((await untilVoters(0, 1, 2))["db-0"]).toBe(member);
+  await expectAllData(0, 1, 2);
 });
 
 step("a backup with users is restored into member 0, and waits for all others", async () => {
