@@ -11,7 +11,7 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { crc32 } from "node:zlib";
-import { TABLES, type Table } from "../../../shared/backend/backend.ts";
+import { BackendError, TABLES, type Table } from "../../../shared/backend/backend.ts";
 import { Overlay } from "../../../shared/backend/overlay.ts";
 import { RowBlock } from "../../../shared/backend/row-blocks.ts";
 import { type Bytes, eightBytes, lengthOf, readUint64 } from "../../../shared/base/bytes.ts";
@@ -19,6 +19,7 @@ import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { syncInPool } from "../../system/files/node-files.ts";
+import { isExhaustion } from "./tree.ts";
 
 export function batchPath(directory: string): string {
   return `${directory}/batch`;
@@ -59,7 +60,7 @@ export function removeBatchFile(directory: string): Promise<void> {
   return rm(batchPath(directory), { force: true });
 }
 
-/** The rows of the batch that ends with `index`. Throws `StorageDamage`. */
+/** The rows of the batch that ends with `index`. Throws `StorageDamage` or `BackendError`. */
 export function readBatchFile(directory: string, index: number): Overlay {
   const path = batchPath(directory);
   try {
@@ -70,6 +71,10 @@ export function readBatchFile(directory: string, index: number): Overlay {
     return overlay;
   } catch (cause) {
     const text = `the database needs ${path}, which can't be read: ${messageOf(cause)}`;
+    // A file that the system refuses to open, as without permission, may well be intact.
+    const { syscall, code } = cause as NodeJS.ErrnoException;
+    const isRefused = syscall === "open" && code !== "ENOENT";
+    if (isRefused || isExhaustion(cause)) throw new BackendError(text, { cause });
     throw new StorageDamage(text, { cause });
   }
 }

@@ -41,12 +41,16 @@ export interface DefragmentationOwner {
   switchTo(environment: Environment, number: number): void;
 }
 
-/** Writes the source's rows as a new environment. It may give up once `isWanted` returns false. */
-export type CopyRows = (
-  source: Environment,
-  path: string,
-  isWanted: () => boolean,
-) => Promise<void>;
+/** The defragmentation, as a copy that works in steps sees it. */
+export interface CopyOwner {
+  /** Once it returns false, the copy may give up. */
+  isWanted(): boolean;
+  /** Replays the batches kept so far on the unfinished copy, so that writers needn't wait for its end. */
+  catchUp(copy: Environment): Promise<void>;
+}
+
+/** Writes the source's rows as a new environment. */
+export type CopyRows = (source: Environment, path: string, owner: CopyOwner) => Promise<void>;
 
 export class Defragmentation {
   readonly #owner: DefragmentationOwner;
@@ -78,7 +82,10 @@ export class Defragmentation {
     const { number, path } = this.#owner.folders.begin();
     let copy: Environment | undefined;
     try {
-      await copyRows(this.#source, path, () => this.#isWanted());
+      await copyRows(this.#source, path, {
+        isWanted: () => this.#isWanted(),
+        catchUp: (unfinished) => this.#catchUp(unfinished),
+      });
       await syncInPool(`${path}/data.mdb`, "file");
       await syncInPool(path, "directory");
       copy = Environment.open(path);

@@ -221,9 +221,16 @@ export function damageOf(cause: unknown): StorageDamage | undefined {
   return new StorageDamage(`a page of the database is damaged: ${text}`, { cause });
 }
 
+/** Returns whether the process has run out of memory or stack, which says nothing about its disk. */
+export function isExhaustion(cause: unknown): boolean {
+  return cause instanceof RangeError && /allocation failed|call stack/.test(cause.message);
+}
+
 function readFault(cause: unknown): Error {
   const text = `the database can't be read: ${messageOf(cause)}`;
   // A row's damaged length points beyond lmdb-js's buffer.
-  if (cause instanceof RangeError) return new StorageDamage(text, { cause });
+  if (cause instanceof RangeError && !isExhaustion(cause)) {
+    return new StorageDamage(text, { cause });
+  }
   return damageOf(cause) ?? new BackendError(text, { cause });
 }

@@ -3,13 +3,15 @@
  * as the first phase of a defragmentation. An environment therefore has checksums on all rows or on
  * none, and no damage can make a row pass for an old one.
  *
- * The steps read the live database, without a pin. That is correct because the defragmentation then
- * replays every batch that was committed meanwhile.
+ * The steps read the live database, without a pin. That is correct because the defragmentation
+ * replays every batch that was committed meanwhile. It does so between the steps too. All members
+ * copy at the same time, so a backlog of batches would hold up the writes of the whole cluster.
  */
 import { BackendError, TABLES, type Table } from "../../../../shared/backend/backend.ts";
 import { Overlay, OverlayWalk } from "../../../../shared/backend/overlay.ts";
 import { type Bytes, keyAfter } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
+import type { CopyOwner } from "../defragmentation.ts";
 import { Environment } from "../environment.ts";
 import { freeBytesOf } from "../full-disk.ts";
 
@@ -18,11 +20,11 @@ const STEP_ROWS = 2000;
 /** The free space that a copy needs, relative to the data. A full disk would stop the member. */
 const ROOM_FACTOR = 1.5;
 
-/** Leaves the copy unfinished once `isWanted` returns false. */
+/** Leaves the copy unfinished once its owner no longer wants it. */
 export async function copyWithChecksums(
   source: Environment,
   directory: string,
-  isWanted: () => boolean,
+  owner: CopyOwner,
 ): Promise<void> {
   const neededBytes = Math.ceil(ROOM_FACTOR * source.sizes().inUseBytes);
   if (freeBytesOf(source.directory) < neededBytes) {
@@ -39,10 +41,13 @@ export async function copyWithChecksums(
   };
   try {
     if (installedIndex !== undefined) await commit(new Overlay(), installedIndex, true);
+    await commit(new Overlay(), index, false);
     for (const table of TABLES) {
       for (const overlay of stepsOf(source, table)) {
-        await commit(overlay, index, false);
-        if (!isWanted()) return;
+        copy.refresh();
+        await commit(overlay, copy.index, false);
+        await owner.catchUp(copy);
+        if (!owner.isWanted()) return;
       }
     }
   } finally {
@@ -50,11 +55,17 @@ export async function copyWithChecksums(
   }
 }
 
+/** The steps end at the row that is last now, so that they don't chase the writers. */
 function* stepsOf(source: Environment, table: Table): Generator<Overlay> {
   let start: Bytes | undefined;
-  for (let isDone = false; !isDone;) {
+  let end: Bytes | undefined;
+  source.scan(table, { reverse: true, keysOnly: true }, (key) => {
+    end = keyAfter(key);
+    return false;
+  });
+  for (let isDone = end === undefined; !isDone;) {
     const overlay = new Overlay();
-    isDone = source.scan(table, { start, lent: true }, (key, value) => {
+    isDone = source.scan(table, { start, end, lent: true }, (key, value) => {
       overlay.put(table, key, value);
       if (overlay.rows < STEP_ROWS && overlay.bytes < LIMITS.stepBytesMax) return true;
       start = keyAfter(key);

@@ -1,14 +1,22 @@
 /** A database whose file is changed behind its back returns what was written, or throws `StorageDamage`. */
-import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
-import { expect, onTestFinished, test } from "vitest";
+import { closeSync, openSync, readFileSync, symlinkSync, writeSync } from "node:fs";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { readBatchFile } from "../../../../../node-runner/storage/lmdb/batch-file.ts";
 import { Environment } from "../../../../../node-runner/storage/lmdb/environment.ts";
 import { PLAIN_FORMAT } from "../../../../../node-runner/storage/lmdb/formats.ts";
 import { LmdbBackend } from "../../../../../node-runner/storage/lmdb/lmdb-backend.ts";
+import { nextOf } from "../../../../../node-runner/storage/lmdb/tree.ts";
 import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
 import type { BackendReader, ScanOptions } from "../../../../../shared/backend/backend.ts";
 import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { findDamage } from "../../../../../shared/base/storage-damage.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+
+// Writers wait for a copy that is 64 KiB behind them.
+vi.mock(import("../../../../../node-runner/storage/lmdb/limits.ts"), async (original) => ({
+  ...(await original()),
+  DEFRAGMENT_BYTES_MAX: 64 * 1024,
+}));
 
 const DAMAGED = "damaged";
 const keyOf = (number: number): string => `row-${String(number).padStart(5, "0")}`;
@@ -166,4 +174,46 @@ test("a snapshot leaves an old database in its format, so that its member can st
   expect(backend.lacksChecksums).toBe(true);
   await backend.addChecksums();
   expect(backend).toMatchObject({ lacksChecksums: false, installedIndex: 9, durableIndex: 9 });
+});
+
+test("writers don't wait for the end of the copy, however much they write meanwhile", async () => {
+  const backend = open(await filled(16_000, PLAIN_FORMAT));
+  const congested: boolean[] = [];
+  const write = async (): Promise<void> => {
+    const index = backend.visibleIndex + 1;
+    backend.apply(index, (writer) => writer.put("key", utf8(`z${index}`), new Uint8Array(20_000)));
+    backend.flush();
+    await expect.poll(() => backend.durableIndex, { interval: 2, timeout: 30_000 }).toBe(index);
+    congested.push(backend.congested);
+  };
+  // One write precedes each full step of the copy.
+  const commit = Reflect.get(Environment.prototype, "commit");
+  const spy = vi.spyOn(Environment.prototype, "commit");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(async function (this: Environment, step) {
+    if (step.rows.left > 1000) await write();
+    return commit.call(this, step);
+  });
+  await backend.addChecksums();
+  expect(congested).toEqual(Array.from({ length: 8 }, () => false));
+  expect(backend.lacksChecksums).toBe(false);
+  expect(backend.get("key", utf8("z9"))).toHaveLength(20_000);
+});
+
+test.each(["Array buffer allocation failed", "Maximum call stack size exceeded"])(
+  "a read that ends with %j proves no damage",
+  (text) => {
+    const next = (): never => {
+      throw new RangeError(text);
+    };
+    expect(() => outcome(() => nextOf({ next }, false))).toThrow(text);
+  },
+);
+
+test("a batch file that is missing proves damage, and one that the system won't read doesn't", async () => {
+  const directory = await filled(1);
+  const read = (): string => outcome(() => readBatchFile(directory, 1));
+  expect(read()).toBe(DAMAGED);
+  symlinkSync("batch", `${directory}/batch`);
+  expect(read).toThrow("ELOOP");
 });
