@@ -40,6 +40,8 @@ export interface Repair {
     | undefined;
   /** The repair's number, or that of the first one if more damage has interrupted it. */
   readonly firstNumber: number;
+  /** The first of those numbers under which a database is set aside. */
+  readonly databaseNumber?: number | undefined;
 }
 
 export interface RepairHistory {

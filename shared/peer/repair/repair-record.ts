@@ -63,6 +63,7 @@ export function condemn(record: DiskRecord, finding: Finding): void {
     vote: latest.vote,
     members: finding.members ?? unfinished?.members,
     firstNumber: unfinished?.firstNumber ?? number,
+    databaseNumber: unfinished?.databaseNumber ?? (finding.lost === "all" ? number : undefined),
   };
   record.setRepair(repair, { ...history, count: number });
 }
@@ -109,7 +110,8 @@ export function setAsideCondemned(
   }
   const number = history.count;
   // Until a repair ends, the data that it began with may be the last copy of something.
-  setAside({ lost: repair.lost, number, keptNumbers: [repair.firstNumber, number] });
+  const kept = new Set([repair.firstNumber, repair.databaseNumber ?? number, number]);
+  setAside({ lost: repair.lost, number, keptNumbers: [...kept] });
   const times = [...recent, start.wallClock];
   record.setRepair({ ...repair, stage: "refilling" }, { ...history, times });
 }

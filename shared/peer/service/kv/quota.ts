@@ -52,6 +52,8 @@ export class AlarmQuota implements Quota, Duty {
   #isRaising = false;
   #isTrimming = false;
   #hasWarned = false;
+  /** A Durable Object's size includes its damaged tables, which it drops when `refilled` resolves. */
+  #mayCountDamaged = false;
 
   constructor(context: ServiceContext) {
     this.#context = context;
@@ -109,6 +111,13 @@ export class AlarmQuota implements Quota, Duty {
     return true;
   }
 
+  start(): void {
+    const { storage } = this.#context;
+    if (storage.state.kind !== "refilling") return;
+    this.#mayCountDamaged = true;
+    void storage.refilled().then(() => (this.#mayCountDamaged = false));
+  }
+
   applied(): void {
     this.#review();
     this.#flushEarly();
@@ -125,7 +134,7 @@ export class AlarmQuota implements Quota, Duty {
   #review(): void {
     const limit = this.limitBytes;
     const { consensus, config, state } = this.#context;
-    if (limit === 0 || state.appliedIndex === this.#reviewedIndex) return;
+    if (limit === 0 || this.#mayCountDamaged || state.appliedIndex === this.#reviewedIndex) return;
     // Without a leader the member may be replaying its log, and later entries may have made room.
     if (consensus.leadership.leader === undefined || !this.#measure(config.tickMilliseconds))
       return;

@@ -19,10 +19,10 @@ function newDisk() {
     record,
     orders,
     text: () => textOf(stored ?? EMPTY),
-    damage: (term: number) =>
+    damage: (term: number, lost: SetAside["lost"] = "all") =>
       condemn(record(), {
         damage: new StorageDamage("bad"),
-        lost: "all",
+        lost,
         hardState: { term, vote: `${term}` },
       }),
     start: (wallClock = 0) =>
@@ -43,11 +43,20 @@ test("more damage during a repair loses neither the term nor the data that it be
   disk.damage(9);
   disk.start();
   expect(disk.orders.map(({ keptNumbers }) => keptNumbers.join())).toEqual([
-    "1,1",
+    "1",
     "1,2",
     "1,3",
-    "4,4",
+    "4",
   ]);
+});
+
+test("a repair that began with the log also keeps the database that it sets aside later", () => {
+  const disk = newDisk();
+  for (const lost of ["log", "all", "all", "all"] as const) {
+    disk.damage(1, lost);
+    disk.start();
+  }
+  expect(disk.orders.at(-1)?.keptNumbers).toEqual([1, 2, 4]);
 });
 
 test("a disk that keeps failing gets a bounded number of repairs per hour", () => {
