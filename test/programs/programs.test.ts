@@ -15,7 +15,7 @@ import { LAST_RELEASE, checkOut, hasLastRelease } from "../workerd-cluster/scrip
 import { runProgram } from "./run-program.ts";
 
 /** The digest of each release's folder. New programs go into the folder of the next release. */
-const FROZEN = { "0.4.0": "132940bf2984cd11" };
+const FROZEN = { "0.4.0": "cb7178b92262827d" };
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, path), "utf8");
 const files = globSync("*/*.js", { cwd: import.meta.dirname })

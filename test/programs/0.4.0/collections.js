@@ -1,7 +1,7 @@
 /** Collections across an app's deploys, and their limits. */
 import { collection, defineFunctions, json, runJobs } from "quorate/client";
 import { startTestCluster } from "quorate/testing";
-import { Wrong, refusal, show, showLimit, times, until } from "./kit.js";
+import { Wrong, refusal, show, showLargest, showLimit, times, until } from "./kit.js";
 
 const cluster = await startTestCluster();
 const store = cluster.connect();
@@ -56,7 +56,7 @@ const tagged = () =>
     codec: json(),
     indexes: { byTag: { keys: (tags) => tags, idsOnly: true } },
   }).in(store);
-await showLimit(
+await showLargest(
   "an index key's length",
   (length) => tagged().put("long", ["x".repeat(length)]),
   65_000,

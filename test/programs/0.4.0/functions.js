@@ -2,7 +2,7 @@
 import { collection, defineFunction, defineFunctions, functionsOf, json } from "quorate/client";
 import { startTestCluster } from "quorate/testing";
 import { z } from "zod";
-import { refusal, show, showLimit, times } from "./kit.js";
+import { refusal, show, showLargest, showLimit, times } from "./kit.js";
 
 const PATIENT = { timeoutMilliseconds: 60_000 };
 const writing = (run, more) => defineFunction({ ...PATIENT, run, ...more });
@@ -59,7 +59,7 @@ await show("a missing namespace of a user", () =>
   refusal(() => functionsOf(cluster.connect({ caller: { subject: "ada" } })).countIn()),
 );
 await showLimit("the arguments' bytes", (bytes) => api.lengthOf("x".repeat(bytes)), 2 ** 20 - 4);
-await showLimit("a result's bytes", api.result, 3888, 3900);
+await showLargest("a result's bytes", api.result, 3888, 3900);
 await showLimit("a read-only result's bytes", api.readOnlyResult, 2 ** 20 - 12);
 await showLimit("the bytes read", (limit) => api.list("big/", limit), 7, 9);
 await showLimit("the uses of tx", api.use, 100_000);

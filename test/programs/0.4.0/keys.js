@@ -2,7 +2,7 @@
 import { atomically, connect, get, json, key, nested, put } from "quorate/client";
 import { cbor } from "quorate/client/cbor";
 import { replicate } from "quorate/replica";
-import { Wrong, refusal, show, showLimit, startMember, times } from "./kit.js";
+import { Wrong, refusal, show, showLargest, showLimit, startMember, times } from "./kit.js";
 
 const member = await startMember();
 for (const transport of ["socket", "post"]) {
@@ -78,7 +78,7 @@ await show("a race of two reads in a transaction", async () => {
 
 const nest = (depth) => (depth === 1 ? { do: [get("a")] } : { do: [nested(nest(depth - 1))] });
 const MIB = 2 ** 20;
-await showLimit(
+await showLargest(
   "a request's bytes",
   (bytes) => store.put("large", "x".repeat(bytes)),
   1.5 * MIB - 64,
@@ -89,7 +89,7 @@ await showLimit(
   (count) => store.txn({ do: times(count, (at) => put(`t/${at}`, "")) }),
   128,
 );
-await showLimit("a transaction's depth", (depth) => store.txn(nest(depth)), 30, 33);
+await showLargest("a transaction's depth", (depth) => store.txn(nest(depth)), 30, 33);
 await showLimit("a counter's range", (by) => store.increment("counter", by), 2n ** 63n - 1n, 1n);
 await showLimit("a lease's TTL", async (ttl) => (await store.lease(ttl)).revoke(), 9_000_000_000);
 await store.putMany(times(17, (at) => [`big/${at}`, "x".repeat(1_000_000)]));

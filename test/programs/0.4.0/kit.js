@@ -36,6 +36,22 @@ export function showLimit(title, call, within, beyond = within + 1) {
   });
 }
 
+/** A case that prints the largest size which `call` accepts. It must accept `within`, and refuse `beyond`. */
+export function showLargest(title, call, within, beyond) {
+  return show(title, async () => {
+    await call(within);
+    const status = await refusal(() => call(beyond));
+    while (beyond - within > 1) {
+      const size = Math.floor((within + beyond) / 2);
+      await call(size).then(
+        () => (within = size),
+        () => (beyond = size),
+      );
+    }
+    return [within, status];
+  });
+}
+
 /** Waits for a truthy result. */
 export async function until(read, attempts = 1000) {
   for (let attempt = 0; attempt < attempts; attempt += 1) {
@@ -57,7 +73,7 @@ export function runCommand(line) {
   });
 }
 
-export async function startMember() {
+export async function startMember(...moreFlags) {
   const { startQuorate } = await import("quorate/node");
   const [url, peerUrl] = process.env.PROGRAM_PORTS.split(",").map(
     (port) => `http://127.0.0.1:${port}`,
@@ -70,7 +86,7 @@ export async function startMember() {
     `--initial-advertise-peer-urls=${peerUrl}`,
     `--initial-cluster=default=${peerUrl}`,
   ];
-  const member = await startQuorate(flags, { log: () => undefined });
+  const member = await startQuorate([...flags, ...moreFlags], { log: () => undefined });
   return { url, stop: () => member.stop() };
 }
 

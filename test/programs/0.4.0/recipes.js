@@ -10,7 +10,7 @@ import {
   Semaphore,
 } from "quorate/client";
 import { startTestCluster } from "quorate/testing";
-import { refusal, show, showLimit, times, until } from "./kit.js";
+import { refusal, show, showLargest, showLimit, times, until } from "./kit.js";
 
 const cluster = await startTestCluster();
 const store = cluster.connect();
@@ -66,7 +66,7 @@ for (const algorithm of ["fixedWindow", "tokenBucket"]) {
   });
 }
 const DAY = 86_400_000;
-await showLimit(
+await showLargest(
   "a limiter's window",
   (days) =>
     new RateLimiter(store, "long", { limit: 1, windowMilliseconds: days * DAY }).take("ada"),
