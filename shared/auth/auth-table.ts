@@ -127,6 +127,11 @@ export class AuthTable {
     return user.roles.includes(ROOT) ? undefined : "permissionDenied";
   }
 
+  /** Whether users or roles have changed since the author was authenticated. */
+  isStale(author: Author | undefined): boolean {
+    return author !== undefined && author.user !== "" && author.revision < this.#revision;
+  }
+
   /** Returns why the author may not read or write the whole range, or undefined. */
   rangeRefusal(
     author: Author | undefined,
@@ -135,7 +140,7 @@ export class AuthTable {
   ): AuthRefusal | undefined {
     if (!this.#isEnabled || author?.user === "") return undefined;
     if (author === undefined) return "userEmpty";
-    if (author.revision < this.#revision) return "authOldRevision";
+    if (this.isStale(author)) return "authOldRevision";
     return this.mayAccess(author.user, access, range) ? undefined : "permissionDenied";
   }
 

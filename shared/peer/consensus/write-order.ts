@@ -5,7 +5,7 @@
  *
  * A write is behind its predecessor if one of these holds:
  *
- * 1. The deduplication table has recorded the predecessor.
+ * 1. The deduplication table has recorded the predecessor, and not as refused for a change of roles.
  * 2. The leader of the current term has appended the predecessor: this member leads, or has got the entry.
  * 3. The predecessor comes first in the same message. A leader takes a message whole or not at all, and
  *    drops what it has taken before. So a follower repeats the predecessors that may have been lost.
@@ -30,7 +30,7 @@ const REPEATED_BYTES_MAX = 4096;
 /** What the rule needs to know of the state machine. */
 export interface OrderState {
   isRecorded(write: WriteName): boolean;
-  /** Whether the entry would now be neither held back by a read lease, nor refused as forgotten. */
+  /** Whether the entry would now be neither held back by a read lease, nor refused and sent again. */
   wouldRecord(data: Bytes): boolean;
 }
 

@@ -207,9 +207,10 @@ export class DedupTable {
     return tag;
   }
 
-  /** Whether this is its lane's newest write, and the state machine has applied or refused it. */
-  has({ client, sequence }: WriteName): boolean {
-    return this.#find(client)?.sequence === sequence;
+  /** Returns the outcome of its lane's newest write, if that is this one. */
+  outcomeOf({ client, sequence }: WriteName): Bytes | undefined {
+    const row = this.#find(client);
+    return row?.sequence === sequence ? row.outcome : undefined;
   }
 
   recall(identity: ScopedIdentity): WriteMemory {

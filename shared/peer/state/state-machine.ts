@@ -9,6 +9,7 @@
  * revision and the applied index. Later entries wait. After a crash it continues from its stored
  * progress (`unfinished-entry.ts`).
  */
+import { equalBytes } from "../../base/bytes.ts";
 import { AuthTable } from "../../auth/auth-table.ts";
 import { commandRefusal } from "../../auth/command-rules.ts";
 import { assert } from "../../base/assert.ts";
@@ -90,6 +91,8 @@ const REGROUPING: ReadonlySet<AuthChange["kind"]> = new Set([
   "userRevoke",
   "roleDelete",
 ]);
+
+const STALE_AUTHOR = encodeOutcome({ kind: "refused", code: "authOldRevision" }).slice();
 
 /** A command between two of its steps. */
 interface Running {
@@ -300,14 +303,17 @@ export class StateMachine {
     return result;
   }
 
+  /** A write that a change of roles has refused will be sent again, so its successor must not pass. */
   isRecorded(write: WriteName): boolean {
-    return this.writes.has(write);
+    const outcome = this.writes.outcomeOf(write);
+    return outcome !== undefined && !equalBytes(outcome, STALE_AUTHOR);
   }
 
-  /** Whether an entry with this data would now be neither held back nor refused as forgotten. */
+  /** Whether this entry would now be neither held back, nor refused as forgotten or for a change of roles. */
   wouldRecord(data: Bytes): boolean {
     const identity = this.#identityOf({ data });
     if (identity === undefined || this.writes.recall(identity).kind === "forgotten") return false;
+    if (this.users.isEnabled && this.users.isStale(authorOf(data))) return false;
     return !this.readLeases.wouldHoldBack(() => commandOf(data));
   }
 
