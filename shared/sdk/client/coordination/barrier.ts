@@ -3,6 +3,7 @@ import { RpcError } from "../../../api/errors.ts";
 import { refuse, textFrom } from "../../../api/arguments.ts";
 import { key as keyIs, put, remove } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
+import { cleanUp } from "../store/clean-up.ts";
 import { text } from "../data/values.ts";
 import type { AnyStore, HoldOptions } from "./session.ts";
 import { joinSignals, throwIfAborted, boundedWait } from "../../../transport/signals.ts";
@@ -186,6 +187,6 @@ export class DoubleBarrier {
   /** Deletes the ready key once nobody is inside, so that the barrier can be reused. */
   async #clear(options: WaitOptions): Promise<void> {
     const isEmpty = keyIs({ prefix: this.#waiters.prefix }).isMissing();
-    await this.#store.txn({ if: [isEmpty], do: [remove(this.#ready)] }, options);
+    await cleanUp(() => this.#store.txn({ if: [isEmpty], do: [remove(this.#ready)] }, options));
   }
 }

@@ -24,7 +24,7 @@ import type { AnyStore, HoldOptions, Session } from "./session.ts";
 import {
   abortError,
   atScopeEnd,
-  isOutage,
+  isUnserved,
   joinSignals,
   throwIfAborted,
   boundedWait,
@@ -356,8 +356,8 @@ export class Waiter implements Holding {
   }
 
   /**
-   * Leaves the queue. With a shared session it retries through an outage, since the key would live
-   * as long as the session.
+   * Leaves the queue. With a shared session it retries whatever may succeed later, since the key would
+   * live as long as the session.
    */
   async release(): Promise<void> {
     if (this.#own) {
@@ -373,7 +373,7 @@ export class Waiter implements Holding {
       } catch (error) {
         // The client is closed, so the key expires with its session.
         if (isClosed(error)) return;
-        if (!isOutage(error)) throw error;
+        if (!isUnserved(error) && (error as RpcError).outcome !== "unknown") throw error;
         await pause(BACKOFF_MILLISECONDS_MAX * Math.random(), this.signal);
       }
     } while (!this.signal.aborted);

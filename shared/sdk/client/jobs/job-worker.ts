@@ -39,6 +39,7 @@ import { folder, scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
 import { openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
+import { cleanUp } from "../store/clean-up.ts";
 import { isFull, isOutage, joinSignals } from "../../../transport/signals.ts";
 import { untilChanged } from "../coordination/wait-queue.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
@@ -248,7 +249,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     const leaving = this.#keys.txn({ if: [holdsNone], do: removals }).catch(() => undefined);
     await session.close();
     const left = await leaving;
-    if (left?.succeeded !== true) await this.#requeue(name);
+    if (left?.succeeded !== true) await cleanUp(() => this.#requeue(name));
   }
 
   /** Takes jobs while there are some, and waits for more. */
@@ -403,7 +404,7 @@ export class JobWorker<Value> implements AsyncDisposable {
   }
 
   async #finish(held: StoredJob): Promise<void> {
-    const { succeeded } = await this.#keys.txn(moveJob(held, undefined));
+    const { succeeded } = await cleanUp(() => this.#keys.txn(moveJob(held, undefined)));
     if (succeeded) return;
     const text = "its worker's lease was lost before it ended, so it may run twice";
     this.#reportFailure(held, "elsewhere", { text, cause: undefined });
@@ -433,7 +434,7 @@ export class JobWorker<Value> implements AsyncDisposable {
       await this.#deadLetter(held, { text: what, cause });
       return;
     }
-    const { succeeded } = await this.#keys.txn(moveJob(held, later));
+    const { succeeded } = await cleanUp(() => this.#keys.txn(moveJob(held, later)));
     if (succeeded) {
       this.#reportFailure(held, "retry", {
         text: `${what}; it runs again in ${seconds.toFixed(1)} s`,
@@ -454,13 +455,13 @@ export class JobWorker<Value> implements AsyncDisposable {
     const key = `dead/${formatJobName({ ...parseJobName(held.key), time: nextTime() })}`;
     const value = utf8(why.text.slice(0, JOB_ERROR_CHARACTERS_MAX));
     const error = { key: `${key}/error`, value };
-    const { succeeded } = await this.#keys
-      .txn(moveJob(held, key, [error]))
-      .catch((refusal: unknown) => {
+    const { succeeded } = await cleanUp(() => this.#keys.txn(moveJob(held, key, [error]))).catch(
+      (refusal: unknown) => {
         // A full quota lets the job move, but has no room for the text of its error.
         if (!isFull(refusal)) throw refusal;
         return this.#keys.txn(moveJob(held, key, [{ ...error, value: EMPTY }]));
-      });
+      },
+    );
     if (succeeded)
       this.#reportFailure(held, "dead", { ...why, text: `${why.text}; it is a dead letter` });
   }
