@@ -1,6 +1,6 @@
 /**
  * The client's transport interface, and the errors that transports share. `LinkCaller` (WebSocket)
- * and `UnaryCaller` (one POST per call) implement it. Both fail over between endpoints, and retry a
+ * and `UnaryCaller` (POST) implement it. Both fail over between endpoints, and retry a
  * write that may have been applied only with its idempotency key (`retry-loop.ts`).
  */
 import { isOverloaded } from "../base/cloudflare-errors.ts";

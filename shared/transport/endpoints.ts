@@ -7,9 +7,15 @@ import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { RpcError } from "../api/errors.ts";
 
+/** What a ring has learnt from its attempts, so that a far store isn't probed in every call (`turn.ts`). */
+export interface Pace {
+  patienceMilliseconds: number;
+}
+
 export interface Ring<Each extends Endpoint = Endpoint> {
   readonly count: number;
   readonly current: Each;
+  readonly pace?: Pace | undefined;
   /** Returns the endpoint at this distance from the current one. */
   at(offset: number): Each;
   /** Fails over to the next endpoint, unless another call has already left `failed`, or `error` is not its fault. */
@@ -27,6 +33,7 @@ export function endpointsOf<Each extends Endpoint>(ring: Ring<Each>, offset = 0)
 }
 
 export class FixedRing<Each extends Endpoint> implements Ring<Each> {
+  readonly pace = { patienceMilliseconds: 0 };
   readonly #all: readonly Each[];
   #position = 0;
 

@@ -22,14 +22,14 @@ import type {
 } from "../wire/link.ts";
 import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
-import { closedError, deadlineError, isEndpointFailure, withOutcome } from "./caller.ts";
+import { closedError, deadlineError, isEndpointFailure } from "./caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
 import { LinkConnection } from "./link-connection.ts";
-import { AbandonedWrites, WritePlace, isRetriedRefusal } from "./send-order.ts";
-import type { Sending } from "./send-order.ts";
+import type { Line, Write } from "./send-order.ts";
+import { AGAIN, EMPTY_WRITE, WriteSender, type Passage } from "./write-sender.ts";
 import { withToken } from "./token.ts";
 import type { Greeting, Token } from "./token.ts";
 import { markRequest } from "./platform.ts";
@@ -51,6 +51,8 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly order?: "writes" | "all";
   /** Makes a `LinkCaller` use its HTTP transport from the start. */
   readonly onlyPosts?: boolean;
+  /** Whether the link ends with its only watch. */
+  readonly isForOneWatch?: boolean;
   /** Sets a link's recurring timers, for a host that must know of all timers. */
   readonly schedule?: Schedule;
   /** Replaces `Endpoint.dial`, for a host that limits its dials. */
@@ -76,8 +78,27 @@ interface HttpTransport extends Pick<Caller, "watch" | "close"> {
 
 interface SocketBounds extends Bounds {
   /** Sets the attempt's timeout, if its deadline may move. */
-  readonly schedule: Schedule | undefined;
-  readonly movingDeadline: SendOptions["deadline"];
+  readonly schedule?: Schedule | undefined;
+  readonly movingDeadline?: SendOptions["deadline"] | undefined;
+}
+
+/** A write's place in one of the client's orders. */
+interface Placed {
+  readonly sender: WriteSender;
+  readonly write: Write;
+}
+
+/** The dials that fit into a default timeout. */
+const WATCH_DIALS_MAX = 5;
+
+/** POSTs overtake each other, so a write waits for the end of the one before it. */
+const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
+
+async function postInOrder({ sender, write }: Placed, passage: Passage): Promise<LinkResponse> {
+  for (;;) {
+    const result = await sender.step(write, passage);
+    if (result !== AGAIN) return result;
+  }
 }
 
 /** Returns a timer that waits on while the deadline moves, so that a queued call isn't sent again. */
@@ -113,10 +134,10 @@ export class LinkCaller implements Caller {
   #failedDials = 0;
   #outage: RpcError | undefined;
   #backoffUntil = 0;
-  /** The ends of the lists of writes. */
-  readonly #writes = new WritePlace();
-  readonly #writesApart = new WritePlace();
-  readonly #abandoned = new AbandonedWrites();
+  readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
+    this.#retry(EMPTY_WRITE, { identity });
+  readonly #writes = new WriteSender(this.#sendEmpty);
+  readonly #writesApart = new WriteSender(this.#sendEmpty);
   /** A socket dies with its Worker request. A client that another request uses goes on by POST. */
   #isHere: (() => boolean) | undefined;
   #isKept = false;
@@ -149,123 +170,94 @@ export class LinkCaller implements Caller {
         ? asked.method === "run" || isKeyWrite(asked)
         : order && !this.#posts && isKeyWrite(asked);
     if (!hasPlace) return this.#retry(asked, options) as Promise<LinkResponseOf<Method>>;
-    const write = (options.isApart ? this.#writesApart : this.#writes).insertBefore();
-    const abandon = (identity: WriteIdentity): void =>
-      void this.#abandoned.identities.add(identity);
-    const response = this.#retry(asked, { ...options, abandon }, write);
+    const sender = options.isApart ? this.#writesApart : this.#writes;
+    const write = sender.add(asked);
+    let unknownKey: WriteIdentity | undefined;
+    const abandon = (key: WriteIdentity): void => void (unknownKey = key);
+    const response = this.#retry(asked, { ...options, abandon }, { sender, write });
     response.then(
-      () => write.end(true),
-      () => write.end(false),
+      () => sender.end(write, true),
+      () => sender.end(write, false, unknownKey),
     );
     return response as Promise<LinkResponseOf<Method>>;
   }
 
-  #retry(request: LinkRequest, options: SendOptions, write?: WritePlace): Promise<LinkResponse> {
+  #retry(request: LinkRequest, options: SendOptions, place?: Placed): Promise<LinkResponse> {
     const round = this.#posts ? this.#options.endpoints.ring.count : 1;
     const movingDeadline = options.deadline;
     const schedule = movingDeadline && timerUntil(movingDeadline, this.#options.platform);
-    let post: Attempt | undefined;
-    const once: Attempt = async (attempts, bounds, attempt) => {
-      if (!this.#posts)
-        return this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, write);
+    let attempter: Attempt | undefined;
+    const once: Attempt = (attempts, bounds, attempt) => {
+      const posts = this.#posts;
+      if (!posts) return this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, place);
       this.#handshakes.close();
-      // POSTs overtake each other, so a write waits for the end of the one before it.
-      const nextWait = () => write && this.#waitOf(write, !write.previous, attempts, bounds);
-      for (let wait = nextWait(); wait; wait = nextWait()) await wait;
-      if (write) {
-        write.prepare(attempts);
-        write.maySeal = false;
-      }
-      const deadline = movingDeadline?.() ?? bounds.deadline;
-      return (post ??= this.#posts.attempter())(attempts, { ...bounds, deadline }, attempt);
+      const send = (): Promise<LinkResponse> => {
+        const deadline = movingDeadline?.() ?? bounds.deadline;
+        attempter ??= posts.attempter();
+        return attempter(attempts, { ...bounds, deadline }, attempt);
+      };
+      if (!place) return send();
+      return postInOrder(
+        place,
+        this.#passage(attempts, bounds, { line: POSTS, send, sendEmpty: this.#sendEmpty }),
+      );
     };
     return callWithRetries(request, options, this.#options, round, once);
   }
 
   /** A function fails for good when this time is over, so it must not be what a wait has left of it. */
-  #timeLeft({ deadline, movingDeadline }: Bounds & Partial<SocketBounds>): number {
+  #timeLeft({ deadline, movingDeadline }: SocketBounds): number {
     return Math.max(1, (movingDeadline?.() ?? deadline) - this.#options.platform.now());
   }
 
-  /** Returns what a write must wait for, or undefined if it may be sent. */
-  #waitOf(
-    write: WritePlace,
-    mayFollow: boolean,
+  #passage(
     attempts: Attempts,
     bounds: Bounds,
-  ): Promise<unknown> | undefined {
-    const mustFence = this.#abandoned.identities.size > 0;
-    if (mayFollow && !mustFence) return undefined;
-    attempts.check(bounds.signal);
-    const awaited = mustFence
-      ? this.#abandoned
-          .fence((fence, identity) => this.#retry(fence, { identity }))
-          .catch((error: RpcError) => Promise.reject(withOutcome(error, "none")))
-      : write.changed();
-    return this.#inTime(awaited, bounds);
-  }
-
-  #inTime(awaited: Promise<unknown>, bounds: Bounds): Promise<unknown> {
-    const milliseconds = this.#timeLeft(bounds);
+    { line, send, sendEmpty }: Pick<Passage, "line" | "send" | "sendEmpty">,
+  ): Passage {
+    const { signal } = bounds;
     const late = (): Error => (this.#open ? deadlineError({ write: false }) : connectTimeout());
-    return within<unknown>(awaited, { milliseconds, signal: bounds.signal }, late);
+    const inTime: Passage["inTime"] = (awaited) =>
+      within(awaited, { milliseconds: this.#timeLeft(bounds), signal }, late);
+    return {
+      line,
+      send,
+      sendEmpty,
+      attempts,
+      signal,
+      inTime,
+      isOrdered: this.#options.order === "all",
+    };
   }
 
-  async #onSocket(
-    attempts: Attempts,
-    bounds: SocketBounds,
-    write?: WritePlace,
-  ): Promise<LinkResponse> {
-    const isOrdered = this.#options.order === "all";
-    /** The attempt of the previous write behind which the store has refused this one. */
-    let refusedBehind: Sending | undefined;
-    const { request } = attempts;
+  async #onSocket(attempts: Attempts, bounds: SocketBounds, place?: Placed): Promise<LinkResponse> {
+    // Each round waits or sends, and either fails at the deadline.
     for (;;) {
       const connection = await this.#connect(this.#timeLeft(bounds), bounds.signal);
-      if (!write) return this.#send(connection, request, bounds, attempts.identity(bounds.signal));
-      const { keepsOrder } = connection.welcome as LinkWelcome;
-      const ahead = write.previous?.sending;
-      // Before 0.4.0 the store enforces no order, so an ordered client sends it one call at a time.
-      const mayPipeline = (keepsOrder || !isOrdered) && ahead !== refusedBehind;
-      const mayFollow = !write.previous || (mayPipeline && ahead?.connection === connection);
+      const send: Passage["send"] = (identity) =>
+        this.#send(connection, attempts.request, bounds, identity);
+      if (!place) return send(attempts.identity(bounds.signal));
       // If the connection was replaced meanwhile, the earlier write may be on the new one already.
-      if (!mayFollow && connection !== this.#open) continue;
-      const wait = this.#waitOf(write, mayFollow, attempts, bounds);
-      if (wait) {
-        await wait;
-        continue;
-      }
-      if (keepsOrder && write.isUnsettled) {
-        attempts.check(bounds.signal);
-        await this.#inTime(write.haltLater(), bounds);
-        // A later write that was abandoned meanwhile gets no seal, so its fence must come first.
-        if (this.#abandoned.identities.size > 0) continue;
-        await write
-          .settle((seal, key) => this.#send(connection, seal, bounds, key))
-          .catch((error: RpcError) => Promise.reject(withOutcome(error, "none")));
-        continue;
-      }
-      write.prepare(attempts);
-      const identity = attempts.identity(bounds.signal);
-      const named = keepsOrder && identity && { ...identity, after: ahead?.identity, isOrdered };
-      write.sent({ connection, identity });
-      const response = this.#send(connection, request, bounds, named || identity);
-      if (named) write.track(response, identity);
-      else write.maySeal = false;
-      try {
-        return await response;
-      } catch (error) {
-        write.sending = undefined;
-        const { code, message } = error as RpcError;
-        // A store before 0.4.0 applies the next write regardless, so a retry would come behind that.
-        // Once that has succeeded, this one has no `next`.
-        const isFollowed = !write.next || write.next.sending;
-        if (!keepsOrder && isRetriedRefusal(code) && isFollowed) {
-          throw new RpcError("aborted", message);
-        }
-        if (code !== "writeOutOfOrder" || !ahead) throw error;
-        refusedBehind = ahead;
-      }
+      if (connection !== this.#open && place.write.previous) continue;
+      const keepsOrder = connection.welcome?.keepsOrder === true;
+      // Before 0.4.0 the store enforces no order, so an ordered client sends it one call at a time.
+      const line = {
+        connection,
+        keepsOrder,
+        mayPipeline: keepsOrder || this.#options.order !== "all",
+      };
+      const sendEmpty: Passage["sendEmpty"] = (identity) => {
+        const deadline = Math.max(
+          bounds.deadline,
+          this.#options.platform.now() + this.timeoutMilliseconds,
+        );
+        return this.#send(connection, EMPTY_WRITE, { deadline, requireLeader: true }, identity);
+      };
+      const result = await place.sender.step(
+        place.write,
+        this.#passage(attempts, bounds, { line, send, sendEmpty }),
+      );
+      if (result !== AGAIN) return result;
     }
   }
 
@@ -300,7 +292,7 @@ export class LinkCaller implements Caller {
     // Each watch retries on its own and a page has many, so they share one backoff for dialing.
     const isBackingOff = this.#options.platform.now() < this.#backoffUntil;
     if (isBackingOff && !this.#connection && !this.closed) throw this.#outage as RpcError;
-    const connection = await this.#connect(this.timeoutMilliseconds, undefined);
+    const connection = await this.#connectForWatch();
     return connection.watch(
       create,
       {
@@ -312,6 +304,21 @@ export class LinkCaller implements Caller {
       },
       traceparent,
     );
+  }
+
+  /** A link for one watch is closed if that fails. A handshake that outlasts a dial would then never complete. */
+  async #connectForWatch(): Promise<LinkConnection> {
+    const { platform, isForOneWatch } = this.#options;
+    const deadline = platform.now() + this.timeoutMilliseconds;
+    for (let dials = 1; ; dials += 1) {
+      try {
+        return await this.#connect(deadline - platform.now(), undefined);
+      } catch (error) {
+        const mayComplete =
+          isForOneWatch && this.#handshakes.isPending && platform.now() < deadline;
+        if (!mayComplete || dials === WATCH_DIALS_MAX) throw error;
+      }
+    }
   }
 
   close(): void {

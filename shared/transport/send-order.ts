@@ -1,9 +1,12 @@
 /**
- * The client's part in the order of its writes (ARCHITECTURE.md, "The order of writes"). The writes that
- * have not ended form a list. Each names the one before it, and the store refuses it unless it follows that one.
+ * The client's part in the order of its writes (ARCHITECTURE.md, "The order of writes"), as a state machine
+ * without I/O, promises or time. `write-sender.ts` performs its steps, and reports their results.
  *
- * A write that ends with an unknown outcome may still be on its way, and no later write would name it. So
- * it is fenced before another is sent: an empty write on its lane makes the store refuse it for good.
+ * The writes that have not ended form a list. Each names the one before it, and the store refuses it unless it
+ * follows that one. While nothing fails, no write waits.
+ *
+ * A write that ends with an unknown outcome is *abandoned*, and may still be on its way. So a later write
+ * travels behind its *fence*: an empty write on its lane, which makes the store refuse it for good.
  *
  * A write is sent again only if no later one was applied, or can be. The store alone doesn't ensure that:
  *
@@ -11,52 +14,64 @@
  * 2. The socket breaks, and both responses are lost.
  * 3. The client sends A again, and the store takes it for a new write.
  *
- * So the client first seals each write whose outcome it doesn't know: it sends an empty write with the same
+ * So the client first *seals* each write whose outcome it doesn't know: it sends an empty write with the same
  * idempotency key. The response says which of the two the store has recorded, and the other is never applied.
- *
- * To avoid refusals, a write is sent on a connection only after the one before it was sent there, or has
- * ended. While nothing fails, no write waits.
+ * An abandoned write stays in the list until it is fenced, so that it is sealed like the others.
  */
-import { RpcError } from "../api/errors.ts";
-import type { TxnOp, WriteIdentity } from "../wire/command.ts";
-import type { LinkRequest, LinkResponse } from "../wire/link.ts";
-import type { Attempts } from "./retry-loop.ts";
+import { assert } from "../base/assert.ts";
+import type { WriteIdentity } from "../wire/command.ts";
 
-/** The fences that are in flight at a time, so that they don't overload a store that has just recovered. */
+/** The fences that leave at a time, so that they don't overload a store that has just recovered. */
 const FENCES_MAX = 256;
 
-const NOTHING: TxnOp = { kind: "txn", compares: [], success: [], failure: [] };
-/** A nested transaction goes through the log even if it is empty, and needs no permission. */
-const FENCE: LinkRequest = {
-  method: "txn",
-  op: { ...NOTHING, success: [NOTHING] },
-  serializable: false,
-};
-
-/** The statuses of a seal that has not reached the deduplication table, or whose response was lost. */
-const UNDECIDED = ["unavailable", "deadlineExceeded", "canceled", "unauthenticated"];
-/** These refusals look transient. But a seal needs neither space nor a permission, so they are the write's own. */
-const RECORDED: readonly unknown[] = ["noSpace", "quotaExceeded", "authOldRevision"];
-const OVERTAKEN = "a later write of this client may have been applied, so this one was dropped";
-const UNSETTLED = "the connection was lost before the write's outcome was known";
-
-/** Whether the store records this refusal like a result, and the client retries the write with a new key. */
-export function isRetriedRefusal(code: unknown): boolean {
-  return code === "leaseExist" || code === "authOldRevision";
-}
-
-/** An app's own transaction with this result has written nothing either. */
-function isEmptyWrite(response: LinkResponse): boolean {
-  if (response.method !== "txn" || response.results.length !== 1) return false;
-  const [result] = response.results;
-  return result?.kind === "txn" && result.results.length === 0;
-}
-
-/** One attempt of a write that is in flight. */
-export interface Sending {
+/** The way to the store for one attempt. */
+export interface Line {
+  /** Undefined for a POST. */
   readonly connection: object | undefined;
-  readonly identity: WriteIdentity | undefined;
+  /** Whether the store enforces predecessors, as it does on a socket since 0.4.0. */
+  readonly keepsOrder: boolean;
+  /** Whether a write may leave while the one before it is in flight. */
+  readonly mayPipeline: boolean;
 }
+
+/** A fence or a seal of `write`. */
+export interface EmptyWrite {
+  readonly write: Write;
+  readonly identity: WriteIdentity;
+}
+
+/** What a write must do next. After each of the first four, it asks again. */
+export type Step =
+  /** It waits until the write before it is sent, or has ended. */
+  | { readonly kind: "wait" }
+  /** It waits for the end of these writes' attempts. */
+  | { readonly kind: "drain"; readonly writes: readonly Write[] }
+  /** It waits until these writes are fenced. */
+  | { readonly kind: "fence"; readonly writes: readonly Write[] }
+  | { readonly kind: "seal"; readonly seals: readonly EmptyWrite[] }
+  /** It fails, because a later write may have been applied. */
+  | { readonly kind: "overtaken"; readonly isKeySpent: boolean }
+  /** It fails, because its seal is unanswered and the line can't seal. */
+  | { readonly kind: "unsettled" }
+  | { readonly kind: "send"; readonly isKeySpent: boolean };
+
+/** The fences that leave just before a write, and the predecessor that it names. */
+export interface Departure {
+  readonly fences: readonly EmptyWrite[];
+  readonly after: WriteIdentity | undefined;
+}
+
+/** The end of an attempt. The store records the last two refusals like results, and a retry needs a new key. */
+export type AttemptResult =
+  | "succeeded"
+  | "unknown"
+  | "noEffect"
+  | "outOfOrder"
+  | "leaseExist"
+  | "authOldRevision";
+
+/** What the store has recorded under a sealed key: the seal, the write, or a refusal of the write. */
+export type SealResult = "seal" | "write" | "authOldRevision";
 
 /**
  * What has become of a write's idempotency key. Only a store that keeps the order moves it from `unused`.
@@ -67,187 +82,250 @@ export interface Sending {
  */
 type KeyState = "unused" | "unknown" | "sealing" | "sealed" | "recorded";
 
-type Send = (empty: LinkRequest, identity: WriteIdentity) => Promise<LinkResponse>;
+interface Sending {
+  readonly line: Line;
+  readonly key: WriteIdentity | undefined;
+  /** The number of writes that had been abandoned by then. It follows the fences of the earlier ones among them. */
+  readonly abandonments: number;
+}
 
-/** A place in the list of a client's writes that have not ended. */
-export class WritePlace {
-  previous: WritePlace | undefined;
-  next: WritePlace | undefined;
-  /** Undefined while the write has yet to be sent, or sent again. Later writes wait meanwhile. */
+/** A write's handle. Only `SendOrder` changes it. */
+export type Write = Readonly<Place>;
+
+class Place {
+  readonly number: number;
+  readonly isFunction: boolean;
+  previous: Place | undefined;
+  next: Place | undefined;
+  /** `idle <-> inFlight`, and then `idle -> ended` or `idle -> abandoned -> ended`. */
+  phase: "idle" | "inFlight" | "abandoned" | "ended" = "idle";
+  key: WriteIdentity | undefined;
+  state: KeyState = "unused";
+  /** The attempt that the next write may follow. Without one, later writes wait. */
   sending: Sending | undefined;
+  /** The attempt that its own latest one has followed, and one that it must not follow again. */
+  sentBehind: Sending | undefined;
+  refusedBehind: Sending | undefined;
   /** False once a member of 0.3.0 may hold a copy. It would stop at finding a seal in place of the result. */
   maySeal = true;
-  #wake: (() => void) | undefined;
-  #key: WriteIdentity | undefined;
-  #state: KeyState = "unused";
-  /** Resolves once its latest attempt has ended, and `#state` has the result. */
-  #attempt: Promise<unknown> | undefined;
-  /** The next write was sent, and `settle` has not looked at it since. */
-  #isFollowed = false;
+  /** Before it is sent again, it must find out what has become of it and of the later writes. */
+  mustSettle = false;
   /** A later write was applied, or may have been. */
-  #isOvertaken = false;
+  isOvertaken = false;
   /** The store may have recorded a refusal of it, and let the next write pass. */
-  #wasRefused = false;
+  wasRefused = false;
+  /** Its number among the abandoned writes, and the fences that were sent for it. */
+  abandonment = 0;
+  fences = 0;
 
-  /** Whether the write must call `settle` before it is sent again. */
-  get isUnsettled(): boolean {
-    return this.#isFollowed || this.#state === "sealing";
-  }
-
-  /** Whether this write or a later one may have had an effect. */
-  get #mayOvertake(): boolean {
-    return this.#isOvertaken || (this.#state !== "unused" && this.#state !== "sealed");
-  }
-
-  /** Adds a write before this place. A client keeps one place as the end of its list. */
-  insertBefore(): WritePlace {
-    const write = new WritePlace();
-    write.previous = this.previous;
-    write.next = this;
-    if (this.previous) this.previous.next = write;
-    this.previous = write;
-    return write;
-  }
-
-  /** Resolves when the previous write is sent, or has ended. */
-  changed(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#wake = resolve;
-    });
-  }
-
-  sent(sending: Sending): void {
-    this.sending = sending;
-    if (this.next) this.next.#wake?.();
-  }
-
-  /** Follows an attempt at a store that keeps the order. */
-  track(response: Promise<unknown>, key: WriteIdentity): void {
-    if (this.previous) this.previous.#isFollowed = true;
-    this.#key = key;
-    this.#attempt = response.then(
-      () => (this.#state = "recorded"),
-      ({ code, outcome }: RpcError) => {
-        this.#wasRefused ||= isRetriedRefusal(code);
-        // After `leaseExist` and `writeForgotten`, the write gets a new key (`Attempts.failed`).
-        if (code === "leaseExist") {
-          this.#state = "unused";
-        } else if (this.#state === "unused" && code !== "writeForgotten" && outcome !== "none") {
-          this.#state = "unknown";
-        }
-      },
-    );
-  }
-
-  /** Returns this write and the later ones, newest first. */
-  #fromNewest(): WritePlace[] {
-    const writes: WritePlace[] = [this];
-    for (let later = this.next; later; later = later.next) writes.push(later);
-    return writes.reverse();
-  }
-
-  /** Resolves once no later write is in flight. None is sent from now on, until this one is. */
-  haltLater(): Promise<unknown> {
-    const writes = this.#fromNewest();
-    for (const write of writes) write.sending = undefined;
-    return Promise.all(writes.map(async (write) => write.#attempt));
-  }
-
-  /**
-   * Finds out which of this write and the later ones were applied. Each seal names that of the next write as
-   * its predecessor, so that a late copy of that write can't enter the log behind a sealed one.
-   */
-  async settle(send: Send): Promise<void> {
-    const writes = this.#fromNewest();
-    const seals: Promise<void>[] = [];
-    let after: WriteIdentity | undefined;
-    for (const write of writes) {
-      if (!write.maySeal || (write.#state !== "unknown" && write.#state !== "sealing")) continue;
-      seals.push(write.#seal(send, after));
-      after = write.#key;
-    }
-    await Promise.all(seals);
-    if (writes.some((write) => write.#state === "sealing")) return;
-    for (const write of writes) {
-      write.#isFollowed = false;
-      if (write.next) write.#isOvertaken ||= write.next.#mayOvertake;
-    }
-  }
-
-  async #seal(send: Send, after: WriteIdentity | undefined): Promise<void> {
-    const key = this.#key as WriteIdentity;
-    this.#state = "sealing";
-    let state: KeyState = "recorded";
-    try {
-      const response = await send(FENCE, { ...key, after });
-      if (isEmptyWrite(response)) state = "sealed";
-    } catch (error) {
-      const { code, status, retryable } = error as RpcError;
-      if (code === "writeOutOfOrder") return;
-      // Any other refusal comes from the deduplication table, which gives the write itself the same.
-      const isUndecided = !code || retryable || UNDECIDED.includes(status);
-      if (isUndecided && !RECORDED.includes(code)) throw error;
-      if (code === "authOldRevision") {
-        this.#wasRefused = true;
-        state = "sealed";
-      }
-    }
-    if (this.#key === key && this.#state === "sealing") this.#state = state;
-  }
-
-  /** Gives a sealed write a new key. Throws if the write might now be applied after a later one. */
-  prepare(attempts: Attempts): void {
-    if (this.#state === "sealed") {
-      attempts.dropKey();
-      this.#state = "unused";
-    }
-    // Nothing follows a function into the log before that is recorded, unless the function only reads.
-    const mayBeLate = attempts.request.method === "run" && !this.#wasRefused;
-    const mayBeOvertaken = this.#isOvertaken || (this.#wasRefused && this.#isFollowed);
-    const isLate = mayBeOvertaken && this.#state !== "recorded" && !mayBeLate;
-    // Only a transport that can't seal leaves a write unsettled.
-    if (this.#state === "sealing") throw new RpcError("aborted", UNSETTLED, { outcome: "unknown" });
-    if (isLate) throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
-  }
-
-  /** A write that has succeeded vouches for the earlier ones, so no later write needs to name them. */
-  end(hasSucceeded: boolean): void {
-    const { previous, next } = this;
-    if (previous) {
-      previous.next = hasSucceeded ? undefined : next;
-      previous.#isOvertaken ||= this.#mayOvertake;
-    }
-    if (!next) return;
-    next.previous = hasSucceeded ? undefined : previous;
-    next.#wake?.();
+  constructor(number: number, isFunction: boolean) {
+    this.number = number;
+    this.isFunction = isFunction;
   }
 }
 
-/** The writes whose outcome is unknown, until they are fenced. */
-export class AbandonedWrites {
-  /** Each has the last sequence that was used on its lane. */
-  readonly identities = new Set<WriteIdentity>();
-  #fencing: Promise<unknown> | undefined;
+/** Whether this write or a later one may have had an effect. */
+function mayOvertake({ isOvertaken, state }: Write): boolean {
+  return isOvertaken || (state !== "unused" && state !== "sealed");
+}
 
-  /** Fences some of them. All waiting writes share that. Rejects if a fence has failed. */
-  fence(send: (...args: Parameters<Send>) => Promise<unknown>): Promise<unknown> {
-    const fenceOne = async (abandoned: WriteIdentity): Promise<void> => {
-      const identity = { ...abandoned, sequence: abandoned.sequence + 1 };
-      try {
-        await send(FENCE, identity);
-      } catch (error) {
-        // The store would refuse the abandoned write as forgotten too.
-        if ((error as RpcError).code === "writeForgotten") return;
-        // The store may have recorded the refusal, and would repeat it for the same sequence.
-        // A later round may be fencing it too, and only one may replace it.
-        if (this.identities.has(abandoned)) this.identities.add(identity);
-        throw error;
-      } finally {
-        this.identities.delete(abandoned);
-      }
-    };
-    return (this.#fencing ??= Promise.all(
-      [...this.identities].slice(0, FENCES_MAX).map(fenceOne),
-    ).finally(() => (this.#fencing = undefined)));
+/** Returns the nearest write on one side that is not abandoned. */
+export function neighbourOf(write: Write, side: "previous" | "next"): Write | undefined {
+  let neighbour = write[side];
+  while (neighbour?.phase === "abandoned") neighbour = neighbour[side];
+  return neighbour;
+}
+
+export class SendOrder {
+  #newest: Place | undefined;
+  /** Exactly the writes in the phase `abandoned`. */
+  readonly #abandoned = new Set<Place>();
+  #writes = 0;
+  #abandonments = 0;
+
+  add(isFunction: boolean): Write {
+    this.#writes += 1;
+    const write = new Place(this.#writes, isFunction);
+    this.#link(this.#newest, write);
+    this.#newest = write;
+    return write;
+  }
+
+  next(write: Place, line: Line): Step {
+    assert(write.phase === "idle", "only an idle write takes a step");
+    const unfenced = this.#toFenceFirst(write, line);
+    if (unfenced.length > 0) return { kind: "fence", writes: unfenced.slice(0, FENCES_MAX) };
+    if (!this.#mayFollow(write, line)) return { kind: "wait" };
+    const settling = line.keepsOrder && write.mustSettle && this.#settle(write);
+    if (settling) return settling;
+    if (write.state === "sealing") return { kind: "unsettled" };
+    const isKeySpent = write.state === "sealed";
+    if (isKeySpent) write.state = "unused";
+    return { kind: this.#isLate(write) ? "overtaken" : "send", isKeySpent };
+  }
+
+  /** Must directly follow the step `send`. A POST may not have its key yet. */
+  send(write: Place, line: Line, key: WriteIdentity | undefined): Departure {
+    assert(write.phase === "idle", "a write has one attempt at a time");
+    assert(this.#mayFollow(write, line) && !this.#isLate(write), "a write leaves in its turn");
+    assert(write.state !== "sealing" && write.state !== "sealed", "a sealed key is not used");
+    const previous: Place | undefined = neighbourOf(write, "previous");
+    const ahead = previous?.sending;
+    write.phase = "inFlight";
+    write.key = key;
+    write.sending = { line, key, abandonments: this.#abandonments };
+    write.sentBehind = ahead;
+    if (!line.keepsOrder) {
+      write.maySeal = false;
+      return { fences: [], after: undefined };
+    }
+    if (previous) previous.mustSettle = true;
+    // A fence erases what a seal would find, so it must not pass the writes that may need to know that.
+    let after = ahead?.key;
+    const fences: EmptyWrite[] = [];
+    for (const abandoned of this.#abandoned) {
+      const isCovered =
+        ahead && abandoned.number < previous.number && abandoned.abandonment <= ahead.abandonments;
+      if (isCovered || abandoned.number > write.number) continue;
+      const fence = this.fenceOf(abandoned);
+      fences.push({ write: abandoned, identity: { ...fence, after } });
+      after = fence;
+    }
+    return { fences, after };
+  }
+
+  attemptEnded(write: Place, line: Line, result: AttemptResult): void {
+    assert(write.phase === "inFlight", "only an attempt in flight ends");
+    write.phase = "idle";
+    if (result !== "succeeded") write.sending = undefined;
+    if (result === "outOfOrder") write.refusedBehind = write.sentBehind;
+    const isRefusal = result === "leaseExist" || result === "authOldRevision";
+    write.wasRefused ||= isRefusal;
+    if (!line.keepsOrder) {
+      // A store before 0.4.0 applies the next write regardless, so a retry would come behind that.
+      const isFollowed = write.next
+        ? write.next.phase !== "idle" || !!write.next.sending
+        : write !== this.#newest;
+      write.isOvertaken ||= isRefusal && isFollowed;
+      return;
+    }
+    if (result === "succeeded") write.state = "recorded";
+    if (result === "leaseExist") write.state = "unused";
+    if (result === "unknown" && write.state === "unused") write.state = "unknown";
+    // Only a seal tells whether the refusal also holds for an attempt whose response was lost.
+    if (result === "authOldRevision" && write.state === "unknown") write.mustSettle = true;
+  }
+
+  /** The response may be late: the write may have been sealed by another, and may have a new key. */
+  sealed(write: Place, seal: WriteIdentity, result: SealResult): void {
+    const isSameKey = write.key?.client === seal.client && write.key.sequence === seal.sequence;
+    if (!isSameKey || write.state !== "sealing") return;
+    write.wasRefused ||= result === "authOldRevision";
+    write.state = result === "write" ? "recorded" : "sealed";
+  }
+
+  /** Returns the key of another fence. Each has its own, since the store may have recorded a refusal of the last. */
+  fenceOf(write: Place): WriteIdentity {
+    assert(
+      write.phase === "abandoned" && write.key !== undefined,
+      "only an abandoned write is fenced",
+    );
+    write.fences += 1;
+    return { ...write.key, sequence: write.key.sequence + write.fences };
+  }
+
+  /** Several of a write's fences may succeed. */
+  fenced(write: Place): void {
+    assert(write.fences > 0, "a fence was sent");
+    if (this.#abandoned.delete(write)) this.#remove(write, false);
+  }
+
+  /** Ends a write that may still be applied under this key. */
+  abandon(write: Place, key: WriteIdentity): void {
+    assert(write.phase === "idle", "only an idle write is abandoned");
+    this.#abandonments += 1;
+    write.abandonment = this.#abandonments;
+    write.phase = "abandoned";
+    write.key = key;
+    this.#abandoned.add(write);
+  }
+
+  end(write: Place, hasSucceeded: boolean): void {
+    assert(write.phase === "idle", "only an idle write ends");
+    this.#remove(write, hasSucceeded);
+  }
+
+  /** Returns the abandoned writes whose fences can't travel with this write. */
+  #toFenceFirst(write: Write, line: Line): readonly Write[] {
+    const all = [...this.#abandoned];
+    if (!line.keepsOrder) return all;
+    const earlier = all.filter(({ number }) => number < write.number);
+    if (earlier.length > FENCES_MAX) return earlier;
+    return all.filter(({ maySeal }) => !maySeal);
+  }
+
+  /** To avoid refusals, a write is sent on a connection only after the one before it was sent there. */
+  #mayFollow(write: Write, line: Line): boolean {
+    const previous = neighbourOf(write, "previous");
+    if (previous === undefined) return true;
+    const ahead = previous.sending;
+    if (ahead === undefined || ahead === write.refusedBehind) return false;
+    return line.mayPipeline && ahead.line.connection === line.connection;
+  }
+
+  /** Returns the next step in finding out which of this write and the later ones were applied, if one is left. */
+  #settle(first: Place): Step | undefined {
+    const newestFirst: Place[] = [];
+    for (let each: Place | undefined = first; each; each = each.next) newestFirst.push(each);
+    newestFirst.reverse();
+    // No later write leaves from now on, until this one has.
+    for (const write of newestFirst) write.sending = undefined;
+    const inFlight = newestFirst.filter(({ phase }) => phase === "inFlight");
+    if (inFlight.length > 0) return { kind: "drain", writes: inFlight };
+    const seals: EmptyWrite[] = [];
+    for (const write of newestFirst) {
+      if (!write.maySeal || (write.state !== "unknown" && write.state !== "sealing")) continue;
+      assert(write.key !== undefined, "a write that was sent has a key");
+      write.state = "sealing";
+      write.mustSettle = true;
+      // It follows the next write's seal, so that a late copy of that write can't enter the log behind it.
+      seals.push({ write, identity: { ...write.key, after: seals.at(-1)?.write.key } });
+    }
+    if (seals.length > 0) return { kind: "seal", seals };
+    for (const write of newestFirst) {
+      write.mustSettle = false;
+      if (write.next) write.isOvertaken ||= mayOvertake(write.next);
+    }
+    return undefined;
+  }
+
+  /** Whether the write might now be applied after a later one. */
+  #isLate(write: Write): boolean {
+    // The store only repeats its response.
+    if (write.state === "recorded") return false;
+    // Nothing follows a function into the log before that is recorded, unless the function only reads.
+    if (write.isFunction && !write.wasRefused) return false;
+    return write.isOvertaken || (write.wasRefused && write.mustSettle);
+  }
+
+  #remove(write: Place, hasSucceeded: boolean): void {
+    const { previous, next } = write;
+    assert(
+      (previous?.next ?? write) === write && (next?.previous ?? write) === write,
+      "the list is whole",
+    );
+    if (previous) previous.isOvertaken ||= mayOvertake(write);
+    // A write that has succeeded vouches for the earlier ones, so no later write needs to name them.
+    const kept = hasSucceeded ? undefined : previous;
+    this.#link(previous, undefined);
+    this.#link(kept, next);
+    if (this.#newest === write) this.#newest = kept;
+    write.phase = "ended";
+  }
+
+  #link(previous: Place | undefined, next: Place | undefined): void {
+    assert((previous?.number ?? 0) < (next?.number ?? Infinity), "the list is in order");
+    if (previous) previous.next = next;
+    if (next) next.previous = previous;
   }
 }

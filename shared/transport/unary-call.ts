@@ -37,7 +37,7 @@ import type { Endpoint, ResponseLike } from "./platform.ts";
 
 export type CallFrame = LinkCallFrame & { readonly kind: "call" };
 
-interface BatchOptions {
+export interface BatchOptions {
   readonly greeting: Greeting;
   readonly timeoutMilliseconds: number;
   readonly signal?: AbortSignal | undefined;
@@ -80,6 +80,7 @@ export async function unaryCall<Method extends LinkMethod>(
   endpoint: Endpoint,
   call: { readonly request: LinkRequestOf<Method>; readonly identity?: WriteIdentity | undefined },
   options: UnaryOptions,
+  exchange = exchangeFrames,
 ): Promise<LinkResponseOf<Method>> {
   const frame = {
     ...options,
@@ -88,7 +89,7 @@ export async function unaryCall<Method extends LinkMethod>(
     id: 1,
     timeoutMilliseconds: roundedTimeout(options.timeoutMilliseconds),
   } as CallFrame;
-  for (const reply of await exchangeFrames(endpoint, [frame], options)) {
+  for (const reply of await exchange(endpoint, [frame], options)) {
     if (reply.kind === "result") return reply.response as LinkResponseOf<Method>;
     if (reply.kind === "error") throw errorOf(reply.failure);
   }

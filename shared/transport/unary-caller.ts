@@ -1,5 +1,5 @@
 /**
- * The transport without a socket: each call is one POST, or one RPC to a Durable Object. A failed call
+ * The transport without a socket: each call travels in a POST, or in an RPC to a Durable Object. A failed call
  * is retried on the next endpoint. Reads and lease renewals are idempotent, and a write keeps its
  * idempotency key, so it is applied once. A handshake precedes the client's first write, to learn
  * the floor for that key.
@@ -22,8 +22,11 @@ import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.t
 import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { EventLink } from "./link-events.ts";
+import type { UnaryOptions } from "./unary-call.ts";
 import { unaryCall, exchangeFrames, probingTimer } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
+import { turnMilliseconds, turnOf } from "./turn.ts";
+import type { Aborter } from "./aborter.ts";
 import { withToken, type Greeting } from "./token.ts";
 
 /** A connection that serves one watch. */
@@ -34,11 +37,14 @@ export interface WatchLink extends Pick<Caller, "watch" | "close"> {
 export class UnaryCaller implements Caller {
   readonly timeoutMilliseconds: number;
   readonly #options: CallerOptions;
+  readonly #exchange: typeof exchangeFrames;
   /** The connections of open watches, each with a test for the request that owns it. */
   readonly #links = new Map<WatchLink, () => boolean>();
   closed = false;
 
-  constructor(options: CallerOptions) {
+  /** `exchange` may gather calls into batches (`post-batcher.ts`). */
+  constructor(options: CallerOptions, exchange = exchangeFrames) {
+    this.#exchange = exchange;
     this.#options = options;
     this.timeoutMilliseconds = options.timeoutMilliseconds;
   }
@@ -124,7 +130,8 @@ export class UnaryCaller implements Caller {
   }
 
   protected linkFor(_create: WatchCreate): WatchLink {
-    return new (this.#options.fallback?.isOn ? EventLink : LinkCaller)(this.#options);
+    if (this.#options.fallback?.isOn) return new EventLink(this.#options);
+    return new LinkCaller({ ...this.#options, isForOneWatch: true });
   }
 
   close(): void {
@@ -134,37 +141,56 @@ export class UnaryCaller implements Caller {
 
   /**
    * Makes one attempt on one endpoint. `turns` is the number of attempts left in this round,
-   * including this one. Each gets an equal share of the time, so that an endpoint that hangs leaves
-   * time for the others.
+   * including this one. Each has an equal share of the time (`turn.ts`).
    */
   async #try(
     endpoint: Endpoint,
     attempts: Attempts,
     options: Bounds & { readonly turns: number; readonly greeting: Greeting },
   ): Promise<LinkResponse> {
-    const { platform } = this.#options;
+    const { platform, endpoints } = this.#options;
     const { deadline, turns, signal } = options;
     const { request, write } = attempts;
     const greeted = (welcome: LinkWelcome): void => heard(this.#options, welcome);
     const share = (parts = turns): number => Math.max(1, (deadline - platform.now()) / parts);
     const how = { ...options, write, heard: greeted };
+    const probe = (other: Endpoint, aborter: Aborter): Promise<unknown> =>
+      exchangeFrames(other, [], { ...how, timeoutMilliseconds: share(1), write: false, aborter });
+    const turn = (shareMax = Infinity): UnaryOptions => {
+      const left = share(1);
+      const { milliseconds, schedule } = turnOf({
+        ring: endpoints.ring,
+        endpoint,
+        left,
+        share: Math.min(left / turns, shareMax),
+        probe,
+        now: () => platform.now(),
+      });
+      return { ...how, timeoutMilliseconds: milliseconds, schedule };
+    };
     const handshake = (timeoutMilliseconds: number): Promise<unknown> =>
       exchangeFrames(endpoint, [], { ...how, timeoutMilliseconds, write: false });
     let identity = attempts.identity(signal);
     if (write && !identity) {
       // The last endpoint of a round gets all the time that is left, since the network may be slow.
       const patience = turns > 1 ? LIMITS.clientConnectMilliseconds : Infinity;
-      await handshake(Math.min(share(), patience));
+      await this.#exchange(endpoint, [], { ...turn(patience), write: false });
       identity = attempts.identity(signal);
     }
     // A function may rightly take long, and would start from the beginning at the next endpoint.
     // So it gets all the time, unless the endpoint is silent to a probe too.
     const patient = request.method === "run" &&
-      turns > 1 && {
+      turns > 1 &&
+      turnMilliseconds(share(1), share()) < share(1) && {
         timeoutMilliseconds: share(1),
-        schedule: probingTimer(share(), () => handshake(share())),
+        schedule: probingTimer(share(), () => handshake(turnMilliseconds(share(1), share()))),
       };
-    const last = { ...how, timeoutMilliseconds: share(), ...patient };
-    return unaryCall(endpoint, { request, identity }, last) as Promise<LinkResponse>;
+    const last = { ...turn(), ...patient };
+    return unaryCall(
+      endpoint,
+      { request, identity },
+      last,
+      this.#exchange,
+    ) as Promise<LinkResponse>;
   }
 }

@@ -7,6 +7,7 @@
 import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import type { WriteIdentity } from "../wire/command.ts";
+import { defaultPlatform } from "./platform.ts";
 
 /** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
 const LANES_MAX = 1024;
@@ -49,5 +50,29 @@ export class WriteLanes {
   /** Releases the lane. */
   end(identity: WriteIdentity): void {
     if (this.#free.length < LANES_MAX) this.#free.push(identity);
+  }
+}
+
+/**
+ * Lanes that may outlive their store's log: tests reset a serverless store, and operators erase or restore it.
+ * A floor that is too high could let a retried write apply twice, while a low one is safe. So the floor is the
+ * index that a member reported last, and not the highest ever reported.
+ */
+export class LastingLanes extends WriteLanes {
+  #latestIndex = 0;
+
+  constructor() {
+    super((count) => defaultPlatform().randomBytes(count));
+  }
+
+  override heard(index: number, clusterId?: bigint): void {
+    super.heard(index, clusterId);
+    // A replica or a hub knows no index, and reports 0.
+    if (index > 0) this.#latestIndex = index;
+  }
+
+  override begin(): WriteIdentity | undefined {
+    const identity = super.begin();
+    return identity && { ...identity, floor: Math.min(identity.floor, this.#latestIndex) };
   }
 }

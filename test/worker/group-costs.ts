@@ -17,7 +17,7 @@ import { relayInTier } from "../../worker/cluster/regional-tiers.ts";
 import app from "../../worker/index.ts";
 import { CallRelay } from "../../worker/objects/relay/call-relay.ts";
 import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { ServerlessLanes } from "../../worker/upstream/voters/serverless-lanes.ts";
+import { LastingLanes } from "../../shared/transport/write-lanes.ts";
 import { StoreObjects } from "../../worker/upstream/voters/store-objects.ts";
 
 export { PeerObject } from "../../worker/index.ts";
@@ -32,7 +32,7 @@ const PUT = {
   ignoreLease: false,
 } as const;
 
-const lanes = new ServerlessLanes();
+const lanes = new LastingLanes();
 let sent = 0;
 
 function nextRequest(isPut: boolean, keys: number): LinkRequest {

@@ -3,7 +3,7 @@
  * counts and caches that outlive a request. None of it holds a socket, a stream or a timer.
  */
 import { defaultPlatform, type ClientPlatform } from "../../shared/transport/platform.ts";
-import { WriteLanes } from "../../shared/transport/write-lanes.ts";
+import { LastingLanes, WriteLanes } from "../../shared/transport/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
 import { CallerCounts } from "../auth/caller-limits.ts";
 import type { KeySource } from "../auth/jwks.ts";
@@ -24,7 +24,6 @@ import { followedRanges, type FollowedRanges } from "./replicas/followed-ranges.
 import { Hedges } from "./members/hedge.ts";
 import { ListedRing } from "./members/listed-ring.ts";
 import { objectMember, urlMembers, type Member, type Members } from "./members/members.ts";
-import { ServerlessLanes } from "./voters/serverless-lanes.ts";
 import type { StoreAccess } from "./named-stores/store-access.ts";
 import { StoreObjects } from "./voters/store-objects.ts";
 import { VoterRing } from "./voters/voter-ring.ts";
@@ -81,7 +80,7 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
   const hasKeys = (keys ?? keysUrl) !== undefined;
   const isOpen = secret === undefined && !hasKeys;
   const lanes = voters
-    ? new ServerlessLanes()
+    ? new LastingLanes()
     : new WriteLanes((count) => platform.randomBytes(count));
   return {
     settings,

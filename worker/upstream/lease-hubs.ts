@@ -10,7 +10,7 @@ import { LIMITS } from "../../shared/base/limits.ts";
 import { separated } from "../../shared/lease/lease-groups.ts";
 import type { LinkHeader } from "../../shared/wire/link.ts";
 import { stubNamed, type ObjectNamespace } from "../cluster/stubs.ts";
-import { RequestBatcher } from "./batching/request-batcher.ts";
+import { RequestBatcher } from "../../shared/transport/request-batcher.ts";
 import { jurisdictionOf, type EdgeConfig } from "./edge-config.ts";
 import type { HubResponse, LeaseHubStub } from "./hub-stub.ts";
 

@@ -13,7 +13,6 @@ import {
   put,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
-import { AbandonedWrites } from "../../../shared/transport/send-order.ts";
 import { replicate } from "../../../shared/sdk/replica/index.ts";
 import type { TestCluster, TestMember } from "../../../shared/sdk/testing/index.ts";
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
@@ -349,22 +348,6 @@ test("a write that a member of 0.3.0 may still hold is not sealed", () =>
     expect(await valueOf(store, "a")).toBe("newer");
     expect(keys.txn.filter((key) => keys.put.includes(key))).toEqual([]);
   }));
-
-test("fences that fail at different times don't multiply", async () => {
-  const abandoned = new AbandonedWrites();
-  for (const lane of [1, 2, 3]) {
-    abandoned.identities.add({ client: Uint8Array.of(lane), sequence: 1, floor: 0 });
-  }
-  const slow: (() => void)[] = [];
-  const send = async (_: unknown, { client }: { readonly client: Bytes }): Promise<void> => {
-    if (client[0] !== 1) await new Promise<void>((fail) => slow.push(fail));
-    throw rpcError("noLeader");
-  };
-  for (let round = 0; round < 3; round += 1) await failureOf(abandoned.fence(send));
-  for (const fail of slow) fail();
-  await pause(0);
-  expect(abandoned.identities.size).toBe(3);
-});
 
 describe("an ordered client's function calls", () => {
   async function roundTripsOf(calls: () => Promise<unknown>[]): Promise<number> {

@@ -7,6 +7,7 @@ import type { WaitBounds } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
 import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { brokenError, postedReplies, probingTimer } from "../../../shared/transport/unary-call.ts";
+import { turnMilliseconds, turnOf } from "../../../shared/transport/turn.ts";
 import { encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
@@ -17,7 +18,7 @@ import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/p
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
 import { leaveIfUnavailable } from "./member-failure.ts";
 
-/** Longer replies can't be rejections, and aren't inspected. */
+/** A longer reply to a call can't be a rejection, and isn't inspected. */
 const REFUSAL_BYTES_MAX = 1024;
 
 /** A batch of replies. A long one is still in its response, so that it streams through the edge. */
@@ -84,19 +85,29 @@ export class PostTransport extends UnaryTransport {
     if (count === 1) return { milliseconds: left };
     const requests = frames.flatMap((frame) => (frame.kind === "call" ? [frame.request] : []));
     const share = left / count;
+    const { members: ring, client, config } = this.#route;
+    const turnWith = (milliseconds: number): WaitBounds =>
+      turnOf({
+        ring,
+        endpoint: member,
+        left,
+        share: milliseconds,
+        now: () => config.platform.now(),
+        probe: (other, aborter) =>
+          client.handshake(other, { timeoutMilliseconds: left, requireLeader: false, aborter }),
+      });
+    if (turnMilliseconds(left, share) === left) return turnWith(share);
     // A function would start from the beginning at the next member, and a keyless write can't be retried.
     if (frames.some(isKeylessWrite) || requests.some(({ method }) => method === "run")) {
-      const probe = (): Promise<void> => this.#probe(member, (left - share) / count);
+      const probe = (): Promise<void> =>
+        this.#probe(member, turnMilliseconds(left, (left - share) / count));
       return { milliseconds: left, schedule: probingTimer(share, probe) };
     }
     // A handshake is its own probe. And if a write's member was only slow, the retry gets the stored outcome.
     const turn = this.#turnMilliseconds(deadline);
-    if (requests.every(isLinkWrite)) return { milliseconds: turn };
-    const probe = (): Promise<void> => this.#probe(member, turn / 2);
-    return {
-      milliseconds: share,
-      schedule: share > turn ? probingTimer(turn / 2, probe) : undefined,
-    };
+    if (requests.every(isLinkWrite) || share <= turn) return turnWith(turn);
+    // A read may be large, so it has its whole share unless the member is silent.
+    return { ...turnWith(turn / 2), milliseconds: turnMilliseconds(left, share) };
   }
 
   /** Returns how long one of the edge's own calls waits for a silent member. */
@@ -137,12 +148,12 @@ export class PostTransport extends UnaryTransport {
     const write = frames.some((frame) => frame.kind === "call" && isLinkWrite(frame.request));
     let replies: MemberReplies;
     try {
-      replies = await aborter.race(post(member, batch, soleRequestOf(frames), aborter));
+      replies = await aborter.race(post(member, batch, frames, aborter));
     } catch (cause) {
       this.hasFailed = true;
       throw aborter.isAborted ? deadlineError({ write, cause }) : brokenError(cause, write);
     }
-    if (replies instanceof Uint8Array && replies.length <= REFUSAL_BYTES_MAX) {
+    if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
       leaveIfUnavailable(this.#route.members, member, replies);
     }
     this.#replies = replies;
@@ -154,9 +165,10 @@ export class PostTransport extends UnaryTransport {
 async function post(
   member: Member,
   batch: Bytes,
-  request: LinkRequest | undefined,
+  frames: readonly LinkCallFrame[],
   aborter: Aborter,
 ): Promise<MemberReplies> {
+  const request = soleRequestOf(frames);
   const replies = (await member.rpc?.({ batch, tenant: NO_TENANT, request })) ?? RPC_DECLINED;
   if (replies !== RPC_DECLINED) return replies;
   const headers = { "content-type": "application/cbor" };
@@ -168,8 +180,12 @@ async function post(
     signal: aborter.signal,
   });
   const length = Number(response.headers.get("content-length") ?? Infinity);
-  const isLong = response.status === 200 && length > REFUSAL_BYTES_MAX;
+  const isLong = response.status === 200 && length > refusalBytesMax(frames);
   return isLong ? response : postedReplies(member.name, response);
+}
+
+function refusalBytesMax(frames: readonly LinkCallFrame[]): number {
+  return REFUSAL_BYTES_MAX * Math.max(1, frames.length);
 }
 
 function isKeylessWrite(frame: LinkCallFrame): boolean {

@@ -1,9 +1,9 @@
 /**
- * The entry point `POST /link`. The TypeScript client sends one call in each POST, which takes the call path.
+ * The entry point `POST /link`. A POST with one call takes the call path.
  * The edge makes a single attempt, and the client retries.
  *
- * Any other batch, such as a handshake, goes to one member as a whole, so that its writes keep their
- * order and it costs one subrequest. Only its functions take the path, since a Node member can't run them.
+ * Any other batch, such as a handshake or calls that started together, goes to one member as a whole. So its writes
+ * keep their order, and it costs one subrequest. Only its functions take the path, since a Node member can't run them.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";

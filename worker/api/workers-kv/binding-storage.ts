@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { RequestBatcher } from "../../upstream/batching/request-batcher.ts";
+import { RequestBatcher } from "../../../shared/transport/request-batcher.ts";
 import { CONTENT_TYPE, encodeChunks, encodeMessage, framesOf } from "./binding-protocol.ts";
 import { readChunks, readMessage, resultOf } from "./binding-protocol.ts";
 import type { Call, Frames, Outcome } from "./binding-protocol.ts";

@@ -11,7 +11,7 @@ import {
 } from "../../cluster/call-group.ts";
 import type { GroupedCall, VoterNews } from "../../cluster/call-group.ts";
 import type { ControlStub } from "../../cluster/voter-control.ts";
-import { RequestBatcher } from "./request-batcher.ts";
+import { RequestBatcher } from "../../../shared/transport/request-batcher.ts";
 
 export interface WaitingCall extends GroupedCall, Omit<Deferred<RpcResult>, "promise"> {}
 

@@ -41,6 +41,8 @@ export interface Asks<Reply> {
   readonly first: Ask<Reply>;
   /** The timeout of the first attempt, after which it is aborted. */
   readonly milliseconds: number;
+  /** The longest delay before the second attempt. */
+  readonly delayMax?: number;
   /** Sent once if the first attempt is slow. If it fails, the first attempt's result counts. */
   readonly second: Ask<Reply>;
   /** The caller's signal. */
@@ -85,7 +87,7 @@ export class Hedges {
     const firstAborter = new Aborter();
     const unfollow = follow(signal, firstAborter);
     const asked = first(firstAborter);
-    const late = Math.min(this.#late, milliseconds);
+    const late = Math.min(this.#late, asks.delayMax ?? milliseconds);
     const isLate = (await isLateAfter(asked, late, after)) && signal?.aborted !== true;
     // The timeout is set only for a slow read, so nearly all reads need a single timer.
     const cancel = isLate

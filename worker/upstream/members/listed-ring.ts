@@ -2,6 +2,7 @@
  * The ring of the members that the settings list, usually as `QUORATE_PEERS`. The list says nothing
  * about distance, so an isolate's first call waits for a race of handshakes. That finds the nearest
  * member, skips a silent one, and replaces the handshake that a first write needs anyway.
+ * A get leaves beside the race (`hedge-read.ts`).
  */
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";

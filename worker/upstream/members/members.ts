@@ -115,6 +115,9 @@ export function viewOf(members: Members, at: Members["at"]): Members {
     get isOnDetour() {
       return members.isOnDetour;
     },
+    get pace() {
+      return members.pace;
+    },
     at,
     leave: (failed, error) => members.leave(failed, error),
     locate: (timeoutMilliseconds) => members.locate?.(timeoutMilliseconds),

@@ -7,7 +7,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { storeCluster } from "../../../shared/api/stores.ts";
 import { CONTROL_MILLISECONDS, StoreObjects } from "../voters/store-objects.ts";
 import { followedRanges, type FollowedRanges } from "../replicas/followed-ranges.ts";
-import { ServerlessLanes } from "../voters/serverless-lanes.ts";
+import { LastingLanes } from "../../../shared/transport/write-lanes.ts";
 import { VoterRing } from "../voters/voter-ring.ts";
 import { isCreatingRequest } from "./creating-writes.ts";
 import { Directory } from "./directory.ts";
@@ -42,7 +42,7 @@ export interface StoreCaller {
 export class NamedStore {
   readonly name: string;
   readonly ring: VoterRing;
-  readonly lanes = new ServerlessLanes();
+  readonly lanes = new LastingLanes();
   readonly #env: EdgeEnv;
   readonly #onReady: () => void;
   /** The entry and the replicas of a store that is known to be ready. `ring` then leads to that generation. */

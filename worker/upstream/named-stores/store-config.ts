@@ -12,7 +12,7 @@ import type { EdgeEnv } from "../bindings.ts";
 import { StoreObjects } from "../voters/store-objects.ts";
 import { namedClusterId } from "../../cluster/voter-ids.ts";
 import type { Hedges } from "../members/hedge.ts";
-import { ServerlessLanes } from "../voters/serverless-lanes.ts";
+import { LastingLanes } from "../../../shared/transport/write-lanes.ts";
 import { VoterRing } from "../voters/voter-ring.ts";
 import { NamedStore } from "./named-store.ts";
 import type { StoreCaller } from "./named-store.ts";
@@ -158,7 +158,7 @@ export function followerConfig(env: EdgeEnv, cluster: string): EdgeConfig {
   const base = configOf(env);
   if (base.voters === undefined) return base;
   const voters = new VoterRing(new StoreObjects(env, cluster), { isDirect: true });
-  return { ...base, members: voters, voters, lanes: new ServerlessLanes() };
+  return { ...base, members: voters, voters, lanes: new LastingLanes() };
 }
 
 /** Throws `RpcError` unless this Worker can have named stores. */

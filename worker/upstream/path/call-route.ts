@@ -41,6 +41,8 @@ export class CallRoute {
   /** The latest welcome that `client` has heard from a member. */
   welcome: LinkWelcome | undefined;
   hedgesLeft: number;
+  /** The gets that may yet leave before the nearest member is known. Each may waste a subrequest. */
+  earlyReadsLeft = 4;
   /** The caller's cluster, once the Worker's hubs have turned out to serve another. */
   clusterWithoutHubs: bigint | undefined;
   readonly #options: RouteOptions;

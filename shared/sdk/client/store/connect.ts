@@ -3,7 +3,6 @@ import { isWorkerd } from "../../../base/is-workerd.ts";
 import { Store } from "./store.ts";
 import { storeNameFault, storePath } from "../../../api/stores.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
-import { ClientCache } from "./cache/client-cache.ts";
 import { endpointsAt } from "../../../transport/endpoints.ts";
 import { FETCHER_URL, fetcherPlatform } from "../../../transport/fetcher.ts";
 import type { Fetcher } from "../../../transport/fetcher.ts";
@@ -43,7 +42,7 @@ export interface ConnectOptions extends Credentials {
   /** The default W3C `traceparent` of calls and watches, for a client that serves one request. */
   readonly traceparent?: string | undefined;
   /**
-   * "socket" uses one WebSocket for everything. "post" uses one HTTP request per call and a
+   * "socket" uses one WebSocket for everything. "post" uses HTTP requests for calls, and a
    * WebSocket per watch. It is the default in Workers, where a socket cannot outlive its request.
    *
    * If an edge serves no WebSockets, the client uses POST and server-sent events, unless "socket" is
@@ -111,19 +110,16 @@ export function connect(options: ConnectOptions): Store<string> {
   const usual = isWorkerd() ? "post" : "socket";
   const located = edgeOf(edge);
   const platform = { ...defaultPlatform(), ...binding, ...located.platform, ...options.platform };
-  const cacheFor = (token: unknown): ClientCache | undefined => {
-    // A function may name another user for each POST.
-    if (typeof token === "function") return undefined;
-    // A Worker connects in each request, so its clients of one store and user share a cache.
-    return isWorkerd() && !options.platform
-      ? new ClientCache(() => Date.now(), fetcher ?? connect, [endpoints, edge, store, token])
-      : new ClientCache(() => platform.now());
-  };
+  const transport = nameFrom(options.transport ?? usual, ["socket", "post"], "transport");
+  // A page's cookies and an app's own platform may stand for a user, whom no token names.
+  const isShared =
+    (isWorkerd() || transport === "post") && !options.platform && !("document" in globalThis);
+  const target = isShared ? { fetcher, names: [endpoints, edge, store] } : undefined;
   const core = new RemoteCore(options, {
-    cacheFor,
+    target,
     endpoints: endpointsAt(endpoints ?? storeUrl(located.url ?? FETCHER_URL, store), platform),
     platform,
-    transport: nameFrom(options.transport ?? usual, ["socket", "post"], "transport"),
+    transport,
     ordered,
     fallback: options.transport === "socket" ? undefined : new HttpFallback({ isEdge: !!edge }),
     timeoutMilliseconds: options.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds,

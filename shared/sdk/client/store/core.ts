@@ -17,7 +17,9 @@ import type { CallerOptions } from "../../../transport/link-caller.ts";
 import { OrderedCaller } from "../../../transport/ordered-caller.ts";
 import { UnaryCaller } from "../../../transport/unary-caller.ts";
 import type { Credentials } from "../../../transport/token.ts";
-import { WriteLanes, type Lanes } from "../../../transport/write-lanes.ts";
+import { batchedExchange } from "../../../transport/post-batcher.ts";
+import { memoryOf, type Target } from "./user-memory.ts";
+import type { Lanes } from "../../../transport/write-lanes.ts";
 
 export interface ClientCore {
   readonly caller: Caller;
@@ -46,7 +48,8 @@ interface Settings extends Pick<
 > {
   readonly transport: "socket" | "post";
   readonly ordered: boolean;
-  readonly cacheFor: (token: CallerOptions["token"]) => ClientCache | undefined;
+  /** Set if the client shares its user's lanes and cache with the other clients of this store. */
+  readonly target: Target | undefined;
 }
 
 /** The core of a client that `connect` made. */
@@ -81,12 +84,15 @@ export class RemoteCore implements ClientCore {
   }
 
   #open(token: CallerOptions["token"]): [CallerOptions, Caller, LeaseKeeper] {
-    const { transport, ordered, cacheFor, ...settings } = this.#settings;
-    this.cache = cacheFor(token);
+    const { transport, ordered, target, ...settings } = this.#settings;
     const { platform } = settings;
-    const lanes = new WriteLanes((count) => platform.randomBytes(count));
+    const { lanes, cache } = memoryOf(token, platform, target);
+    this.cache = cache;
     const options = { ...settings, lanes, token, role: "client" } as const;
-    const posts = new UnaryCaller(options);
+    const posts = new UnaryCaller(
+      options,
+      batchedExchange(() => platform.now()),
+    );
     const onlyPosts = transport === "post";
     const link = new LinkCaller(
       { ...options, onlyPosts, order: ordered ? "all" : "writes" },

@@ -3,10 +3,11 @@
  * and how many hedges the isolate can afford.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import type { Aborter } from "../../../../shared/transport/aborter.ts";
+import { turnMilliseconds } from "../../../../shared/transport/turn.ts";
+import { Aborter } from "../../../../shared/transport/aborter.ts";
 import { isEndpointFailure } from "../../../../shared/transport/caller.ts";
 import { heard } from "../../../../shared/transport/link-caller.ts";
-import { HEDGE_LOSSES_MAX, type Hedges } from "../../members/hedge.ts";
+import { HEDGE_LOSSES_MAX, type Ask, type Hedges } from "../../members/hedge.ts";
 import type { Reply } from "../../members/member-caller.ts";
 import type { Member } from "../../members/members.ts";
 import { DECLINED, timeLeft } from "../call.ts";
@@ -19,19 +20,60 @@ export const hedgeRead: Stage = (call) => {
   if (hedges === undefined || route.members.count < 2 || route.hedgesLeft === 0) return DECLINED;
   const first = call.transport.firstMember(call);
   if (first === undefined) return DECLINED;
-  if (first instanceof Promise) return first.then((member) => race(hedges, member, call));
+  if (first instanceof Promise) return readWhileLocating(hedges, first, call);
   return race(hedges, first, call);
 };
 
-async function race(hedges: Hedges, first: Member, call: Call): Promise<Outcome> {
+/**
+ * A new isolate has yet to find its nearest member. A get doesn't wait for that, but goes to the current member
+ * meanwhile. If another turns out to be nearer, it starts again there.
+ */
+async function readWhileLocating(
+  hedges: Hedges,
+  locating: Promise<Member>,
+  call: Call,
+): Promise<Outcome> {
+  const { route, signal } = call;
+  const { request, requireLeader, traceparent } = call.frame;
+  const isGet = request.method === "range" && request.op.rangeEnd.length === 0;
+  if (!isGet || route.earlyReadsLeft === 0) return race(hedges, await locating, call);
+  route.earlyReadsLeft -= 1;
+  const guess = route.members.current;
+  const aborter = new Aborter();
+  const how = { requireLeader, traceparent, signal, aborter, timeoutMilliseconds: timeLeft(call) };
+  const early = route.client.send(guess, request, how);
+  // Its failure counts only if its member is the nearest.
+  early.catch(() => undefined);
+  try {
+    const nearest = await locating;
+    if (nearest.name !== guess.name) return await race(hedges, nearest, call);
+    return await race(hedges, guess, call, (own) => {
+      if (own.isAborted) aborter.abort();
+      own.signal.addEventListener("abort", () => aborter.abort());
+      return early;
+    });
+  } finally {
+    aborter.abort();
+  }
+}
+
+async function race(
+  hedges: Hedges,
+  first: Member,
+  call: Call,
+  ask: Ask<Reply | Forwarded> = (aborter) => call.transport.readMember(first, call, aborter),
+): Promise<Outcome> {
+  const left = timeLeft(call);
+  const share = left / call.route.members.count;
   const { members, client } = call.route;
   try {
     const { response: reply, losses } = await hedges.read<Reply | Forwarded>({
       signal: call.signal,
       after: call.transport.after,
       // A member that hangs must leave time for the others.
-      milliseconds: timeLeft(call) / members.count,
-      first: (aborter) => call.transport.readMember(first, call, aborter),
+      milliseconds: turnMilliseconds(left, share),
+      delayMax: share,
+      first: ask,
       second: (aborter) => readSecond(first, call, aborter),
     });
     if (losses >= HEDGE_LOSSES_MAX) members.leave(first);

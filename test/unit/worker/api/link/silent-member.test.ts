@@ -109,7 +109,7 @@ test.for([
 
 test.for([
   { name: "function", request: RUN, timeout: 10_000, seconds: 5.6 },
-  { name: "read", request: { method: "status" } as const, timeout: 60_000, seconds: 1.7 },
+  { name: "read", request: { method: "status" } as const, timeout: 60_000, seconds: 1.2 },
 ])("a POSTed $name leaves a silent member after $seconds s", async (each) => {
   const { config, post } = slowMembers(true);
   expect(await post(each.request, each.timeout)).toEqual(["deadlineExceeded", each.seconds]);

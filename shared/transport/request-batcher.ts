@@ -14,7 +14,7 @@
  * So a call waits one microtask before it joins. Microtasks run in order, so a live batch has ticked by
  * then. One that has not is dropped, and its calls are never sent.
  */
-import { assert } from "../../../shared/base/assert.ts";
+import { assert } from "../base/assert.ts";
 
 /** A batch leaves after this many microtasks without a new call. Methods differ in their number of `await`s. */
 const QUIET_MICROTASKS = 12;

@@ -1,0 +1,187 @@
+/** Performs the steps of `send-order.ts`: it sends writes, fences and seals, waits, and reports each result. */
+import { RpcError } from "../api/errors.ts";
+import type { TxnOp, WriteIdentity } from "../wire/command.ts";
+import type { LinkRequest, LinkResponse } from "../wire/link.ts";
+import { withOutcome } from "./caller.ts";
+import type { Attempts } from "./retry-loop.ts";
+import { neighbourOf, SendOrder } from "./send-order.ts";
+import type { AttemptResult, EmptyWrite, Line, SealResult, Write } from "./send-order.ts";
+
+const NOTHING: TxnOp = { kind: "txn", compares: [], success: [], failure: [] };
+/** A nested transaction goes through the log even if it is empty, and needs no permission. */
+export const EMPTY_WRITE: LinkRequest = {
+  method: "txn",
+  op: { ...NOTHING, success: [NOTHING] },
+  serializable: false,
+};
+
+/** The statuses of a seal that has not reached the deduplication table, or whose response was lost. */
+const UNDECIDED = ["unavailable", "deadlineExceeded", "canceled", "unauthenticated"];
+const OVERTAKEN = "a later write of this client may have been applied, so this one was dropped";
+const UNSETTLED = "the connection was lost before the write's outcome was known";
+
+type SendEmpty = (identity: WriteIdentity) => Promise<LinkResponse>;
+
+/** One write's use of a line. */
+export interface Passage {
+  readonly line: Line;
+  readonly attempts: Attempts;
+  readonly signal: AbortSignal | undefined;
+  /** Whether the client orders its function calls too. */
+  readonly isOrdered: boolean;
+  readonly send: (identity: WriteIdentity | undefined) => Promise<LinkResponse>;
+  /** Other writes rely on a fence or a seal, so it must outlast this write's timeout and signal. */
+  readonly sendEmpty: SendEmpty;
+  /** Bounds a wait by this write's timeout and signal. */
+  inTime(awaited: Promise<unknown>): Promise<unknown>;
+}
+
+/** The result of a step after which the write must take another. */
+export const AGAIN = "again";
+
+export class WriteSender {
+  readonly #order = new SendOrder();
+  readonly #sendRetrying: SendEmpty;
+  readonly #wakes = new Map<Write, () => void>();
+  /** The attempts in flight. Each settles after the order has its result. */
+  readonly #attempts = new Map<Write, Promise<unknown>>();
+  /** The fences for which writes wait, which they all share. */
+  #fencing: Promise<unknown> | undefined;
+
+  constructor(sendRetrying: SendEmpty) {
+    this.#sendRetrying = sendRetrying;
+  }
+
+  add(request: LinkRequest): Write {
+    return this.#order.add(request.method === "run");
+  }
+
+  /** `unknownKey` is the key of a write that may still be applied. */
+  end(write: Write, hasSucceeded: boolean, unknownKey?: WriteIdentity): void {
+    this.#wakes.delete(write);
+    this.#wakeNext(write);
+    if (unknownKey) this.#order.abandon(write, unknownKey);
+    else this.#order.end(write, hasSucceeded);
+  }
+
+  async step(write: Write, passage: Passage): Promise<LinkResponse | typeof AGAIN> {
+    passage.attempts.check(passage.signal);
+    const step = this.#order.next(write, passage.line);
+    if ("isKeySpent" in step && step.isKeySpent) passage.attempts.dropKey();
+    switch (step.kind) {
+      case "send":
+        return this.#send(write, passage);
+      case "wait":
+        return waitFor(new Promise<void>((wake) => void this.#wakes.set(write, wake)), passage);
+      case "drain":
+        return waitFor(
+          Promise.allSettled(step.writes.map(async (each) => this.#attempts.get(each))),
+          passage,
+        );
+      case "fence":
+        return waitFor(this.#fenceFirst(step.writes), passage);
+      case "seal":
+        return waitFor(Promise.all(step.seals.map((seal) => this.#seal(seal, passage))), passage);
+      case "overtaken":
+        throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
+      case "unsettled":
+        throw new RpcError("aborted", UNSETTLED, { outcome: "unknown" });
+    }
+  }
+
+  async #send(write: Write, passage: Passage): Promise<LinkResponse | typeof AGAIN> {
+    const { line, isOrdered } = passage;
+    const key = passage.attempts.identity(passage.signal);
+    const { fences, after } = this.#order.send(write, line, key);
+    const fencing = fences.map((fence) =>
+      this.#fence(fence.write, passage.sendEmpty({ ...fence.identity, isOrdered })),
+    );
+    // A fence's failure matters only if the write is refused because of it.
+    for (const each of fencing) each.catch(() => undefined);
+    const response = passage.send(key && line.keepsOrder ? { ...key, after, isOrdered } : key);
+    this.#attempts.set(write, response);
+    this.#wakeNext(write);
+    try {
+      const result = await response;
+      this.#order.attemptEnded(write, line, "succeeded");
+      return result;
+    } catch (error) {
+      const result = resultOf(error as RpcError);
+      this.#order.attemptEnded(write, line, result);
+      if (result !== "outOfOrder" || after === undefined) throw error;
+    } finally {
+      this.#attempts.delete(write);
+    }
+    return waitFor(Promise.all(fencing), passage);
+  }
+
+  #fenceFirst(writes: readonly Write[]): Promise<unknown> {
+    const fence = (write: Write): Promise<void> =>
+      this.#fence(write, this.#sendRetrying(this.#order.fenceOf(write)));
+    this.#fencing ??= Promise.all(writes.map(fence)).finally(() => (this.#fencing = undefined));
+    return this.#fencing;
+  }
+
+  async #fence(write: Write, response: Promise<unknown>): Promise<void> {
+    try {
+      await response;
+    } catch (error) {
+      const { code } = error as RpcError;
+      if (code === "writeOutOfOrder") return;
+      // If the fence is refused as forgotten, the abandoned write would be too.
+      if (code !== "writeForgotten") throw error;
+    }
+    this.#order.fenced(write);
+  }
+
+  async #seal({ write, identity }: EmptyWrite, { sendEmpty }: Passage): Promise<void> {
+    let result: SealResult;
+    try {
+      result = isEmptyWrite(await sendEmpty(identity)) ? "seal" : "write";
+    } catch (error) {
+      if ((error as RpcError).code === "writeOutOfOrder") return;
+      result = recordedIn(error as RpcError);
+    }
+    this.#order.sealed(write, identity, result);
+  }
+
+  #wakeNext(write: Write): void {
+    const next = neighbourOf(write, "next");
+    if (next) this.#wakes.get(next)?.();
+  }
+}
+
+/** The write itself is not in flight meanwhile, so a failure adds no doubt about its outcome. */
+async function waitFor(awaited: Promise<unknown>, passage: Passage): Promise<typeof AGAIN> {
+  await passage.inTime(
+    awaited.catch((error: unknown) => {
+      throw error instanceof RpcError ? withOutcome(error, "none") : error;
+    }),
+  );
+  return AGAIN;
+}
+
+function resultOf({ code, outcome }: RpcError): AttemptResult {
+  if (code === "leaseExist" || code === "authOldRevision") return code;
+  if (code === "writeOutOfOrder") return "outOfOrder";
+  // `writeForgotten` doubts only the earlier attempts.
+  return outcome === "none" || code === "writeForgotten" ? "noEffect" : "unknown";
+}
+
+/** Returns what the refusal of a seal reveals, or throws it if that is nothing. */
+function recordedIn(refusal: RpcError): SealResult {
+  const { code, status, retryable } = refusal;
+  // These look transient. But a seal needs neither a permission nor space, so they are the write's own.
+  if (code === "authOldRevision") return code;
+  if (code === "noSpace" || code === "quotaExceeded") return "write";
+  if (!code || retryable || UNDECIDED.includes(status)) throw refusal;
+  // Any other refusal comes from the deduplication table, which gives the write itself the same.
+  return "write";
+}
+
+/** An app's own transaction with this result has written nothing either. */
+function isEmptyWrite(response: LinkResponse): boolean {
+  if (response.method !== "txn" || response.results.length !== 1) return false;
+  const [result] = response.results;
+  return result?.kind === "txn" && result.results.length === 0;
+}
