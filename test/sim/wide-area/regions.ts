@@ -1,5 +1,5 @@
 /**
- * Three members in three regions, in virtual time, with the production client and edge in front of them.
+ * Members in a region each, in virtual time, with the production client and edge in front of them.
  * An edge runs beside its client. A new socket takes two round trips more, as TCP and TLS do.
  */
 import { vi } from "vitest";
@@ -15,6 +15,7 @@ import {
 } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import { memberAt, TestCluster } from "../../../shared/sdk/testing/test-cluster.ts";
+import { decodeCallBatch } from "../../../shared/wire/link-codec.ts";
 import { openStore } from "../../../worker/api/binding/open-store.ts";
 import { createApp } from "../../../worker/app.ts";
 import { offerSockets, PendingSocket, Upgraded } from "../../../worker/http/pending-socket.ts";
@@ -31,6 +32,8 @@ const RUN_MILLISECONDS_MAX = 3_600_000;
 export class Site {
   /** The URLs of all requests and dials to the members. */
   readonly subrequests: string[] = [];
+  /** The POSTs among them that carry more than a handshake. */
+  calls = 0;
   readonly links: SimulatedLinks;
   readonly #roundTrips: readonly number[];
   readonly #env;
@@ -48,16 +51,17 @@ export class Site {
     };
   }
 
-  connect(path: Path): Store<string> {
-    if (path === "openStore") return openStore(this.#env);
+  connect(path: Path, options: { readonly timeoutMilliseconds?: number } = {}): Store<string> {
+    if (path === "openStore") return openStore(this.#env, options);
     if (path === "socket" || path === "post") {
       const platform = {
-        fetch: this.links.fetch,
+        fetch: this.#postToMember,
         openSocket: (url: string) => this.#dialMember(url),
       };
-      return connect({ endpoints: this.#env.QUORATE_PEERS, transport: path, platform });
+      return connect({ ...options, endpoints: this.#env.QUORATE_PEERS, transport: path, platform });
     }
     return connect({
+      ...options,
       edge: "http://localhost",
       transport: path === "edge socket" ? "socket" : "post",
       platform: {
@@ -105,9 +109,14 @@ export class Site {
     return new Upgraded(Object.assign(socket, { readyState: 1 }));
   }
 
-  async #post(url: string, init: RequestInit): Promise<Response> {
+  readonly #postToMember: SimulatedLinks["fetch"] = (url, init) => {
     this.subrequests.push(url);
-    const response = await this.links.fetch(url, init as Parameters<SimulatedLinks["fetch"]>[1]);
+    if (decodeCallBatch(init.body).length > 1) this.calls += 1;
+    return this.links.fetch(url, init);
+  };
+
+  async #post(url: string, init: RequestInit): Promise<Response> {
+    const response = await this.#postToMember(url, init as Parameters<SimulatedLinks["fetch"]>[1]);
     const body = await response.arrayBuffer();
     return new Response(body, { headers: { "content-length": `${body.byteLength}` } });
   }
@@ -131,13 +140,15 @@ export interface Regions {
 
 export interface Geography {
   readonly seed: number;
+  /** Three by default. A site in a region beyond theirs is far from all of them. */
+  readonly members?: number;
   /** Returns the round trip between two different regions, in milliseconds. */
   readonly roundTrip: (a: number, b: number) => number;
 }
 
 /** Runs a scenario with the members' default timing. The leader starts in region 0. */
 export async function inRegions(
-  { seed, roundTrip }: Geography,
+  { seed, roundTrip, members = REGIONS.length }: Geography,
   scenario: (regions: Regions) => Promise<void>,
 ): Promise<void> {
   const release = virtualGlobals();
@@ -154,7 +165,7 @@ export async function inRegions(
   });
   let isOver = false;
   host.after(0, () => {
-    startRegions(host, roundTrip)
+    startRegions(host, roundTrip, members)
       .then(scenario)
       .then(
         () => void (isOver = true),
@@ -171,17 +182,19 @@ export async function inRegions(
 async function startRegions(
   host: ProgramProcess,
   roundTrip: Geography["roundTrip"],
+  members: number,
 ): Promise<Regions> {
-  const cluster = new TestCluster({ members: 3, tickMilliseconds: 100 });
+  const cluster = new TestCluster({ members, tickMilliseconds: 100 });
   await cluster.ready();
   await cluster.leader?.services.maintenance.moveLeader(cluster.member(0).id, OWN_CALL);
   await pause(2000);
+  const regions = [...cluster.members.keys()];
   const sites: Site[] = [];
   return {
     cluster,
-    siteIn: (region, order = REGIONS.map((offset) => (region + offset) % 3)) => {
+    siteIn: (region, order = regions.map((offset) => (region + offset) % members)) => {
       const links = new SimulatedLinks({ program: host, cluster: host, members: cluster.members });
-      const roundTrips = REGIONS.map((other) => (other === region ? 0 : roundTrip(region, other)));
+      const roundTrips = regions.map((other) => (other === region ? 0 : roundTrip(region, other)));
       const site = new Site(links, roundTrips, order);
       sites.push(site);
       return site;
