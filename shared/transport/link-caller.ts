@@ -292,7 +292,10 @@ export class LinkCaller implements Caller {
     // Each watch retries on its own and a page has many, so they share one backoff for dialing.
     const isBackingOff = this.#options.platform.now() < this.#backoffUntil;
     if (isBackingOff && !this.#connection && !this.closed) throw this.#outage as RpcError;
-    const connection = await this.#connectForWatch();
+    // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
+    const connection = await (this.#options.isForOneWatch
+      ? this.#connectForWatch()
+      : this.#connect(this.timeoutMilliseconds, undefined));
     return connection.watch(
       create,
       {
@@ -308,14 +311,13 @@ export class LinkCaller implements Caller {
 
   /** A link for one watch is closed if that fails. A handshake that outlasts a dial would then never complete. */
   async #connectForWatch(): Promise<LinkConnection> {
-    const { platform, isForOneWatch } = this.#options;
+    const { platform } = this.#options;
     const deadline = platform.now() + this.timeoutMilliseconds;
     for (let dials = 1; ; dials += 1) {
       try {
         return await this.#connect(deadline - platform.now(), undefined);
       } catch (error) {
-        const mayComplete =
-          isForOneWatch && this.#handshakes.isPending && platform.now() < deadline;
+        const mayComplete = this.#handshakes.isPending && platform.now() < deadline;
         if (!mayComplete || dials === WATCH_DIALS_MAX) throw error;
       }
     }

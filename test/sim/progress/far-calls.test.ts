@@ -74,6 +74,16 @@ test("by POST, a watch opens although its handshake takes longer than a dial wai
     ).resolves.toBe("open");
   }));
 
+test("on a socket, a watch leaves ahead of a write that follows it at once", () =>
+  withFarClient({ ...FAR, members: 1, path: "socket" }, async ({ store, cluster }) => {
+    await store.get("k");
+    const { watch, kv } = cluster.member(0).services;
+    const opened = vi.spyOn(watch, "open");
+    const written = vi.spyOn(kv, "put");
+    await Promise.all([store.watch("k").ready, store.put("k", "v")]);
+    expect(opened).toHaveBeenCalledBefore(written);
+  }));
+
 test("changes of unrelated roles fail no write on a socket", () =>
   inVirtualTime(
     async (cluster) => {
