@@ -40,21 +40,13 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} lacks recent writes; the leader's log says why"
 
-      - alert: QuorateMemberDown
+      - alert: QuorateMemberUnreachable
         expr: etcd_network_active_peers == 0
         for: 3m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} can't reach member {{ $labels.Remote }}"
-
-      - alert: QuorateNotScraped
-        expr: up == 0 and on (job, instance) last_over_time(quorate_protocol_version[1d])
-        for: 3m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }} doesn't respond"
 
       - alert: QuorateAlarm
         expr: etcd_debugging_server_alarms > 0
