@@ -75,6 +75,8 @@ export class StorageGuard implements Duty {
     const { kind } = this.#state;
     if (kind === "healthy" || kind === "unrepairable") return undefined;
     if (kind === "stalled" && !this.#deadlines.blocksRequests) return undefined;
+    // The clients of a sole member have nowhere to go, and its reads and watches need no disk write.
+    if (kind === "stalled" && this.#parts.state.members.members.length === 1) return undefined;
     return new AdvisedError("stopped", `${describeStorage(this.#state)}: use another member`);
   }
 
