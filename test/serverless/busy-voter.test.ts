@@ -57,8 +57,8 @@ test("every protocol's session and bounded reads of a hot key end in the region"
     () => near("open/session?key=hot"),
     async () => (await edge.fetch("/kv/hot?consistency=serializable")).text(),
     async () => {
-      // A client that has read before would serve the key from its cache.
-      await using posting = client({ transport: "post" });
+      // With a platform of its own, it shares no cache that an earlier read has filled.
+      await using posting = client({ transport: "post", platform: {} });
       return (await posting.get("hot", bounded))?.value;
     },
   ];
