@@ -95,11 +95,16 @@ const globals = globalThis as unknown as Globals;
  * A monotonic clock that advances with the faster of the platform's two clocks. `performance.now`
  * may stop while the machine sleeps, and the wall clock may step back. A lease holder must never
  * underestimate the elapsed time.
+ *
+ * In workerd each request has a clock of its own, which its timers can hold back. Only a reading above
+ * the highest counts there, or each switch from a lagging request to another would add the lag again.
  */
 function monotonicClock(): () => number {
   let total = 0;
   let monotonic = performance.now();
   let wall = Date.now();
+  let source = Date;
+  const hasManyClocks = isWorkerd();
   return () => {
     const nextMonotonic = performance.now();
     const nextWall = Date.now();
@@ -107,8 +112,11 @@ function monotonicClock(): () => number {
     // The wall clock steps by whole milliseconds. Counting each step would make a busy client's time run fast.
     const isWallAhead = nextWall - wall > elapsed + 1;
     total += isWallAhead ? nextWall - wall : elapsed;
-    monotonic = nextMonotonic;
-    wall = nextWall;
+    // A test's fake timers replace `Date`, and their readings don't compare with the real ones.
+    const keepsHighest = hasManyClocks && source === Date;
+    monotonic = keepsHighest ? Math.max(monotonic, nextMonotonic) : nextMonotonic;
+    wall = keepsHighest ? Math.max(wall, nextWall) : nextWall;
+    source = Date;
     return total;
   };
 }

@@ -30,3 +30,15 @@ test("the clock keeps its pace however often it is read, and counts the machine'
   slept = 0;
   expect(platform.now()).toBe(60_100);
 });
+
+test("in workerd, a request whose clock lags doesn't make the isolate's clock race", () => {
+  let time = 5000;
+  vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+  vi.spyOn(performance, "now").mockImplementation(() => time);
+  vi.spyOn(Date, "now").mockImplementation(() => time);
+  onTestFinished(() => void vi.restoreAllMocks().unstubAllGlobals());
+  const platform = defaultPlatform();
+  const readings: number[] = [];
+  for (time of [4000, 5010, 4001, 5020]) readings.push(platform.now());
+  expect(readings).toEqual([0, 10, 10, 20]);
+});
