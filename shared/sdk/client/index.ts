@@ -34,7 +34,7 @@ export { FunctionError } from "./functions/outcome.ts";
 export { runJobs } from "./functions/run-jobs.ts";
 export type { RunJobsOptions, RunningJobs } from "./functions/run-jobs.ts";
 export type { Key, Selector } from "./data/keys.ts";
-export type { Lease, LeaseOptions } from "./store/lease.ts";
+export type { Confirmable, Lease, LeaseOptions } from "./store/lease.ts";
 export { compare, get, key, nested, put, remove } from "./data/operations.ts";
 export type {
   AnyOperation,
@@ -101,7 +101,7 @@ export { idleLease } from "./coordination/idle-lease.ts";
 export { DeadLetter, JobQueue } from "./jobs/job-queue.ts";
 export type { AddOptions, AddedJob, JobCounts, JobOptions } from "./jobs/job-queue.ts";
 export { JobError } from "./jobs/job.ts";
-export type { Job, JobHandler, WorkOptions } from "./jobs/job.ts";
+export type { Job, JobHandler, WorkHandler, WorkOptions } from "./jobs/job.ts";
 export type { JobWorker } from "./jobs/job-worker.ts";
 export { LiveRange, LiveValue } from "./live/live.ts";
 export type { LiveRangeOptions } from "./live/live.ts";

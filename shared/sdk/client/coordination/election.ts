@@ -8,6 +8,7 @@ import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import type { AnyStore, HoldOptions } from "./session.ts";
 import { joinSignals, isTransient, throwIfAborted } from "../../../transport/signals.ts";
+import type { Confirmable } from "../store/lease.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
@@ -68,7 +69,7 @@ export class Election {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  async campaign(value: string, options: WaitOptions = {}): Promise<Leadership> {
+  async campaign(value: string, options: WaitOptions = {}): Promise<Leadership & Confirmable> {
     const { store } = this.#line;
     const waiter = await this.#line.acquire(options, { value });
     const { key, token, session } = waiter;
@@ -81,6 +82,7 @@ export class Election {
       get signal() {
         return waiter.signal;
       },
+      confirm: waiter.confirm,
       release,
       resign: release,
       [Symbol.asyncDispose]: () => waiter[Symbol.asyncDispose](),
@@ -103,7 +105,7 @@ export class Election {
    * @throws {RpcError} `aborted`, after `work` has ended, if the leadership was lost while it ran.
    */
   async run<Result>(
-    work: (leadership: Leadership) => Result | Promise<Result>,
+    work: (leadership: Leadership & Confirmable) => Result | Promise<Result>,
     options: WaitOptions & { readonly value?: string | undefined } = {},
   ): Promise<Result> {
     const { value, ...wait } = options;

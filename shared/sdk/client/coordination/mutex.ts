@@ -2,6 +2,7 @@
 import { RpcError } from "../../../api/errors.ts";
 import { toBinaryString } from "../../../base/bytes.ts";
 import { refuse, textFrom } from "../../../api/arguments.ts";
+import type { Confirmable } from "../store/lease.ts";
 import type { AnyStore, HoldOptions } from "./session.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
@@ -29,7 +30,7 @@ export class Mutex {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  lock(options: WaitOptions = {}): Promise<Holding> {
+  lock(options: WaitOptions = {}): Promise<Holding & Confirmable> {
     return this.#line.acquire(options);
   }
 
@@ -40,14 +41,14 @@ export class Mutex {
    * @throws {RpcError} `aborted`, after `work` has ended, if the lock was lost while it ran.
    */
   async run<Result>(
-    work: (lock: Holding) => Result | Promise<Result>,
+    work: (lock: Holding & Confirmable) => Result | Promise<Result>,
     options: WaitOptions = {},
   ): Promise<Result> {
     return runHolding(await this.lock(options), work);
   }
 
   /** Acquires the lock without waiting. Returns undefined if somebody holds it or waits for it. */
-  tryLock(options: WaitOptions = {}): Promise<Holding | undefined> {
+  tryLock(options: WaitOptions = {}): Promise<(Holding & Confirmable) | undefined> {
     return this.#line.bounded(options, (wait) => this.#tryLock(wait));
   }
 
@@ -55,7 +56,7 @@ export class Mutex {
    * Trying a lock that is held takes three writes, where a read would do. So a client reads first
    * if its last try has failed.
    */
-  async #tryLock(options: WaitOptions): Promise<Holding | undefined> {
+  async #tryLock(options: WaitOptions): Promise<(Holding & Confirmable) | undefined> {
     const { store, prefix } = this.#line;
     const name = `held ${toBinaryString(store.view.space.encode(prefix))}`;
     const wasHeld = store.scope.core.cache?.memo<boolean>(name);
@@ -89,12 +90,12 @@ export class ReadWriteLock {
   }
 
   /** Acquires a shared lock, after all writers that arrived earlier. */
-  read(options: WaitOptions = {}): Promise<Holding> {
+  read(options: WaitOptions = {}): Promise<Holding & Confirmable> {
     return this.#readers.acquire(options, { rivals: [this.#writers.prefix] });
   }
 
   /** Acquires the exclusive lock, after all readers and writers that arrived earlier. */
-  write(options: WaitOptions = {}): Promise<Holding> {
+  write(options: WaitOptions = {}): Promise<Holding & Confirmable> {
     return this.#writers.acquire(options, { rivals: [this.#writers.prefix, this.#readers.prefix] });
   }
 }
@@ -132,7 +133,7 @@ export class Semaphore {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  acquire(options: WaitOptions = {}): Promise<Holding> {
+  acquire(options: WaitOptions = {}): Promise<Holding & Confirmable> {
     return this.#line.bounded(options, async (wait) => {
       const { prefix } = this.#line;
       const waiter = await this.#line.join(wait, { rivals: [prefix] });

@@ -15,11 +15,12 @@ import { closedError, isClosed } from "../../../transport/caller.ts";
 import { get, key as keyIs, put, remove } from "../data/operations.ts";
 import type { GetResult, Transaction } from "../data/operations.ts";
 import type { Selector } from "../data/keys.ts";
+import type { Confirmable } from "../store/lease.ts";
 import type { ReadOptions, Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
-import { openSession } from "./session.ts";
+import { confirmSession, openSession } from "./session.ts";
 import type { AnyStore, HoldOptions, Session } from "./session.ts";
 import {
   abortError,
@@ -206,7 +207,7 @@ function claim(session: Session, token: number): boolean {
   return true;
 }
 
-export class Waiter implements Holding {
+export class Waiter implements Holding, Confirmable {
   readonly key: string;
   readonly token: number;
   readonly session: Session;
@@ -235,6 +236,20 @@ export class Waiter implements Holding {
 
   get signal(): AbortSignal {
     return this.session.signal;
+  }
+
+  /** The key is read too, because a release or an operator can delete it while its session lives. */
+  get confirm(): Confirmable["confirm"] {
+    return async (options) => {
+      throwIfAborted(this.signal);
+      const [mine] = await Promise.all([
+        this.#store.get(this.key, { ...options, consistency: "linearizable" }),
+        confirmSession(this.session, options),
+      ]);
+      throwIfAborted(this.signal);
+      if (mine?.createRevision === this.token) return;
+      throw new RpcError("notFound", `${this.key} was released or deleted`);
+    };
   }
 
   /** Joins the queue at `prefix`. */

@@ -4,6 +4,7 @@
  */
 import type { FunctionCaller } from "../../../wire/link.ts";
 import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
+import type { Confirmable } from "../store/lease.ts";
 import type { Job, WorkOptions } from "../jobs/job.ts";
 import type { JobOptions } from "../jobs/job-queue.ts";
 import { checkWorkOptions } from "../jobs/job-worker.ts";
@@ -170,7 +171,9 @@ export function defineFunction(
  * ```
  */
 export function defineJob<Value = unknown, Env = unknown>(
-  definition: Omit<JobDefinition<Value, Env>, "kind">,
+  definition: Omit<JobDefinition<Value, Env>, "kind" | "run"> & {
+    run(job: Job<Value> & Confirmable, context: JobContext<Env>): unknown;
+  },
 ): JobDefinition<Value, Env> {
   const options = ["concurrency", "exclusive", "attempts", "backoff", "onError"] as const;
   checkDefinition(definition, ["codec", ...options]);
@@ -196,7 +199,9 @@ export function defineJob<Value = unknown, Env = unknown>(
  * ```
  */
 export function defineSchedule<Env = unknown>(
-  definition: Omit<ScheduleDefinition<Env>, "kind">,
+  definition: Omit<ScheduleDefinition<Env>, "kind" | "run"> & {
+    run(tick: Tick & Confirmable, context: JobContext<Env>): unknown;
+  },
 ): ScheduleDefinition<Env> {
   checkDefinition(definition, ["times", "missed", "attempts", "backoff", "onError"]);
   checkWorkOptions(definition);

@@ -17,13 +17,14 @@ import { errorJson } from "../../../base/log-json.ts";
 import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
 import { limit, pause, within } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, put, remove } from "../data/operations.ts";
+import type { Confirmable } from "../store/lease.ts";
 import { ownRequest } from "../store/own-request.ts";
 import type { Store } from "../store/store.ts";
 import { bytes } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import { DEFAULT_ATTEMPTS, JobError, defaultBackoff } from "./job.ts";
-import type { Job, JobHandler, WorkOptions } from "./job.ts";
+import type { Job, WorkHandler, WorkOptions } from "./job.ts";
 import { JobFinder, JOBS_LOOK_BACK_MILLISECONDS } from "./job-finder.ts";
 import {
   formatJobName,
@@ -37,7 +38,7 @@ import {
 import type { StoredJob } from "./job-layout.ts";
 import { folder, scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
-import { openSession } from "../coordination/session.ts";
+import { confirmSession, openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
 import { cleanUp } from "../store/clean-up.ts";
 import { isFull, isOutage, joinSignals } from "../../../transport/signals.ts";
@@ -105,7 +106,7 @@ export class JobWorker<Value> implements AsyncDisposable {
   readonly #keys: Store<Bytes>;
   readonly #clock: MemberClock;
   readonly #codec: Codec<Value>;
-  readonly #handler: JobHandler<Value>;
+  readonly #handler: WorkHandler<Value>;
   readonly #options: WorkOptions;
   readonly #finder: JobFinder;
   readonly #attempts: number;
@@ -127,7 +128,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     jobs: Store<Value>,
     work: {
       readonly name: string;
-      readonly handler: JobHandler<Value>;
+      readonly handler: WorkHandler<Value>;
       readonly options: WorkOptions;
       readonly clock: MemberClock;
     },
@@ -362,7 +363,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     const codec = this.#codec;
     const timeout = new AbortController();
     const joined = milliseconds ? joinSignals(session.signal, timeout.signal) : undefined;
-    const job: Job<Value> = {
+    const job: Job<Value> & Confirmable = {
       id,
       attempt,
       token: held.modRevision,
@@ -370,6 +371,15 @@ export class JobWorker<Value> implements AsyncDisposable {
         // Reading the session's signal checks the clock, in case the process was paused.
         const { signal } = session;
         return joined?.signal ?? signal;
+      },
+      confirm: async (options) => {
+        const isHeld = keyIs(held.key).modRevision.equals(held.modRevision);
+        const [{ succeeded }] = await Promise.all([
+          this.#keys.txn({ if: [isHeld] }, options),
+          confirmSession(session, options),
+        ]);
+        job.signal.throwIfAborted();
+        if (!succeeded) throw new RpcError("notFound", `this worker no longer holds job ${id}`);
       },
       get value() {
         return codec.decode(held.bytes);

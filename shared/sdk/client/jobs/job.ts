@@ -1,5 +1,6 @@
 /** What a job's handler and its app see of a worker: the options, the running job and its errors. */
 import { doubledDelay } from "../../../base/time/backoff.ts";
+import type { Confirmable } from "../store/lease.ts";
 
 /** Options of `JobQueue.work`. */
 export interface WorkOptions {
@@ -33,6 +34,9 @@ export interface WorkOptions {
 
 /** Runs one attempt of a job. The attempt fails if it throws or rejects. */
 export type JobHandler<Value> = (job: Job<Value>) => unknown;
+
+/** A `JobHandler` that may also call `job.confirm()`. */
+export type WorkHandler<Value> = (job: Job<Value> & Confirmable) => unknown;
 
 /** A running job. */
 export interface Job<Value> {

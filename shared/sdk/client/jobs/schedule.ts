@@ -7,6 +7,7 @@ import { checkOptions, nameFrom, refuse, textFrom } from "../../../api/arguments
 import { ownRequest } from "../store/own-request.ts";
 import { json } from "../data/values.ts";
 import { DEFAULT_ATTEMPTS, defaultBackoff } from "./job.ts";
+import type { Confirmable } from "../store/lease.ts";
 import type { Job, WorkOptions } from "./job.ts";
 import type { JobWorker } from "./job-worker.ts";
 import { Plan, checkTicks } from "./schedule-plan.ts";
@@ -63,7 +64,7 @@ export async function schedule(
   store: AnyStore,
   name: string,
   ticks: Ticks,
-  handler: (tick: Tick) => unknown,
+  handler: (tick: Tick & Confirmable) => unknown,
   options: ScheduleOptions = {},
 ): Promise<Schedule> {
   checkOptions(options, ["missed", "attempts", "backoff", "ttl", "onError"]);
@@ -118,7 +119,7 @@ export async function schedule(
 /** Starts the worker that runs a plan's ticks, each of which plans the next. */
 export function runTicks(
   plan: Plan,
-  handler: (tick: Tick) => unknown,
+  handler: (tick: Tick & Confirmable) => unknown,
   options: ScheduleOptions & Pick<WorkOptions, "untilEmpty">,
 ): JobWorker<Planned> {
   const {
@@ -129,7 +130,9 @@ export function runTicks(
   } = options;
   // Whether the current attempt has planned the next tick. The worker runs one at a time.
   let hasPlanned = false;
-  const run = async ({ value: { tick }, attempt, token, signal }: Job<Planned>): Promise<void> => {
+  const run = async (job: Job<Planned> & Confirmable): Promise<void> => {
+    const { attempt, token, signal, confirm } = job;
+    const { tick } = job.value;
     hasPlanned = false;
     let now: number;
     try {
@@ -141,7 +144,7 @@ export function runTicks(
     hasPlanned = true;
     if (attempt > attempts) throw new Error("its last attempt ended without a result");
     if (missed === "skip" && attempt === 1 && now - tick > LATE_MILLISECONDS) return;
-    await handler({ time: new Date(tick), attempt, token, signal });
+    await handler({ time: new Date(tick), attempt, token, signal, confirm });
   };
   return plan.queue.work(run, {
     ...work,

@@ -12,7 +12,7 @@
  */
 import { RpcError } from "../../../api/errors.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
-import { refuse } from "../../../api/arguments.ts";
+import { checkOptions, refuse } from "../../../api/arguments.ts";
 import { limit } from "../../../base/time/timers.ts";
 import { closedError, isClosed } from "../../../transport/caller.ts";
 import type { CallOptions, Caller } from "../../../transport/caller.ts";
@@ -72,6 +72,25 @@ export interface Lease extends AsyncDisposable {
 }
 
 /**
+ * What the client adds to each lease, lock, leadership, job and tick that it hands out. It is a type of
+ * its own so that an app's own `Lease`, `Holding` or `Job`, such as a mock, needn't have it.
+ */
+export interface Confirmable {
+  /**
+   * Renews the lease, and resolves if the store confirms that this is still held. Await it between the
+   * steps of a long computation in a Worker, where the clock stands still and `signal` can't abort.
+   *
+   * @example
+   * ```ts
+   * await using lock = await new Mutex(store, "report").lock();
+   * await lock.confirm();
+   * ```
+   * @throws {RpcError} If it was lost or released, or if the store doesn't respond in time.
+   */
+  readonly confirm: (options?: CallOptions) => Promise<void>;
+}
+
+/**
  * The renewal timer and abort signals of one Worker request. Other runtimes have one per client.
  */
 interface Renewer {
@@ -97,7 +116,7 @@ export class LeaseKeeper {
     this.#platform = platform;
   }
 
-  async grant(options: LeaseOptions): Promise<Lease> {
+  async grant(options: LeaseOptions): Promise<Lease & Confirmable> {
     const { ttl: ttlSeconds, id } = options;
     const { closings } = this;
     if (!(ttlSeconds >= 1)) refuse("a lease's ttl", "at least 1 second", ttlSeconds);
@@ -124,6 +143,18 @@ export class LeaseKeeper {
     lease.renewed(sentAt, ttlSeconds);
     this.#leases.add(lease);
     return lease;
+  }
+
+  async confirm(lease: HeldLease, options: CallOptions): Promise<void> {
+    checkOptions(options, []);
+    // Reading the ID ends a lease whose time is over, so that no renewal can revive it.
+    const request = { method: "leaseKeepAlive", ids: [lease.id] } as const;
+    if (lease.over) throw lease.over;
+    const sentAt = this.#platform.now();
+    const { ttlSeconds } = await this.#caller.call(request, options);
+    lease.answered(sentAt, ttlSeconds[0]);
+    this.#update(this.#here());
+    if (lease.over) throw lease.over;
   }
 
   async revoke(lease: HeldLease): Promise<void> {
@@ -221,9 +252,7 @@ export class LeaseKeeper {
       const timeoutMilliseconds = Math.max(1, shortest / 2, throughElection);
       const { ttlSeconds } = await this.#caller.call(request, { timeoutMilliseconds });
       for (const [position, lease] of leases.entries()) {
-        const ttl = ttlSeconds[position] ?? 0;
-        if (ttl > 0) lease.renewed(sentAt, ttl);
-        else lease.over ??= expired();
+        lease.answered(sentAt, ttlSeconds[position]);
       }
     } catch {
       // Retry soon. If the deadline passes first, the lease is lost.
@@ -237,7 +266,7 @@ function expired(): RpcError {
   return new RpcError("notFound", "the lease was lost", { code: "leaseNotFound" });
 }
 
-export class HeldLease implements Lease {
+export class HeldLease implements Lease, Confirmable {
   readonly ttlSeconds: number;
   readonly #id: bigint;
   readonly #keeper: LeaseKeeper;
@@ -282,6 +311,10 @@ export class HeldLease implements Lease {
     return this.over ? 0 : Math.max(0, this.#heldUntil - this.#platform.now());
   }
 
+  get confirm(): Confirmable["confirm"] {
+    return (options = {}) => this.#keeper.confirm(this, options);
+  }
+
   revoke(): Promise<void> {
     return this.#keeper.revoke(this);
   }
@@ -292,6 +325,12 @@ export class HeldLease implements Lease {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.revoke();
+  }
+
+  /** Records the response to a renewal. The store reports a lease that is gone with a TTL of 0. */
+  answered(sentAt: number, ttlSeconds = 0): void {
+    if (ttlSeconds > 0) this.renewed(sentAt, ttlSeconds);
+    else this.over ??= expired();
   }
 
   /** Records a successful renewal that was sent at `sentAt`. */

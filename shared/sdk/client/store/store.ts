@@ -18,7 +18,7 @@ import { readCached } from "./cached-read.ts";
 import type { ClientCore } from "./core.ts";
 import { fitting } from "../../../transport/shrink-page.ts";
 import type { Key, Selector } from "../data/keys.ts";
-import type { Lease, LeaseOptions } from "./lease.ts";
+import type { Confirmable, Lease, LeaseOptions } from "./lease.ts";
 import { deleteOp, putOp, rangeOp, remove, resultsOf, txnOp, viewOf } from "../data/operations.ts";
 import type {
   AnyOperation,
@@ -485,7 +485,7 @@ export class Store<Value> implements AsyncDisposable {
    * ```
    * @throws {RpcError} `leaseExist` if `id` is taken.
    */
-  async lease(options: number | LeaseOptions): Promise<Lease> {
+  async lease(options: number | LeaseOptions): Promise<Lease & Confirmable> {
     const asked = typeof options === "number" ? { ttl: options } : options;
     checkOptions(asked, ["ttl", "id"]);
     return this.#core.leases.grant(this.#filled(asked));

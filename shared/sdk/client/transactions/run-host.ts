@@ -17,7 +17,7 @@ export interface RunHost {
   readonly onDroppedWrite?: () => void;
   readonly meter?: RunMeter;
   /** Milliseconds since 1970. In a Durable Object, a function's own timers can hold `Date.now()` back. */
-  readonly wallClock?: () => number;
+  readonly wallClock?: () => number | Promise<number>;
 }
 
 /**

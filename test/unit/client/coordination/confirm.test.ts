@@ -1,0 +1,95 @@
+/** `confirm()` asks the store, so it is right for a holder whose clock and timers stand still. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, expectTypeOf, test } from "vitest";
+import {
+  defineJob,
+  Election,
+  JobQueue,
+  Mutex,
+  openSession,
+  ReadWriteLock,
+  schedule,
+  Semaphore,
+} from "../../../../shared/sdk/client/index.ts";
+import type {
+  Confirmable,
+  Holding,
+  Job,
+  JobHandler,
+  Leadership,
+  Lease,
+  Store,
+  Tick,
+} from "../../../../shared/sdk/client/index.ts";
+import { simulate } from "../../../../shared/sdk/testing/index.ts";
+
+const CALM = { seed: 1, faults: [] };
+const GONE = { status: "notFound" };
+
+type Held = Confirmable & { readonly signal: AbortSignal };
+
+/** Resolves with the argument of a handler, which then never returns. */
+function handled(start: (handler: (held: Held) => Promise<void>) => unknown): Promise<Held> {
+  return new Promise((resolve) => {
+    start((held) => new Promise(() => resolve(held)));
+  });
+}
+
+const WITH_KEYS: Record<string, (store: Store<string>) => Promise<Held>> = {
+  lock: (store) => new Mutex(store, "a").lock(),
+  "read lock": (store) => new ReadWriteLock(store, "a").read(),
+  permit: (store) => new Semaphore(store, "a", { permits: 2 }).acquire(),
+  leadership: (store) => new Election(store, "a").campaign("me"),
+  async job(store) {
+    const queue = new JobQueue(store, "a");
+    await queue.add("one");
+    return handled((handler) => queue.work(handler, { onError() {} }));
+  },
+  tick(store) {
+    const times = { nextRun: (after: Date) => new Date(after.getTime() + 1000) };
+    return handled((handler) => schedule(store, "a", times, handler, { onError() {} }));
+  },
+};
+
+test.each(Object.entries(WITH_KEYS))(
+  "a %s is confirmed until its key is deleted",
+  async (_, take) => {
+    await simulate(CALM, async ({ store }) => {
+      const { confirm } = await take(store);
+      await confirm();
+      await store.delete({ prefix: "a/" });
+      await expect(confirm()).rejects.toMatchObject(GONE);
+    });
+  },
+);
+
+test("a lock's confirmation renews its lease, and aborts its signal if the lease is gone", async () => {
+  await simulate(CALM, async ({ store }) => {
+    const session = await openSession(store);
+    const lock = await new Mutex(store, "a", { session }).lock();
+    await sleep(2000);
+    await lock.confirm();
+    expect(session.lease.remainingMilliseconds()).toBeGreaterThan(9000);
+    await store.scope.client.call({ method: "leaseRevoke", id: session.lease.id });
+    expect(lock.signal.aborted).toBe(false);
+    await expect(lock.confirm()).rejects.toMatchObject({ code: "leaseNotFound" });
+    expect(lock.signal.aborted).toBe(true);
+  });
+});
+
+test("a closed lease isn't confirmed, although the store still has it", async () => {
+  await simulate(CALM, async ({ store }) => {
+    const lease = await store.lease(10);
+    await lease.confirm();
+    lease.close();
+    await expect(lease.confirm()).rejects.toThrow("the lease was closed");
+  });
+});
+
+test("an app's own leases, locks and jobs need no confirm", () => {
+  type Keys = keyof (Lease & Holding & Leadership & Job<string> & Tick);
+  expectTypeOf<Extract<Keys, "confirm">>().toBeNever();
+  expectTypeOf<JobHandler<string>>().parameter(0).toEqualTypeOf<Job<string>>();
+  const definition = defineJob<string>({ run: (job) => job.confirm() });
+  expectTypeOf<typeof definition.run>().parameter(0).toEqualTypeOf<Job<string>>();
+});
