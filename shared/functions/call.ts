@@ -53,7 +53,7 @@ import { OutgrownError, callIsOver, limitError } from "./run-memory.ts";
 import type { RunMemory } from "./run-memory.ts";
 import { noMemoryInTime } from "./scheduler.ts";
 import { scheduleOf, wallClockNow } from "./timers.ts";
-import type { HostTimers } from "./timers.ts";
+import type { HostTimers, RunWatch } from "./timers.ts";
 
 /** How one call of a function reaches the store. */
 export interface RunPort {
@@ -173,6 +173,8 @@ export class Call {
   #outage: unknown;
   /** Whether the last run has ended. Code that it has left behind may no longer use `tx`. */
   #isOver = false;
+  /** The host's watch of the latest run. */
+  #watch: RunWatch | undefined;
 
   constructor(parts: CallParts, declared: Declared, options: CallHost) {
     this.#request = parts.request;
@@ -269,15 +271,28 @@ export class Call {
       { signal: timeout.signal },
       {
         queues,
-        schedule: scheduleOf(timers),
+        schedule: (milliseconds, run) => this.#pauseRun(milliseconds, run),
         onAccess: () => this.#countAccess(),
         onDroppedWrite: () => this.#countUse(),
         meter: this.#memory,
-        wallClock: () => wallClockNow(timers),
+        wallClock: () => wallClockNow(timers, this.#watch),
       },
     ).finally(cancelTimer);
     // Code that the function didn't await may have stopped the run, and lost its only write.
     if (this.#receipt === undefined) this.#memory.throwIfStopped();
+  }
+
+  /** Sets a timer for `atomically`. The watch must not take it for one of the function's own. */
+  #pauseRun(milliseconds: number, resume: () => void): () => void {
+    const endWait = this.#watch?.beginWait();
+    const cancel = this.#options.timers.after(milliseconds, () => {
+      endWait?.();
+      resume();
+    });
+    return () => {
+      endWait?.();
+      cancel();
+    };
   }
 
   async #runOnce(
@@ -290,9 +305,13 @@ export class Call {
     const { timers, counts } = this.#options;
     const beganAt = timers.now();
     let value: unknown;
+    let hasReturned = false;
+    this.#watch = timers.watchRun?.();
     try {
       value = await this.#invokeInTime(definition, run);
+      hasReturned = true;
     } finally {
+      this.#watch?.end(hasReturned);
       counts?.add(this.#request.name, { runs: 1, milliseconds: timers.now() - beganAt });
     }
     const result = encodeResult(value);
@@ -441,13 +460,16 @@ export class Call {
   async #call(request: LinkRequest): Promise<LinkResponse> {
     assert(request.method === "range" || request.method === "txn", "a run reads and commits");
     if (request.method === "txn" && isLinkWrite(request)) {
+      const corrected = this.#watch?.corrected();
+      if (corrected !== undefined) await corrected;
       this.#memory.throwIfStopped();
       if (!this.#isReadOnly) return this.#commit(request.op);
       throw invalid(`the function ${this.#request.name} is readOnly, and must not write`);
     }
     this.#countAccess();
     const send = (resultBytesMax: number) => this.#send({ ...request, resultBytesMax });
-    return this.#memory.read(send, rangeResultsIn);
+    const reading = this.#memory.read(send, rangeResultsIn);
+    return this.#watch === undefined ? reading : reading.finally(this.#watch.beginWait());
   }
 
   async #commit(op: TxnOp): Promise<LinkResponse> {

@@ -10,6 +10,15 @@ export const WITHOUT_SQL_CLOCK: readonly Edit[] = [
   },
 ];
 
+/** A voter never asks its beacon, so a function's timers hold it back if they hold SQLite's clock. */
+export const WITHOUT_CLOCK_GUARD: readonly Edit[] = [
+  {
+    file: "worker/host/object-timers.ts",
+    find: "this.#guard?.watchRun()",
+    replace: "undefined",
+  },
+];
+
 /** An object also reads its clock while its own timer is pending, so time stands still during long work. */
 export const WITHOUT_CLOCK_RELEASE: readonly Edit[] = [
   ...WITHOUT_SQL_CLOCK,

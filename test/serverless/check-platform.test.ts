@@ -77,6 +77,7 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
     expect(out).toMatch(
       /^Platform check .*\nok +clock .*\n(ok|unknown) +lock .*\nskipped +viewers +the Worker declares no functions.*\nok +voters .*\nok +listing +40 of 40 .*\nok +backup .*\n$/,
     );
+    expect(out).toContain("SQLite's clock is held");
     expect(code).toBe(0);
     const { bill } = await edge.platform.report();
     // The idle check, which is missing here, writes a few hundred rows.

@@ -10,7 +10,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { connect, functionsOf, Mutex, put, type Store } from "../../shared/sdk/client/index.ts";
 import type { FunctionDefinition } from "../../shared/sdk/client/functions/definitions.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
-import { WITHOUT_CLOCK_RELEASE, WITHOUT_SQL_CLOCK } from "../edge/controls.ts";
+import { WITHOUT_CLOCK_GUARD, WITHOUT_CLOCK_RELEASE, WITHOUT_SQL_CLOCK } from "../edge/controls.ts";
 import { jsonOf, PATIENT, startServerless, untilHealthy } from "../edge/edge.ts";
 import type { StrictOptions } from "../edge/strict-platform.ts";
 
@@ -47,12 +47,18 @@ const WORKS = {
  * One client holds a lock and another waits for it, while a third renews a lease through its hub and
  * puts keys with a TTL. Resolves after the work, with a function that reports what has ended early.
  */
-async function during(work: Work, voters: number, without: StrictOptions["without"] = []) {
+async function during(
+  work: Work,
+  voters: number,
+  without: StrictOptions["without"] = [],
+  rules: StrictOptions["rules"] = {},
+) {
   const dataDir = makeTempDir("clock");
   onTestFinished(() => removeTempDir(dataDir));
   const variables = { ...PATIENT, QUORATE_VOTERS: String(voters), QUORATE_MAX_TXN_OPS: `${KEYS}` };
   const edge = await startServerless(dataDir, variables, {
     entry,
+    rules,
     without: [...ONE_ROW_A_STEP, ...without],
     exempt: without.length > 0 ? { clock: "the control holds the clock back" } : {},
   });
@@ -131,10 +137,26 @@ test("control: if a large delete stops the clock, the lock, the lease and TTLs e
     .toEqual({ isLockPassedOn: true, isLeaseLost: true, hasKeyExpiredEarly: true });
 });
 
-test("control: without SQLite's clock, a function's timers make TTLs end early", async () => {
-  const ended = await during(WORKS["a function that sets its own timers"], 1, WITHOUT_SQL_CLOCK);
-  await expect.poll(ended).toMatchObject({ hasKeyExpiredEarly: true });
+test("a function's timers end nothing early if SQLite's clock is free", async () => {
+  const ended = await during(WORKS["a function that sets its own timers"], 1, [], {
+    isSqlClockHeld: false,
+  });
+  await pause(1000);
+  expect(Object.values(await ended())).toEqual([false, false, false]);
 });
+
+test.each([
+  ["SQLite's free clock", WITHOUT_SQL_CLOCK, false],
+  ["the guard of a held clock", WITHOUT_CLOCK_GUARD, true],
+])(
+  "control: without %s, a function's timers make TTLs end early",
+  async (_, without, isSqlClockHeld) => {
+    const ended = await during(WORKS["a function that sets its own timers"], 1, without, {
+      isSqlClockHeld,
+    });
+    await expect.poll(ended).toMatchObject({ hasKeyExpiredEarly: true });
+  },
+);
 
 // The clock then catches up in steps, between which a renewal may save its lease.
 test("control: if a compaction holds the clock back, TTLs end early", async () => {

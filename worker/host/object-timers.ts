@@ -7,10 +7,11 @@
  *
  * This class therefore holds a single runtime timer, and clears it to read the clock. It can't clear
  * the timers that an app's function or a library sets. So a member also reads the time of each input
- * from its SQLite, whose clock no timer holds back (`correctWith`). The class promises:
+ * from its SQLite (`correctWith`). If timers hold that clock too, `clock-guard.ts` makes inputs wait for
+ * the time of another object. The class promises:
  *
- * - The clock is never behind the arrival of an input that was reported by `inputArrived`. So a TTL
- *   never starts before its request was sent.
+ * - The clock is never behind the arrival of an input that `admit` serves. So a TTL never starts before
+ *   its request was sent.
  * - Timers run during a chain of timers too, because I/O between them advances the clock.
  * - There may be any number of timers; the platform allows 10 000.
  * - A cancelled timer leaves nothing behind that would keep the object from hibernating.
@@ -20,7 +21,10 @@ import { isWorkerd } from "../../shared/base/is-workerd.ts";
 import { monotonicNow } from "../../shared/base/monotonic-now.ts";
 import { timerDelay } from "../../shared/base/timer-delay.ts";
 import { realTimer, unfaked, withFakeAdvances } from "../../shared/base/time/real-time.ts";
-import type { Sql, SqlCursor } from "../sql/sql.ts";
+import type { RunWatch } from "../../shared/functions/timers.ts";
+import type { Sql } from "../sql/sql.ts";
+import { type Beacon, ClockGuard, type GuardedClock } from "./clock-guard.ts";
+import { isSqlClockHeld, readSqlClock } from "./sql-clock.ts";
 
 /** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
 const POSTPONED_MILLISECONDS_MAX = 50;
@@ -36,6 +40,8 @@ export interface Runtime {
   after(milliseconds: number, run: () => void): () => void;
   /** Moves both clocks up to SQLite's. It is absent where they run in virtual time, and SQLite doesn't. */
   catchUp?(sql: Sql): void;
+  /** Moves both clocks up to a time since 1970. Returns how far the platform's clock is behind that. */
+  raiseTo?(time: number): number;
 }
 
 const GLOBALS: Runtime = {
@@ -46,21 +52,25 @@ const GLOBALS: Runtime = {
   },
 };
 
-type WorkerdCursor = SqlCursor & { one(): { readonly seconds: number } };
+/** Whether timers hold SQLite's clock. The probe takes milliseconds, so an isolate's objects share it. */
+const probedIsolates = new WeakMap<object, boolean>();
 
 /** Under Cloudflare's vitest plugin, an object shares its globals with tests that may fake them. */
 function defaultRuntime(): Runtime {
   if (!isWorkerd()) return GLOBALS;
   let sqlTime = 0;
+  let beaconTime = 0;
   const heldTime = (): number => unfaked("Date").now();
   return {
-    now: withFakeAdvances(() => Math.max(heldTime(), sqlTime)),
-    wallClock: () => Date.now() + Math.max(0, sqlTime - heldTime()),
+    now: withFakeAdvances(() => Math.max(heldTime(), sqlTime, beaconTime)),
+    wallClock: () => Date.now() + Math.max(0, Math.max(sqlTime, beaconTime) - heldTime()),
     after: realTimer,
     catchUp(sql) {
-      // This runs for every input, and workerd's own `one` takes half the time of iterating.
-      const cursor = sql.exec("SELECT unixepoch('subsec') AS seconds") as WorkerdCursor;
-      sqlTime = Math.round(cursor.one().seconds * 1000);
+      sqlTime = readSqlClock(sql);
+    },
+    raiseTo(time) {
+      beaconTime = Math.max(beaconTime, time);
+      return time - heldTime();
     },
   };
 }
@@ -93,6 +103,9 @@ export class ObjectTimers {
   #isSyncing = false;
   /** The database of a member, once one has started in the object. */
   #sql: Sql | undefined;
+  /** Only an object that runs an app's functions has one. */
+  #guard: ClockGuard | undefined;
+  #isolate: object = this;
 
   /** `storage` is the object's. A runtime whose clock isn't clamped needs none. */
   constructor(storage?: { sync(): Promise<void> }, runtime: Runtime = defaultRuntime()) {
@@ -121,7 +134,46 @@ export class ObjectTimers {
     this.now();
   }
 
-  /** From now on, no timer holds the clock back at an input. Each input then costs a statement, but no row. */
+  /** Like `inputArrived`, for an input that may start a TTL. It is served at once, unless the guard objects. */
+  admit<Result>(serve: () => Result | Promise<Result>): Result | Promise<Result> {
+    this.inputArrived();
+    return this.#guard?.mustWait === true ? this.#guard.afterCorrection(serve) : serve();
+  }
+
+  /** Guards the clock against the timers of functions. The objects of an isolate have the same `env`. */
+  guardWith(beacon: Beacon, env: object): void {
+    const clock: GuardedClock = {
+      now: this.now,
+      after: (milliseconds, run) => this.after(milliseconds, run),
+      raiseTo: (time) => {
+        this.inputArrived();
+        return this.#runtime.raiseTo?.(time) ?? 0;
+      },
+      refresh: async () => {
+        // A storage error resets the object.
+        await this.#storage?.sync().catch(() => undefined);
+        this.inputArrived();
+      },
+    };
+    this.#guard ??= new ClockGuard(clock, beacon);
+    this.#isolate = env;
+  }
+
+  /** See `HostTimers.watchRun`. */
+  watchRun(): RunWatch | undefined {
+    return this.isSqlClockHeld === true ? this.#guard?.watchRun() : undefined;
+  }
+
+  /** Undefined if the object doesn't read SQLite's clock. */
+  get isSqlClockHeld(): boolean | undefined {
+    if (this.#sql === undefined || this.#runtime.catchUp === undefined) return undefined;
+    if (!probedIsolates.has(this.#isolate)) {
+      probedIsolates.set(this.#isolate, isSqlClockHeld(this.#sql));
+    }
+    return probedIsolates.get(this.#isolate);
+  }
+
+  /** From now on, each input reads SQLite's clock. That costs a statement, but no row. */
   correctWith(sql: Sql): void {
     this.#sql = sql;
     this.inputArrived();

@@ -32,6 +32,7 @@ import { memberOfObject } from "../settings/hosted-members.ts";
 import { settingsOf } from "../settings/settings.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
 import { isBeacon } from "../upstream/voters/own-region.ts";
+import { BeaconRole } from "./beacon.ts";
 import { ControllerRole } from "./controller/controller-role.ts";
 import { MemberRole } from "./member-role.ts";
 import { NAMELESS, ObjectName } from "./object-name.ts";
@@ -64,34 +65,34 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
 
   /** See `ControlStub.link`. */
   async link(batch: Bytes, callers?: number): Promise<LinkResult | undefined> {
-    return this.#enter().link(batch, callers);
+    return this.#serve((role) => role.link(batch, callers));
   }
 
   /** See `ControlStub.linkGroup`. */
   async linkGroup(group: CallGroup, name?: string): Promise<GroupPart | undefined> {
-    return this.#enter(name).linkGroup(group);
+    return this.#serve((role) => role.linkGroup(group), name);
   }
 
-  deliver(...call: Parameters<PeerStub["deliver"]>): Promise<Delivery | void> {
-    return this.#enter().receiver.deliver(...call);
+  async deliver(...call: Parameters<PeerStub["deliver"]>): Promise<Delivery | void> {
+    return this.#serve((role) => role.receiver.deliver(...call));
   }
 
-  ask(...call: Parameters<PeerStub["ask"]>): Promise<Bytes> {
-    return this.#enter().receiver.ask(...call);
+  async ask(...call: Parameters<PeerStub["ask"]>): Promise<Bytes> {
+    return this.#serve((role) => role.receiver.ask(...call));
   }
 
-  stream(...call: Parameters<PeerStub["stream"]>): Promise<void> {
-    return this.#enter().receiver.stream(...call);
+  async stream(...call: Parameters<PeerStub["stream"]>): Promise<void> {
+    return this.#serve((role) => role.receiver.stream(...call));
   }
 
   /** Inspects or changes the store's set of voters. */
-  control(call: ControlCall, name?: string): Promise<unknown> {
-    return this.#enter(name).control(call);
+  async control(call: ControlCall, name?: string): Promise<unknown> {
+    return this.#serve((role) => role.control(call), name);
   }
 
   /** Looks up, creates or deletes the named store that this object controls. */
-  manage(call: ControllerCall, name?: string): Promise<ControllerReply> {
-    return this.#enter(name).manage(call);
+  async manage(call: ControllerCall, name?: string): Promise<ControllerReply> {
+    return this.#serve((role) => role.manage(call), name);
   }
 
   /** Restarts the object as a deploy does, losing what is not durable. Operators and tests use it. */
@@ -104,43 +105,47 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
    * it.
    */
   async hashKv(revision: number): Promise<{ hash: number; compactRevision: number }> {
-    const { peer } = await this.#enter().serving();
+    const { peer } = await this.#serve((role) => role.serving());
     const { hash, compactRevision } = await peer.services.maintenance.hashKv(revision, OWN_CALL);
     return { hash, compactRevision };
   }
 
   override async fetch(request: Request): Promise<Response> {
     try {
-      return await this.#enter(passedName(request)).fetch(request);
+      return await this.#serve((role) => role.fetch(request), passedName(request));
     } catch (error) {
       return problemResponse(error);
     }
   }
 
   override alarm(): Promise<void> | void {
-    return this.#enter().alarm();
+    return this.#serve((role) => role.alarm());
   }
 
   override webSocketMessage(socket: WebSocket, data: string | ArrayBuffer): void {
-    this.#enter().receive(socket, data);
+    void this.#serve((role) => role.receive(socket, data));
   }
 
   override webSocketClose(socket: WebSocket): void {
-    this.#links.closed(socket);
+    void this.#timers.admit(() => this.#links.closed(socket));
   }
 
   override webSocketError(socket: WebSocket): void {
-    this.#links.closed(socket);
+    void this.#timers.admit(() => this.#links.closed(socket));
   }
 
   /**
-   * Begins an event, and returns the role that handles it. An object that lacked only its name starts
-   * with the first call that passes it.
+   * Passes an event to the role that handles it. An object that lacked only its name starts with the
+   * first call that passes it.
    */
-  #enter(name?: string): Role {
-    this.#timers.inputArrived();
-    if (this.#name.learn(name) || this.#role.hasEnded()) this.#role = this.#start();
-    return this.#role;
+  #serve<Result>(
+    handle: (role: Role) => Result | Promise<Result>,
+    name?: string,
+  ): Result | Promise<Result> {
+    return this.#timers.admit(() => {
+      if (this.#name.learn(name) || this.#role.hasEnded()) this.#role = this.#start();
+      return handle(this.#role);
+    });
   }
 
   #start(): Role {
@@ -215,15 +220,6 @@ function startRole(parts: RoleParts): Role {
     if (!isOutOfRows(error)) throw error;
   }
   return new ReadOnlyRole(parts);
-}
-
-/** The role of a beacon (`upstream/voters/own-region.ts`), which only responds. */
-class BeaconRole extends Role {
-  protected readonly refusal = "the object is a beacon";
-
-  override fetch(): Response {
-    return new Response(null, { status: 204 });
-  }
 }
 
 /** The role of an object that could not start. It refuses every call, and keeps its alarm. */

@@ -3,7 +3,13 @@
  * and pass each call's depth along. R2 buckets are metered.
  */
 import { checkMessage } from "./invariants.ts";
-import { currentInvocation, Invocation, ObjectInstance, realPause } from "./invocation.ts";
+import {
+  currentInvocation,
+  currentObject,
+  Invocation,
+  ObjectInstance,
+  realPause,
+} from "./invocation.ts";
 import type { Depth, Fault } from "./rules.ts";
 import { configure, exceeds, matches, noteEnforced, notePeak, platform, violate } from "./state.ts";
 
@@ -114,7 +120,15 @@ function strictStub(stub: DurableObjectStub): object {
     }
   }
 
-  return intercepted(stub, call);
+  async function askBeacon(method: string, values: unknown[], real: Method): Promise<unknown> {
+    const invariants = currentObject()?.invariants;
+    invariants?.beaconAsked();
+    const response = (await call(method, values, real)) as Response;
+    invariants?.beaconResponded(Number(response.headers.get("x-quorate-time")));
+    return response;
+  }
+
+  return intercepted(stub, name.startsWith("beacon:clock:") ? askBeacon : call);
 }
 
 function checkLimits(caller: Invocation, depth: Depth): void {

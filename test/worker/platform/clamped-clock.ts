@@ -1,5 +1,5 @@
 /**
- * The clock and the timers of one Durable Object in production, over any real or virtual clock.
+ * The clock and the timers of one request or Durable Object in production, over any real or virtual clock.
  *
  * - The time is read when an event begins, and is frozen within it.
  * - It never passes the first pending timer. A timer is pending until its own event has ended, even

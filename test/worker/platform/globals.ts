@@ -1,6 +1,6 @@
 /**
- * Replaces the global clock, timers, sockets and `fetch`, so that an object's code gets those of its
- * `ObjectInstance`. Other code keeps local workerd's.
+ * Replaces the global clock, timers, sockets and `fetch`, so that a request or an object gets those of
+ * its `Invocation`. Other code keeps local workerd's.
  */
 import { checkMessage } from "./invariants.ts";
 import { closeQuietly, currentInvocation, currentObject, REAL } from "./invocation.ts";
@@ -8,7 +8,7 @@ import { platform, violate } from "./state.ts";
 
 type Callback = (...values: unknown[]) => void;
 
-class ObjectTimer {
+class ClampedTimer {
   clear: () => void = () => undefined;
 }
 
@@ -20,12 +20,12 @@ function replaceTimers(kind: "Timeout" | "Interval" | "Immediate"): void {
   const realSet = Reflect.get(globalThis, `set${kind}`) as (...values: unknown[]) => unknown;
   const realClear = Reflect.get(globalThis, `clear${kind}`) as (timer: unknown) => void;
   replace(globalThis, `set${kind}`, (callback: Callback, ...rest: unknown[]) => {
-    const object = currentObject();
-    if (object === undefined) return realSet(callback, ...rest);
+    const invocation = currentInvocation();
+    if (invocation === undefined) return realSet(callback, ...rest);
     const milliseconds = kind === "Immediate" ? 0 : Number(rest.shift() ?? 0);
-    const timer = new ObjectTimer();
+    const timer = new ClampedTimer();
     const set = (): void => {
-      timer.clear = object.setTimer(milliseconds, () => {
+      timer.clear = invocation.setTimer(milliseconds, () => {
         if (kind === "Interval") set();
         callback(...rest);
       });
@@ -34,7 +34,7 @@ function replaceTimers(kind: "Timeout" | "Interval" | "Immediate"): void {
     return timer;
   });
   replace(globalThis, `clear${kind}`, (timer: unknown) =>
-    timer instanceof ObjectTimer ? timer.clear() : realClear(timer),
+    timer instanceof ClampedTimer ? timer.clear() : realClear(timer),
   );
 }
 
@@ -84,15 +84,14 @@ function throughOriginProxy(url: string): string {
 
 export function replaceGlobals(): void {
   const realFetch = globalThis.fetch.bind(globalThis);
-  const realPerformanceNow = performance.now.bind(performance);
 
-  replace(Date, "now", () => currentObject()?.now() ?? REAL.now());
-  replace(performance, "now", () => currentObject()?.now() ?? realPerformanceNow());
+  replace(Date, "now", () => currentInvocation()?.now() ?? REAL.now());
+  replace(performance, "now", () => currentInvocation()?.now() ?? REAL.now());
   replace(globalThis, "fetch", async (...call: Parameters<typeof fetch>) => {
     currentInvocation()?.countSubrequest();
     const request = new Request(...call);
     const response = realFetch(throughOriginProxy(request.url), request);
-    return currentObject()?.completion(response) ?? response;
+    return currentInvocation()?.completion(response) ?? response;
   });
   for (const kind of ["Timeout", "Interval", "Immediate"] as const) replaceTimers(kind);
   replaceSockets();

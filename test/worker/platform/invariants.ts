@@ -62,8 +62,9 @@ interface IdleWait {
  *
  * **The clock.** A TTL starts at a reading of the clock, and ends early if that reading lies before
  * its request arrived. So an event that reads the clock must not end before the object has seen a
- * time at or after its newest input: from `Date.now()`, or from SQLite, whose clock no timer holds
- * back. An event's first readings may be older, because `ObjectTimers` must read the clock to find
+ * time at or after its newest input: from `Date.now()`, from SQLite, or from a beacon. While it
+ * waits for a beacon, it holds its inputs back, and may lag.
+ * An event's first readings may be older, because `ObjectTimers` must read the clock to find
  * that it is held. The clock may be behind the real time by any amount, as it is after a pause.
  * A timer is seldom overdue just when an input arrives. So an object that has once read SQLite's clock
  * must read it for every input: a path that forgets it then fails each time, and not by chance.
@@ -88,6 +89,7 @@ export class ObjectInvariants {
   #usesSqlClock = false;
   /** True from an input's arrival until the object reads SQLite's clock. */
   #isInputUntimed = false;
+  #isAskingBeacon = false;
   #idleMilliseconds = 0;
   #turnPages = 0;
 
@@ -105,6 +107,15 @@ export class ObjectInvariants {
   clockRead(time: number): void {
     this.#seenAt = Math.max(this.#seenAt, time);
     this.#lagMilliseconds = this.#inputAt - this.#seenAt;
+  }
+
+  beaconAsked(): void {
+    this.#isAskingBeacon = true;
+  }
+
+  beaconResponded(time: number): void {
+    this.#isAskingBeacon = false;
+    this.clockRead(time);
   }
 
   /** The object runs an SQL statement, which may read the real time. */
@@ -138,7 +149,7 @@ export class ObjectInvariants {
       this.#isInputUntimed = false;
       this.#violate("clock", `${this.#name} took an input without \`inputArrived\``);
     }
-    if (lag <= 0 || !this.#isMember) return;
+    if (lag <= 0 || !this.#isMember || this.#isAskingBeacon) return;
     const text = `a timer held the clock of ${this.#name} ${lag} ms before an input's arrival`;
     this.#violate("clock", `${text}, so a TTL could have ended early`);
   }

@@ -13,7 +13,7 @@ import { exceeds, notePeak, platform, violate } from "./state.ts";
 
 const { setTimeout: realSetTimeout, clearTimeout: realClearTimeout } = globalThis;
 
-/** Local workerd's own clock and timers, which `globals.ts` hides from objects. */
+/** Local workerd's own clock and timers, which `globals.ts` hides from requests and objects. */
 export const REAL: RealTime = {
   now: Date.now.bind(Date),
   after(milliseconds, run) {
@@ -38,9 +38,11 @@ export function currentObject(): ObjectInstance | undefined {
 }
 
 export class Invocation {
+  readonly clock: ClampedClock = new ClampedClock(REAL);
   depth: Depth = { byStub: 1, byEvent: 1 };
   subrequests = 0;
   #connections = 0;
+  #isWatchingEvent = false;
   readonly #waiting: (() => void)[] = [];
 
   run<Result>(code: () => Result): Result {
@@ -48,7 +50,45 @@ export class Invocation {
   }
 
   /** Begins an event that is no timer's. */
-  enter(): void {}
+  enter(): void {
+    this.clock.enter();
+  }
+
+  now(): number {
+    if (!platform.rules.isClockClamped) {
+      this.clock.enter();
+      return REAL.now();
+    }
+    this.watchEvent();
+    return this.clock.now();
+  }
+
+  /** Returns a function that clears the timer. As in workerd, it does nothing in another request. */
+  setTimer(milliseconds: number, callback: () => void): () => void {
+    const lag = this.now() - this.clock.now();
+    const inContext = AsyncLocalStorage.bind(callback);
+    const timer = this.clock.set(milliseconds + lag, () => {
+      this.watchEvent();
+      inContext();
+    });
+    return () => {
+      if ((currentInvocation() ?? this) === this) this.clock.clear(timer);
+    };
+  }
+
+  /** Some I/O isn't wrapped, such as the read of a body. Its event must not inherit this one's time. */
+  protected watchEvent(): void {
+    if (this.#isWatchingEvent) return;
+    this.#isWatchingEvent = true;
+    REAL.after(0, () => {
+      this.#isWatchingEvent = false;
+      this.eventPassed();
+    });
+  }
+
+  protected eventPassed(): void {
+    this.clock.enter();
+  }
 
   /** Returns the result of I/O, whose completion begins an event. */
   async completion<Result>(io: PromiseLike<Result>): Promise<Result> {
@@ -91,7 +131,7 @@ export class Invocation {
 }
 
 export class ObjectInstance extends Invocation {
-  readonly clock = new ClampedClock({
+  override readonly clock = new ClampedClock({
     now: () => REAL.now(),
     after: (milliseconds, run) => {
       const rested = this.#firedAt + platform.rules.timerMilliseconds - REAL.now();
@@ -116,7 +156,6 @@ export class ObjectInstance extends Invocation {
   #timerMilliseconds = 0;
   #firedAt = 0;
   #awakeSince: number | undefined;
-  #isWatchingEvent = false;
   readonly #disk = new SlowDisk(REAL);
 
   constructor(context: DurableObjectState) {
@@ -131,29 +170,17 @@ export class ObjectInstance extends Invocation {
     this.#readBytesBefore = this.readBytes;
   }
 
-  now(): number {
-    if (!platform.rules.isClockClamped) {
-      this.clock.enter();
-      return REAL.now();
-    }
-    this.#watchEvent();
-    const now = this.clock.now();
+  protected override eventPassed(): void {
+    this.enter();
+  }
+
+  override now(): number {
+    const now = super.now();
     this.invariants.clockRead(now);
     return now;
   }
 
-  /** Some I/O isn't wrapped, such as the read of a body. Its event must not inherit this one's time. */
-  #watchEvent(): void {
-    if (this.#isWatchingEvent) return;
-    this.#isWatchingEvent = true;
-    REAL.after(0, () => {
-      this.#isWatchingEvent = false;
-      this.enter();
-    });
-  }
-
-  /** Returns a function that clears the timer. */
-  setTimer(milliseconds: number, callback: () => void): () => void {
+  override setTimer(milliseconds: number, callback: () => void): () => void {
     if (this.isStill && milliseconds > 0) return () => undefined;
     // Without the clamp, a timer counts from the real time, however late earlier ones are.
     const lag = this.now() - this.clock.now();
@@ -239,7 +266,7 @@ export class ObjectInstance extends Invocation {
   }
 
   noteRead(bytes: number): void {
-    this.#watchEvent();
+    this.watchEvent();
     this.readBytes += bytes;
     const held = this.#argumentBytes + this.readBytes - this.#readBytesBefore;
     notePeak("heldBytes", held);

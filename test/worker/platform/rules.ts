@@ -15,8 +15,10 @@ export type Violate = (invariant: Invariant, text: string) => void;
 export type Violations = Partial<Record<Invariant, string>>;
 
 export interface Rules {
-  /** An object's clock is frozen within an event, and never passes its first pending timer. */
+  /** The clock of each object and request is frozen within an event, and never passes its first pending timer. */
   readonly isClockClamped: boolean;
+  /** Whether SQLite's clock equals `Date.now()`. An isolate probes that once, so set it at the start. */
+  readonly isSqlClockHeld: boolean;
   /** The least time before an object's next timer fires, as on a slow machine. */
   readonly timerMilliseconds: number;
   /**
@@ -99,6 +101,7 @@ export interface Fault {
 /** The paid plan, with half of its call depth as a margin. Every serverless suite runs under these rules. */
 export const DEFAULT_RULES: Rules = {
   isClockClamped: true,
+  isSqlClockHeld: true,
   timerMilliseconds: 0,
   heldBytesMax: ISOLATE_BYTES,
   storageBytesMax: 10e9,

@@ -33,6 +33,7 @@ export class StoppedRequest extends Invocation {
   }
 
   override enter(): void {
+    super.enter();
     if (this.#eventsLeft === 0) void this.#stopSoon();
     this.#eventsLeft -= 1;
   }

@@ -7,6 +7,7 @@ import { exceeds, noteEnforced, platform } from "./state.ts";
 
 const FULL = "database or disk is full: SQLITE_FULL";
 const NO_ROWS_LEFT = "Exceeded allowed rows written in Durable Objects free tier.";
+const SQL_CLOCK = "unixepoch('subsec')";
 const MAY_WRITE = /^\s*(INSERT|UPDATE|REPLACE|DELETE|CREATE|DROP|ALTER)\b/i;
 const ONLY_FREES = /^\s*(DELETE|DROP)\b/i;
 /** One statement grows a database by less than this: a row has at most 2 MB. */
@@ -61,7 +62,11 @@ export function restrictStorage(storage: DurableObjectStorage, object: ObjectIns
 
   wrap(sql, "exec", (exec) => (query, ...bindings) => {
     const text = String(query);
-    object.invariants.statementRan(text, () => REAL.now());
+    const sqlTime = (): number => (platform.rules.isSqlClockHeld ? object.now() : REAL.now());
+    object.invariants.statementRan(text, sqlTime);
+    if (platform.rules.isSqlClockHeld && text.includes(SQL_CLOCK)) {
+      return metered(exec(text.replace(SQL_CLOCK, "?"), sqlTime() / 1000) as Cursor, object);
+    }
     const run = () => metered(exec(text, ...bindings) as Cursor, object);
     return MAY_WRITE.test(text) ? write(run, !ONLY_FREES.test(text)) : run();
   });

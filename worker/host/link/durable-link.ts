@@ -43,9 +43,10 @@ export function serveSocket(
   server.accept();
   const link = new SocketLink(node, server, room, options);
   server.addEventListener("message", ({ data }) => {
-    room.timers.inputArrived();
-    link.receive(data);
+    void room.timers.admit(() => link.receive(data));
   });
-  server.addEventListener("close", () => link.closed());
-  server.addEventListener("error", () => link.closed());
+  // The end of the socket must not overtake its messages.
+  const closed = (): void => void room.timers.admit(() => link.closed());
+  server.addEventListener("close", closed);
+  server.addEventListener("error", closed);
 }

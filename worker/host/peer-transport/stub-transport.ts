@@ -157,9 +157,11 @@ export class StubTransport implements PeerTransport {
   ): Promise<void> {
     try {
       const delivery = await call(frameOf(messages));
-      this.#timers.inputArrived();
-      this.#failing.delete(to);
-      if (delivery) this.#delivered(to, delivery);
+      const admitted = this.#timers.admit(() => {
+        this.#failing.delete(to);
+        if (delivery) this.#delivered(to, delivery);
+      });
+      if (admitted !== undefined) await admitted;
     } catch (error) {
       this.#failing.add(to);
       this.#batcher.failed(to);
@@ -317,8 +319,7 @@ export class StubTransport implements PeerTransport {
       const start = async (stub: PeerStub, depth: number | undefined): Promise<void> => {
         try {
           const reply = await call(stub, depth);
-          this.#timers.inputArrived();
-          resolve(reply);
+          resolve(this.#timers.admit(() => reply));
         } catch (error) {
           this.#noteFailure(to, error);
           reject(error);

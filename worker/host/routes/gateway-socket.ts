@@ -52,10 +52,13 @@ export class ObjectGatewaySocket implements GatewaySocket {
     this.#room = room;
     room.enter(this.#link);
     socket.addEventListener("message", ({ data }) => {
-      this.#receive(typeof data === "string" ? utf8(data) : new Uint8Array(data as ArrayBuffer));
+      const message = typeof data === "string" ? utf8(data) : new Uint8Array(data as ArrayBuffer);
+      void room.timers.admit(() => this.#receive(message));
     });
-    socket.addEventListener("close", () => this.#closed());
-    socket.addEventListener("error", () => this.#closed());
+    // The end of the socket must not overtake its messages.
+    const closed = (): void => void room.timers.admit(() => this.#closed());
+    socket.addEventListener("close", closed);
+    socket.addEventListener("error", closed);
   }
 
   get isOpen(): boolean {
@@ -119,7 +122,6 @@ export class ObjectGatewaySocket implements GatewaySocket {
   }
 
   #receive(message: Bytes): void {
-    this.#room.timers.inputArrived();
     if (!this.#isOpen) return;
     if (!this.#isPaused) return this.#onMessage(message);
     this.#incoming.push(message);

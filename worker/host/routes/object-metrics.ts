@@ -29,7 +29,18 @@ const ROW_METRICS: readonly Metric<RowCounts>[] = [
   },
 ];
 
-export async function metricsText(peer: Peer, rows?: RowCounts): Promise<string> {
+const CLOCK_METRIC: Metric<boolean> = {
+  type: "gauge",
+  name: "quorate_sql_clock_held",
+  help: "Whether a pending timer holds SQLite's clock back.",
+  read: Number,
+};
+
+export async function metricsText(
+  peer: Peer,
+  rows?: RowCounts,
+  isClockHeld?: boolean,
+): Promise<string> {
   const status = await peer.services.maintenance.status(OWN_CALL);
   const counts = peer.counts();
   const clusterVersion = ETCD_CLUSTER_VERSION.replace(/\.0$/, "");
@@ -50,6 +61,7 @@ export async function metricsText(peer: Peer, rows?: RowCounts): Promise<string>
     ...STATUS_METRICS.map((metric) => sampled(metric, status)),
     ...[...COUNT_METRICS, ...backupMetrics(counts)].map((metric) => sampled(metric, counts)),
     ...(rows === undefined ? [] : ROW_METRICS.map((metric) => sampled(metric, rows))),
+    ...(isClockHeld === undefined ? [] : [sampled(CLOCK_METRIC, isClockHeld)]),
   ].join("");
 }
 

@@ -31,7 +31,7 @@ export async function serveObjectRoute(
     case "/version":
       return Response.json(ETCD_VERSIONS);
     case "/metrics":
-      return new Response(await metricsText(node.peer, node.rows), {
+      return new Response(await metricsText(node.peer, node.rows, room.timers.isSqlClockHeld), {
         headers: { "content-type": METRICS_TYPE },
       });
     case PROGRESS_PATH:

@@ -11,6 +11,7 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { addressOf } from "../../cluster/roster.ts";
 import { FUNCTION_RUNS } from "../../host/isolate-budget.ts";
 import { DIRECTORY_CLUSTER } from "../../settings/settings.ts";
+import { beaconOf } from "../beacon.ts";
 import { PeerObject } from "../peer-object.ts";
 import type { ObjectApp, RoleParts, VoterApp } from "../role.ts";
 import { type Declaration, declarationOf } from "./declaration.ts";
@@ -54,6 +55,7 @@ function voterApp(
   const cluster = addressOf(parts.name.value)?.cluster ?? "";
   // The directory of named stores holds none of the app's data.
   if (cluster === DIRECTORY_CLUSTER) return undefined;
+  room.timers.guardWith(beaconOf(parts), env);
   const jobs = new JobAlarm({
     declared,
     storage: context.storage.kv,

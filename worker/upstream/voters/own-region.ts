@@ -11,7 +11,7 @@ import { objectUrl } from "../../cluster/object-url.ts";
 import { stubNamed, type ObjectNamespace } from "../../cluster/stubs.ts";
 import type { EdgeEnv } from "../bindings.ts";
 
-const BEACON_PREFIX = "beacon:";
+export const BEACON_PREFIX = "beacon:";
 /** The first call may have to start the beacon, and a second one doubles the weight of its distance. */
 const ROUND_TRIPS = 2;
 /** How long the call that starts a probe waits for it. */

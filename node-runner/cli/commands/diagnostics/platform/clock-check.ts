@@ -43,9 +43,19 @@ export const clockCheck: Check<"clock" | "lock"> = {
     // A lease that was renewed by a late clock expires when that clock has caught up.
     scratch.step = "holding the lock";
     await scratch.pause(lock.ttlMilliseconds);
-    return { clock: clock.finding(`during ${during}`), lock: lock.finding() };
+    const kind = await describeSqlClock(scratch);
+    return { clock: clock.finding(`during ${during}; ${kind}`), lock: lock.finding() };
   },
 };
+
+/** The voter tests whether its SQLite's clock passes a timer that is due. */
+async function describeSqlClock(scratch: Scratch): Promise<string> {
+  scratch.step = "asking for the kind of SQLite's clock";
+  const held = (await scratch.metrics()).sum("quorate_sql_clock_held");
+  if (held === undefined) return "SQLite's clock is untested: upgrade the Worker";
+  if (held === 0) return "SQLite's clock is free";
+  return "SQLite's clock is held by timers, so voters ask a beacon while a function waits";
+}
 
 async function scanKeys(
   scratch: Scratch,
