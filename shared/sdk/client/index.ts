@@ -101,7 +101,7 @@ export { idleLease } from "./coordination/idle-lease.ts";
 export { DeadLetter, JobQueue } from "./jobs/job-queue.ts";
 export type { AddOptions, AddedJob, JobCounts, JobOptions } from "./jobs/job-queue.ts";
 export { JobError } from "./jobs/job.ts";
-export type { Job, JobHandler, WorkHandler, WorkOptions } from "./jobs/job.ts";
+export type { ConfirmableJob, Job, JobHandler, WorkHandler, WorkOptions } from "./jobs/job.ts";
 export type { JobWorker } from "./jobs/job-worker.ts";
 export { LiveRange, LiveValue } from "./live/live.ts";
 export type { LiveRangeOptions } from "./live/live.ts";

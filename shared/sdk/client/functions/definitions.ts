@@ -5,7 +5,7 @@
 import type { FunctionCaller } from "../../../wire/link.ts";
 import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
 import type { Confirmable } from "../store/lease.ts";
-import type { Job, WorkOptions } from "../jobs/job.ts";
+import type { ConfirmableJob, Job, WorkOptions } from "../jobs/job.ts";
 import type { JobOptions } from "../jobs/job-queue.ts";
 import { checkWorkOptions } from "../jobs/job-worker.ts";
 import type { ScheduleOptions, Tick, Ticks } from "../jobs/schedule.ts";
@@ -172,7 +172,7 @@ export function defineFunction(
  */
 export function defineJob<Value = unknown, Env = unknown>(
   definition: Omit<JobDefinition<Value, Env>, "kind" | "run"> & {
-    run(job: Job<Value> & Confirmable, context: JobContext<Env>): unknown;
+    run(job: ConfirmableJob<Value>, context: JobContext<Env>): unknown;
   },
 ): JobDefinition<Value, Env> {
   const options = ["concurrency", "exclusive", "attempts", "backoff", "onError"] as const;

@@ -17,14 +17,13 @@ import { errorJson } from "../../../base/log-json.ts";
 import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
 import { limit, pause, within } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, put, remove } from "../data/operations.ts";
-import type { Confirmable } from "../store/lease.ts";
 import { ownRequest } from "../store/own-request.ts";
 import type { Store } from "../store/store.ts";
 import { bytes } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import { DEFAULT_ATTEMPTS, JobError, defaultBackoff } from "./job.ts";
-import type { Job, WorkHandler, WorkOptions } from "./job.ts";
+import type { ConfirmableJob, WorkHandler, WorkOptions } from "./job.ts";
 import { JobFinder, JOBS_LOOK_BACK_MILLISECONDS } from "./job-finder.ts";
 import {
   formatJobName,
@@ -363,7 +362,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     const codec = this.#codec;
     const timeout = new AbortController();
     const joined = milliseconds ? joinSignals(session.signal, timeout.signal) : undefined;
-    const job: Job<Value> & Confirmable = {
+    const job: ConfirmableJob<Value> = {
       id,
       attempt,
       token: held.modRevision,

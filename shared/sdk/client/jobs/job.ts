@@ -36,7 +36,10 @@ export interface WorkOptions {
 export type JobHandler<Value> = (job: Job<Value>) => unknown;
 
 /** A `JobHandler` that may also call `job.confirm()`. */
-export type WorkHandler<Value> = (job: Job<Value> & Confirmable) => unknown;
+export type WorkHandler<Value> = (job: ConfirmableJob<Value>) => unknown;
+
+/** A job as a worker passes it to its handler. */
+export interface ConfirmableJob<Value> extends Job<Value>, Confirmable {}
 
 /** A running job. */
 export interface Job<Value> {

@@ -8,7 +8,7 @@ import { ownRequest } from "../store/own-request.ts";
 import { json } from "../data/values.ts";
 import { DEFAULT_ATTEMPTS, defaultBackoff } from "./job.ts";
 import type { Confirmable } from "../store/lease.ts";
-import type { Job, WorkOptions } from "./job.ts";
+import type { ConfirmableJob, Job, WorkOptions } from "./job.ts";
 import type { JobWorker } from "./job-worker.ts";
 import { Plan, checkTicks } from "./schedule-plan.ts";
 import type { Planned, Ticks } from "./schedule-plan.ts";
@@ -130,7 +130,7 @@ export function runTicks(
   } = options;
   // Whether the current attempt has planned the next tick. The worker runs one at a time.
   let hasPlanned = false;
-  const run = async (job: Job<Planned> & Confirmable): Promise<void> => {
+  const run = async (job: ConfirmableJob<Planned>): Promise<void> => {
     const { attempt, token, signal, confirm } = job;
     const { tick } = job.value;
     hasPlanned = false;

@@ -116,7 +116,7 @@ export class LeaseKeeper {
     this.#platform = platform;
   }
 
-  async grant(options: LeaseOptions): Promise<Lease & Confirmable> {
+  async grant(options: LeaseOptions): Promise<Lease> {
     const { ttl: ttlSeconds, id } = options;
     const { closings } = this;
     if (!(ttlSeconds >= 1)) refuse("a lease's ttl", "at least 1 second", ttlSeconds);

@@ -488,7 +488,8 @@ export class Store<Value> implements AsyncDisposable {
   async lease(options: number | LeaseOptions): Promise<Lease & Confirmable> {
     const asked = typeof options === "number" ? { ttl: options } : options;
     checkOptions(asked, ["ttl", "id"]);
-    return this.#core.leases.grant(this.#filled(asked));
+    // The core's released type promises only a `Lease`, but every lease that it grants is a `HeldLease`.
+    return this.#core.leases.grant(this.#filled(asked)) as Promise<Lease & Confirmable>;
   }
 
   /**
