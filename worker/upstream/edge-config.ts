@@ -43,6 +43,8 @@ export interface EdgeConfig extends AccessConfig {
   readonly hedges: Hedges | undefined;
   /** The memory budget that all watches and links share. */
   readonly readers: Readers;
+  /** When each member last responded to a proxied request, by its name. A failure removes it. */
+  readonly respondedAt: Map<string, number>;
   /** Undefined if no range has replicas. */
   readonly followed: FollowedRanges | undefined;
 }
@@ -101,6 +103,7 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
       stallMilliseconds: settings.stallMilliseconds,
       now: () => platform.now(),
     }),
+    respondedAt: new Map(),
     followed: followedRanges(env, settings),
   };
 }

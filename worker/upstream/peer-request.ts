@@ -8,7 +8,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
 import { withMember } from "./members/failover.ts";
-import type { Member, Members } from "./members/members.ts";
+import type { Member } from "./members/members.ts";
 
 /** The status of a member that can't serve right now. */
 const UNAVAILABLE = 503;
@@ -18,10 +18,7 @@ const HEALTHY_MILLISECONDS = 15_000;
 /** Each named store has members of its own. */
 const MEMBERS_MAX = 1024;
 
-/** When each member last responded, by its name. A failure removes it. */
-const respondedAt = new Map<string, number>();
-
-type Route = Pick<EdgeConfig, "members" | "settings">;
+type Route = Pick<EdgeConfig, "members" | "settings" | "respondedAt">;
 
 export interface PeerRequest {
   /** The default is POST. */
@@ -45,22 +42,23 @@ export async function sendToPeer(route: Route, request: PeerRequest): Promise<Re
 
 /** Like `sendToPeer`, and also returns which member responded. */
 export function requestPeer(
-  { members, settings }: Route,
+  route: Route,
   request: PeerRequest,
 ): Promise<{ readonly response: Response; readonly member: Member }> {
+  const { members, settings } = route;
   const { method = "POST", path, headers, until, write } = request;
   const isOnce = until !== undefined || write;
   const init = { method, headers, body: method === "GET" ? null : new Uint8Array(request.body) };
   return withMember(members, settings.timeoutMilliseconds, async (member, turn) => {
     // The write has not been sent yet, so a failed probe can still fail over.
-    if (until !== undefined || (write && !isTrusted(member, members)))
+    if (until !== undefined || (write && !isTrusted(route, member)))
       await probe(member, turn.milliseconds);
     if (isOnce) turn.sendingWrite();
     const responding =
       until === undefined
         ? headWithin(member, path, init, isOnce ? turn.rest() : turn.milliseconds)
         : member.fetch(path, { ...init, signal: until });
-    const response = await noteHealth(member, responding);
+    const response = await noteHealth(route, member, responding);
     if (response.status !== UNAVAILABLE) return { response, member };
     // This member has no leader or is shutting down. The others may be healthy.
     if (isOnce || turn.isLast) {
@@ -73,11 +71,18 @@ export function requestPeer(
 }
 
 /** If there is only one member, a failed probe would leave none to take over. */
-function isTrusted({ name }: Member, { count }: Members): boolean {
-  return count === 1 || Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS;
+function isTrusted({ members, respondedAt }: Route, { name }: Member): boolean {
+  return (
+    members.count === 1 ||
+    Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS
+  );
 }
 
-async function noteHealth({ name }: Member, responding: Promise<Response>): Promise<Response> {
+async function noteHealth(
+  { respondedAt }: Route,
+  { name }: Member,
+  responding: Promise<Response>,
+): Promise<Response> {
   const response = await responding.finally(() => respondedAt.delete(name));
   if (respondedAt.size >= MEMBERS_MAX) respondedAt.clear();
   if (response.status !== UNAVAILABLE) respondedAt.set(name, Date.now());

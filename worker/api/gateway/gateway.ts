@@ -70,7 +70,7 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
   const isLong = isWaiting || LONG_CALLS.test(pathname);
   // Unless the request names a member, it uses its tenant's share of the relays.
   const { members } = config === exchange.config ? exchange.upstream.route : config;
-  const route = { members, settings: config.settings };
+  const route = { ...config, members };
   const { response, member } = await requestPeer(route, {
     path: pathname,
     headers,

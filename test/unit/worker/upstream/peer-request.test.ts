@@ -16,6 +16,7 @@ function ringOf(count: number) {
   });
   const route = {
     members: { count, current, leave: () => undefined },
+    respondedAt: new Map(),
     settings: { timeoutMilliseconds: 5000 },
   };
   /** Returns the paths of the requests that one write takes. */

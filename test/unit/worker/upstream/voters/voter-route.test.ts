@@ -76,11 +76,12 @@ test.each<[string, Outcome | Error, string | undefined, string[]]>([
 ])(
   "after %s, a gateway's write is sent again only if it can't have run",
   async (_, fault, outcome, next) => {
-    const { env, called } = await start([fault]);
+    // The first call is the probe.
+    const { env, called } = await start(["none", fault]);
     const init = { method: "POST", body: '{"key":"YQ=="}' };
     const response = await createApp().fetch(new Request("http://localhost/v3/kv/put", init), env);
     expect(((await response.json()) as { outcome?: string }).outcome).toBe(outcome);
-    expect(called).toEqual([TOP, ...next]);
+    expect(called).toEqual([TOP, TOP, ...next]);
   },
 );
 
