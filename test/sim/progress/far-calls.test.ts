@@ -154,6 +154,17 @@ test("gets that start together succeed although one response can't hold them", (
     expect((await costOf(() => times(40, () => store.get("k")))).trips).toBe(2);
   }));
 
+test("the clients of a page's worker share no cache, because its cookies may name another user", () =>
+  withFarClient({ ...FAR, members: 1, path: "edge post" }, async ({ site }) => {
+    Object.assign(globalThis, { importScripts: () => undefined });
+    onTestFinished(() => void Reflect.deleteProperty(globalThis, "importScripts"));
+    const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };
+    const consistency = { maxAgeMilliseconds: 60_000 };
+    await connect({ fetcher, transport: "post" }).get("k", { consistency });
+    await connect({ fetcher, transport: "post" }).get("k", { consistency });
+    expect(site.calls).toBe(2);
+  }));
+
 test("clients that are made for each request cost what one client does, and only one token's share anything", () =>
   withFarClient({ ...FAR, members: 1, path: "edge post" }, async ({ site }) => {
     const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };

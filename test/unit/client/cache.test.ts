@@ -223,3 +223,22 @@ test.each([false, true])("a repeated index query takes no call (idsOnly: %s)", a
     expect(await read(MINUTE)).toEqual(await read());
   });
 });
+
+test("a query's later page, which is older than an own write, doesn't pass for a restored store", () =>
+  simulate(CALM, async ({ store }) => {
+    const books = collection("books/", {
+      codec: json<{ shelf: string }>(),
+      indexes: { byShelf: { fields: ["shelf"] } },
+    }).in(store);
+    for (const id of ["1", "2"]) await books.put(id, { shelf: "a" });
+    const query = books.query("byShelf", { limit: 1 });
+    const { cursor } = await query.list();
+    const calls = callsOf(store);
+    await store.get("flag");
+    const lagging = { ...(await calls.mock.results[0]?.value), ageMilliseconds: 0 };
+    await store.put("flag", "new");
+    await books.put("3", { shelf: "a" });
+    await query.list({ ...MINUTE, cursor });
+    calls.mockResolvedValueOnce(lagging);
+    expect((await store.get("flag", MINUTE))?.value).toBe("new");
+  }));

@@ -40,9 +40,11 @@ export async function cachedQuery<Value, Result extends Found<Value>>(
   const maxAgeMilliseconds = readLevel(options.consistency, core.session).fresh?.maxAgeMilliseconds;
   if (maxAgeMilliseconds === undefined || !core.cache) return run(keys, {});
   const load = async (other: LoadOptions) => {
-    const ages = [0];
-    const { entries, ...rest } = await run(uncached(keys, ages), other);
-    return { rest, kvs: entries.map(keyValueOf), header: rest, ageMilliseconds: Math.max(...ages) };
+    const oldest = { ageMilliseconds: 0, revision: Infinity };
+    const { entries, ...rest } = await run(uncached(keys, oldest), other);
+    // A later page has its cursor's revision, which the cache must not take for the store's.
+    const header = { revision: Math.max(rest.revision, oldest.revision) };
+    return { rest, kvs: entries.map(keyValueOf), header, ageMilliseconds: oldest.ageMilliseconds };
   };
   const read = {
     keys: keys.view.space.range(watched),
@@ -61,13 +63,22 @@ export async function cachedQuery<Value, Result extends Found<Value>>(
   }
 }
 
-/** Returns the view without its cache. It adds the age of each bounded response to `ages`. */
-function uncached(keys: Store<Bytes>, ages: number[]): Store<Bytes> {
+/** Returns the view without its cache. It notes the age and the revision of its responses in `oldest`. */
+function uncached(
+  keys: Store<Bytes>,
+  oldest: { ageMilliseconds: number; revision: number },
+): Store<Bytes> {
   const { caller, leases, session, endpoints } = keys.scope.core;
   const call = async (request: LinkRequest, options?: CallOptions): Promise<LinkResponse> => {
     const response = (await caller.call(request, options)) as LinkResponse;
     const isBounded = request.method === "range" && request.fresh?.maxAgeMilliseconds !== undefined;
-    if (isBounded && response.method === "range") ages.push(response.ageMilliseconds ?? Infinity);
+    if (isBounded && response.method === "range") {
+      oldest.ageMilliseconds = Math.max(
+        oldest.ageMilliseconds,
+        response.ageMilliseconds ?? Infinity,
+      );
+    }
+    oldest.revision = Math.min(oldest.revision, response.header.revision);
     return response;
   };
   const observed = {

@@ -111,9 +111,9 @@ export function connect(options: ConnectOptions): Store<string> {
   const located = edgeOf(edge);
   const platform = { ...defaultPlatform(), ...binding, ...located.platform, ...options.platform };
   const transport = nameFrom(options.transport ?? usual, ["socket", "post"], "transport");
-  // A page's cookies and an app's own platform may stand for a user, whom no token names.
-  const isShared =
-    (isWorkerd() || transport === "post") && !options.platform && !("document" in globalThis);
+  // A browser's cookies and an app's own platform may stand for a user, whom no token names.
+  const isBrowser = "document" in globalThis || "importScripts" in globalThis;
+  const isShared = (isWorkerd() || (transport === "post" && !isBrowser)) && !options.platform;
   const target = isShared ? { fetcher, names: [endpoints, edge, store] } : undefined;
   const core = new RemoteCore(options, {
     target,
