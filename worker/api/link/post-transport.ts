@@ -12,11 +12,12 @@ import { encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts"
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { DECLINED as RPC_DECLINED } from "../../cluster/call-group.ts";
+import { HEDGE_LOSSES_MAX } from "../../upstream/members/hedge.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";
 import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/path/call.ts";
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
-import { leaveIfUnavailable } from "./member-failure.ts";
+import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
 const REFUSAL_BYTES_MAX = 1024;
@@ -66,7 +67,8 @@ export class PostTransport extends UnaryTransport {
       if (isWaiting) aborter.abort();
     });
     try {
-      return await this.#send(member, frames, aborter);
+      return await (this.#sendHedged(member, frames, aborter, deadline) ??
+        this.#send(member, frames, aborter));
     } catch (error) {
       if (!(error instanceof RpcError) || !isEndpointFailure(error)) throw error;
       members.leave(member, error);
@@ -76,6 +78,48 @@ export class PostTransport extends UnaryTransport {
       isWaiting = false;
       cancelTimeout();
     }
+  }
+
+  /** Hedges several reads as one, or returns undefined. A single read is hedged on the call path. */
+  #sendHedged(
+    first: Member,
+    frames: readonly LinkCallFrame[],
+    aborter: Aborter,
+    deadline: number,
+  ): Promise<Forwarded> | undefined {
+    const { members, config } = this.#route;
+    if (members.count < 2 || frames.length < 2 || !frames.every(isRange)) return undefined;
+    const milliseconds = timeLeft({ deadline, route: this.#route });
+    const reading = config.hedges?.read({
+      signal: aborter.signal,
+      milliseconds,
+      delayMax: milliseconds / members.count,
+      first: (own) => this.#send(first, frames, own),
+      second: (own) => this.#sendSecond(first, frames, own),
+    });
+    return reading?.then(({ response, losses }) => {
+      if (losses >= HEDGE_LOSSES_MAX) members.leave(first);
+      return response;
+    });
+  }
+
+  /** Its replies are read whole, because a quick refusal must not win the race. */
+  async #sendSecond(
+    first: Member,
+    frames: readonly LinkCallFrame[],
+    aborter: Aborter,
+  ): Promise<Forwarded> {
+    const { members } = this.#route;
+    const second = members.current.name === first.name ? members.at(1) : members.current;
+    const batch = joinFrames([this.#hello, ...frames].map(encodeCallFrame));
+    const response = await aborter.race(post(second, batch, frames, aborter));
+    const replies =
+      response instanceof Uint8Array ? response : await postedReplies(second.name, response);
+    const results = knownFrames(replies).filter(({ kind }) => kind === "result");
+    if (results.length < frames.length)
+      throw new RpcError("unavailable", `${second.name} has refused a read`);
+    this.#replies ??= replies;
+    return FORWARDED;
   }
 
   /** Returns how long an attempt may take, and when a probe tells a slow member from a silent one. */
@@ -156,7 +200,7 @@ export class PostTransport extends UnaryTransport {
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
       leaveIfUnavailable(this.#route.members, member, replies);
     }
-    this.#replies = replies;
+    this.#replies ??= replies;
     return FORWARDED;
   }
 }
@@ -186,6 +230,10 @@ async function post(
 
 function refusalBytesMax(frames: readonly LinkCallFrame[]): number {
   return REFUSAL_BYTES_MAX * Math.max(1, frames.length);
+}
+
+function isRange(frame: LinkCallFrame): boolean {
+  return frame.kind === "call" && frame.request.method === "range";
 }
 
 function isKeylessWrite(frame: LinkCallFrame): boolean {

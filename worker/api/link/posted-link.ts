@@ -21,6 +21,7 @@ import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared
 import { routeCall } from "../../upstream/path/call-path.ts";
 import { CallRoute } from "../../upstream/path/call-route.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
+import { createStore } from "../../upstream/path/stages/create-store.ts";
 import type { Exchange } from "../exchange.ts";
 import { deadlineOf, errorReply } from "./link-call.ts";
 import { PostTransport, type MemberReplies } from "./post-transport.ts";
@@ -75,19 +76,34 @@ function isUnsentWrite({ request }: CallFrame, error: unknown): boolean {
   return isLinkWrite(request) && hadNoEffect && !isOverloaded(error);
 }
 
-async function serveWhole(route: CallRoute, batch: PostedBatch): Promise<Bytes> {
+async function serveWhole(route: CallRoute, batch: PostedBatch): Promise<MemberReplies> {
   const { hello, frames, refusals, review } = batch;
   const isRun = (frame: LinkCallFrame): boolean =>
     frame.kind === "call" && route.runsFunction(frame.request);
   const transport = new PostTransport(route, hello);
   const onward = frames.filter((frame) => !isRun(frame));
+  const calls = frames.filter((frame) => frame.kind === "call");
   const firstCall = onward.find((frame) => frame.kind === "call");
-  await transport.forward(onward, deadlineOf(firstCall, route));
+  const deadline = deadlineOf(firstCall, route);
+  try {
+    for (const frame of calls) {
+      const creating = createStore({ frame, deadline, route, transport });
+      if (creating instanceof Promise) await creating;
+    }
+    await transport.forward(onward, deadline);
+  } catch (error) {
+    if (!calls.some((frame) => isUnsentWrite(frame, error))) throw error;
+    return encodeReplies([
+      route.welcome,
+      ...refusals,
+      ...calls.map((frame) => errorReply(frame, error)),
+    ]);
+  }
+  const isComplete = review === undefined && refusals.length === 0 && !calls.some(isRun);
+  if (isComplete) return transport.replies;
   const replies = new Uint8Array(await new Response(bodyOf(transport.replies)).arrayBuffer());
   // A client that gets a `bye` takes none of its calls to have had an effect.
-  const runs = beginsWithFailure(replies)
-    ? []
-    : frames.filter((frame) => frame.kind === "call").filter(isRun);
+  const runs = beginsWithFailure(replies) ? [] : calls.filter(isRun);
   const results = await Promise.all(runs.map((frame) => serveRun(route, transport, frame)));
   return joinBatches([review?.(replies) ?? replies, encodeReplies([...refusals, ...results])]);
 }

@@ -1,0 +1,132 @@
+/** Calls that share a POST keep what each of them has in a POST of its own. */
+import { expect, test, vi } from "vitest";
+import { pause } from "../../../../../shared/base/time/timers.ts";
+import { connect } from "../../../../../shared/sdk/client/index.ts";
+import {
+  decodeCallBatch,
+  encodeReplyFrame,
+  joinFrames,
+} from "../../../../../shared/wire/link-codec.ts";
+import { LINK_VERSION, type LinkReplyFrame } from "../../../../../shared/wire/link.ts";
+import { servePost } from "../../../../../worker/api/link/posted-link.ts";
+import { EVERYTHING } from "../../../../../worker/auth/grant.ts";
+import { Params } from "../../../../../worker/http/params.ts";
+import type { EdgeConfig } from "../../../../../worker/upstream/edge-config.ts";
+import { Hedges } from "../../../../../worker/upstream/members/hedge.ts";
+import { Upstream } from "../../../../../worker/upstream/upstream.ts";
+import { failureOf } from "../../../../support/failure-of.ts";
+import { configOver } from "../../../../support/peers/edge-config.ts";
+import { useVirtualTime } from "../../../../support/virtual-time.ts";
+
+useVirtualTime();
+
+const WELCOME = {
+  kind: "welcome",
+  version: LINK_VERSION,
+  clusterId: 1n,
+  server: "member",
+  memberId: 1n,
+  appliedIndex: 1,
+} as const;
+const NO_KEY = {
+  method: "range",
+  header: { revision: 1, raftTerm: 1 },
+  kvs: [],
+  more: false,
+  count: 0,
+} as const;
+const NO_LEADER = {
+  status: "unavailable",
+  message: "no leader",
+  code: "noLeader",
+  outcome: "none",
+  retryable: true,
+} as const;
+
+type Serve = (port: string, ids: readonly number[]) => Promise<Response>;
+
+function responseOf(replies: readonly LinkReplyFrame[]): Response {
+  return new Response(Uint8Array.from(joinFrames([WELCOME, ...replies].map(encodeReplyFrame))));
+}
+
+function noKeys(ids: readonly number[]): Response {
+  return responseOf(ids.map((id) => ({ kind: "result", id, response: NO_KEY })));
+}
+
+/** A client of an edge with two members, which respond to handshakes at once. `statuses` are the edge's. */
+function clientOf(serve: Serve, parts: Partial<EdgeConfig> = {}) {
+  const now = (): number => Date.now();
+  const atMember = async (url: string, init: { readonly body?: unknown }): Promise<Response> => {
+    const ids = decodeCallBatch(init.body as Uint8Array).flatMap((frame) =>
+      frame.kind === "call" ? [frame.id] : [],
+    );
+    return ids.length === 0 ? responseOf([]) : serve(new URL(url).port, ids);
+  };
+  const config = {
+    ...configOver("http://127.0.0.1:1,http://127.0.0.1:2", { fetch: atMember, now }),
+    hedges: new Hedges({ floorMilliseconds: 50, now }),
+    ...parts,
+  };
+  const statuses: number[] = [];
+  const fetch = async (url: string, init: object): Promise<Response> => {
+    const response = await servePost({
+      request: new Request(url, init),
+      config,
+      env: {},
+      grant: EVERYTHING,
+      upstream: new Upstream(config, EVERYTHING),
+      params: new Params(url, []),
+    }).catch(() => new Response(null, { status: 503 }));
+    statuses.push(response.status);
+    return response;
+  };
+  return { store: connect({ fetcher: { fetch }, transport: "post" }), statuses };
+}
+
+test.each([1, 2])(
+  "%i writes that reach no member are known to have had no effect",
+  async (length) => {
+    const { store } = clientOf(async () => new Response(null, { status: 521 }));
+    const put = () => failureOf(store.put("k", "v", { timeoutMilliseconds: 500 }));
+    for (const failure of await Promise.all(Array.from({ length }, put))) {
+      expect(failure).toMatchObject({ outcome: "none" });
+    }
+  },
+);
+
+test.each([1, 2])(
+  "%i writes wait for their store's creation before a member's turn begins",
+  async (length) => {
+    const serve = vi.fn<Serve>(async () => new Response(null, { status: 521 }));
+    const creating = {
+      isReady: false,
+      ensureCreated: () => new Promise(() => undefined),
+      actAs: vi.fn(),
+    };
+    const { store } = clientOf(serve, { store: creating as never });
+    await Promise.all(Array.from({ length }, () => failureOf(store.put("k", "v"))));
+    expect(serve).not.toHaveBeenCalled();
+  },
+);
+
+test.each([
+  { second: "healthy", seconds: 0.5 },
+  { second: "leaderless", seconds: 3 },
+])("gets at a slow member take $seconds s beside a $second one", async ({ second, seconds }) => {
+  const { store, statuses } = clientOf(async (port, ids) => {
+    if (port === "1") await pause(3000);
+    if (port === "1" || second === "healthy") return noKeys(ids);
+    return responseOf(ids.map((id) => ({ kind: "error", id, failure: NO_LEADER })));
+  });
+  const began = Date.now();
+  await Promise.all([store.get("a"), store.get("b")]);
+  expect((Date.now() - began) / 1000).toBeCloseTo(seconds, 1);
+  expect(statuses).toEqual([200]);
+});
+
+test("a long response streams through the edge", async () => {
+  const { store, statuses } = clientOf(async () => new Response(new ReadableStream()));
+  const get = () => failureOf(store.get("k", { timeoutMilliseconds: 100 }));
+  await Promise.all([get(), get()]);
+  expect(statuses).toEqual([200]);
+});
