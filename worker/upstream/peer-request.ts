@@ -70,10 +70,13 @@ export function requestPeer(
   });
 }
 
-/** If there is only one member, a failed probe would leave none to take over. */
-function isTrusted({ members, respondedAt }: Route, { name }: Member): boolean {
+/**
+ * A sole voter starts with any call, and no other could take over. A sole Node member may be down, and only
+ * a probe lets its writes fail with a known outcome.
+ */
+function isTrusted({ members, respondedAt }: Route, { name, isServerless }: Member): boolean {
   return (
-    members.count === 1 ||
+    (members.count === 1 && isServerless === true) ||
     Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS
   );
 }

@@ -1,42 +1,46 @@
-/** The trips of a write through the JSON gateway. */
+/** worker/upstream/peer-request: which member is tried next when calls fail. */
 import { expect, test } from "vitest";
 import { EMPTY } from "../../../../shared/base/bytes.ts";
-import { memberOver } from "../../../../worker/upstream/members/members.ts";
-import { requestPeer } from "../../../../worker/upstream/peer-request.ts";
-import { useVirtualTime } from "../../../support/virtual-time.ts";
+import { sendToPeer } from "../../../../worker/upstream/peer-request.ts";
+import { configOver } from "../../../support/peers/edge-config.ts";
 
-useVirtualTime();
+const PEERS = "http://127.0.0.1:1,http://127.0.0.1:2";
+const read = { path: "/v3/kv/range", headers: {}, body: EMPTY, write: false };
 
-function ringOf(count: number) {
-  const paths: string[] = [];
-  let status = 200;
-  const current = memberOver(`one of ${count}`, async (path) => {
-    paths.push(path);
-    return new Response(null, { status });
-  });
-  const route = {
-    members: { count, current, leave: () => undefined },
-    respondedAt: new Map(),
-    settings: { timeoutMilliseconds: 5000 },
+test("calls that fail together at one member fail over once, to the one that responds", async () => {
+  const asked: string[] = [];
+  const request = async (url: string): Promise<Response> => {
+    asked.push(url);
+    if (url.startsWith("http://127.0.0.1:1/")) throw new Error("refused");
+    return new Response("{}");
   };
-  /** Returns the paths of the requests that one write takes. */
-  return async (responding = 200): Promise<string[]> => {
-    status = responding;
-    await requestPeer(route as never, { path: "/put", headers: {}, body: EMPTY, write: true });
-    return paths.splice(0);
-  };
-}
-
-test("a write needs a probe only if its member is new, has failed, or has been idle", async () => {
-  const write = ringOf(3);
-  expect(await write()).toEqual(["/version", "/put"]);
-  expect(await write()).toEqual(["/put"]);
-  await write(503);
-  expect(await write()).toEqual(["/version", "/put"]);
-  await new Promise((resolve) => setTimeout(resolve, 20_000));
-  expect(await write()).toEqual(["/version", "/put"]);
+  const config = configOver(PEERS, { fetch: request });
+  const answers = await Promise.all([sendToPeer(config, read), sendToPeer(config, read)]);
+  expect(answers.map(({ status }) => status)).toEqual([200, 200]);
+  expect(asked).toHaveLength(4);
+  expect(config.members.current.name).toBe("http://127.0.0.1:2");
 });
 
-test("the only member gets no probe", async () => {
-  expect(await ringOf(1)()).toEqual(["/put"]);
+test.each([520, 521, 522, 530])(
+  "Cloudflare's status %d for a dead origin fails over",
+  async (status) => {
+    const fetch = async (url: string) =>
+      url.startsWith("http://127.0.0.1:1/")
+        ? new Response("<html>", { status })
+        : new Response("{}");
+    for (const request of [read, { ...read, path: "/v3/kv/put", write: true }]) {
+      expect((await sendToPeer(configOver(PEERS, { fetch }), request)).status).toBe(200);
+    }
+  },
+);
+
+test("a write that gets Cloudflare's 520 may have arrived, and is not sent again", async () => {
+  const fetch = async (url: string) =>
+    new Response("", { status: url.endsWith(":1/v3/kv/put") ? 520 : 200 });
+  const sent = sendToPeer(configOver(PEERS, { fetch }), {
+    ...read,
+    path: "/v3/kv/put",
+    write: true,
+  });
+  await expect(sent).rejects.toMatchObject({ status: "unavailable", outcome: "unknown" });
 });
