@@ -3,7 +3,6 @@
  * are POST requests; watches are WebSocket upgrades.
  */
 import { EMPTY } from "../base/bytes.ts";
-import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { within } from "../base/time/timers.ts";
 import { ResponseError } from "./unary-call.ts";
@@ -18,7 +17,9 @@ export interface Fetcher {
     init: {
       method: string;
       headers: Record<string, string>;
-      body?: Bytes;
+      /** It is a `Uint8Array`. The DOM's `fetch` rejects that type, since its buffer could be shared. */
+      // oxlint-disable-next-line typescript/no-explicit-any -- a narrower type would break callers of a `Fetcher`
+      body?: any;
       signal?: AbortSignal;
     },
   ): Promise<Upgrade>;

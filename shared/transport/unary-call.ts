@@ -138,12 +138,16 @@ export class ResponseError extends RpcError {
   }
 }
 
-/** Extracts the title of a problem+json body, as members and edges send it. */
+/**
+ * Extracts the title of a problem+json body, as members and edges send it, or one line of plain
+ * text, in which wrangler names a Worker that isn't running.
+ */
 function reasonOf(response: Bytes): string {
   try {
     return `: ${(JSON.parse(textOf(response)) as { title: string }).title}`;
   } catch {
-    return "";
+    const text = textOf(response).trim();
+    return /^\w[ -~]{0,199}$/.test(text) ? `: ${text}` : "";
   }
 }
 

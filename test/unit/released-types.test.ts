@@ -21,6 +21,9 @@ const RELEASED = join(import.meta.dirname, "..", "released");
  */
 const FUNCTION_CLIENT = ["quorate/client functionsOf()", "quorate/client FunctionClient"];
 
+/** It has become `any`, so that a binding with the DOM's types fits. Every program that compiled still does. */
+const FETCHER_BODY = "Fetcher.fetch(init).body";
+
 /**
  * Types that were changed on purpose after a release. A query's bounds have got their index's types, and
  * `client/collections/bounds.test.ts` has the programs that must still compile.
@@ -33,10 +36,11 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
     "TxRecords.query(index)",
     "TxRecords.query(options)",
     ...FUNCTION_CLIENT,
+    FETCHER_BODY,
   ],
   // The type of its queries is compared as text, and has gained the record's type for indexes of fields.
-  c00d536: [...FUNCTION_CLIENT, "quorate/client collection()"],
-  "3d876e5": ["quorate/client collection()"],
+  c00d536: [...FUNCTION_CLIENT, "quorate/client collection()", FETCHER_BODY],
+  "3d876e5": ["quorate/client collection()", FETCHER_BODY],
 };
 
 describe("the package", () => {

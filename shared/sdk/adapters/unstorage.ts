@@ -3,9 +3,10 @@
  * describes its keys.
  */
 import { textOf } from "../../base/bytes.ts";
-import { bytesFrom } from "../../api/arguments.ts";
+import { bytesFrom, invalid } from "../../api/arguments.ts";
 import { pause } from "../../base/time/timers.ts";
 import { isClosed } from "../../transport/caller.ts";
+import type { Fetcher } from "../../transport/fetcher.ts";
 import { CompactedError, RpcError, connect } from "../client/index.ts";
 import type { Bytes, ConnectOptions, Entry, Store, Watch } from "../client/index.ts";
 import { ownRequest } from "../client/store/own-request.ts";
@@ -18,6 +19,13 @@ const RETRY_MILLISECONDS = 1000;
 export interface QuorateDriverOptions extends Omit<ConnectOptions, "store"> {
   /** An existing client. With a store's name or without it, the driver connects with the other options. */
   readonly store?: Store<string> | string | undefined;
+  /**
+   * The name of a service binding to the store, for Nitro's configuration, which can't hold a `fetcher`.
+   * The default `token` is then the Worker's `QUORATE_SECRET`.
+   */
+  readonly binding?: string | undefined;
+  /** Nitro passes the driver's own name along with its options. It has no effect. */
+  readonly driver?: string | undefined;
   /**
    * The prefix of all keys; "unstorage:" by default. A ":" is added unless it ends with ":" or "/".
    */
@@ -67,7 +75,8 @@ export interface QuorateDriver {
  * ```
  */
 export default function quorate(options: QuorateDriverOptions): QuorateDriver {
-  const { store, base = "unstorage:", ttl, ...how } = options;
+  const { store, base = "unstorage:", ttl, binding, driver: _name, ...given } = options;
+  const how = binding === undefined ? given : { ...throughBinding(binding), ...given };
   // Node 20 has no WebSocket, so there each call is a POST, and `watch` needs a `store`.
   const transport = "WebSocket" in globalThis ? undefined : "post";
   const whole = typeof store === "object" ? store : connect({ transport, store, ...how });
@@ -135,8 +144,22 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
       return () => void (request.isHere() && ended.abort());
     },
     dispose: () => {
-      if (store === undefined) whole.close();
+      if (typeof store !== "object") whole.close();
     },
+  };
+}
+
+/** Nitro publishes a Worker's `env` only once a request has arrived, so each call looks it up. */
+function throughBinding(binding: string): ConnectOptions {
+  const variable = (name: string): unknown => {
+    const env = Reflect.get(globalThis, "__env__") as Record<string, unknown> | undefined;
+    if (env?.[name] !== undefined) return env[name];
+    throw invalid(`Nitro's Cloudflare environment has no ${name}: run \`npx quorate init\``);
+  };
+  return {
+    fetcher: { fetch: (url, init) => (variable(binding) as Fetcher).fetch(url, init) },
+    token: () => variable("QUORATE_SECRET") as string,
+    transport: "post",
   };
 }
 

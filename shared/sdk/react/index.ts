@@ -20,6 +20,12 @@ import type { SessionOptions } from "../client/coordination/session.ts";
 import type { Store } from "../client/store/store.ts";
 import { Entry, bytes, encodeValue, keyValueOf } from "../client/data/values.ts";
 import type { Codec } from "../client/data/values.ts";
+import type { QueryWithInitial } from "../client/functions/live-function.ts";
+import type { InitialEntries } from "../client/live/live.ts";
+import { restoreListing } from "../client/data/plain.ts";
+import type { PlainListing } from "../client/data/plain.ts";
+import { initialIn, useInitial } from "./initial.ts";
+import type { Initial } from "./initial.ts";
 import { PresenceKey } from "./presence-key.ts";
 import { LOADING, rangeSource } from "./shared-range.ts";
 import type { OpenRange, RangeSource, RangeState } from "./shared-range.ts";
@@ -30,7 +36,7 @@ export type { StoreProviderProps } from "./provider.ts";
 
 /** The status in each hook's result. The result is the same object until something changes. */
 export interface Loading {
-  /** Whether the first read is still in flight, or the page is being rendered on a server. */
+  /** Whether the first read is still in flight, or a server renders the page. It is false with `initial`. */
   readonly isLoading: boolean;
   /** Why updates have stopped, or why a value was skipped as invalid. The last data stays. */
   readonly error: RpcError | undefined;
@@ -67,6 +73,15 @@ export interface LiveOptions {
   readonly suspense?: boolean | undefined;
 }
 
+/** The option with which `useLiveValue` continues a server's render. */
+export interface InitialValue<Value> {
+  /**
+   * The value that a server has read, or undefined if it found none. It is shown until the first
+   * read. Unlike the fallback, it doesn't return when the key is deleted.
+   */
+  readonly initial?: NoInfer<Value> | undefined;
+}
+
 /** Options of `useLive` for a range: also its order and limit, as in `Store.list`. */
 export interface LiveListOptions extends LiveOptions, LiveShape {}
 
@@ -83,12 +98,15 @@ export interface LiveListOptions extends LiveOptions, LiveShape {}
  */
 export function useLive<Value>(
   store: Store<Value>,
-  ...rest: [range?: string | Exclude<Selector, Key> | undefined, options?: LiveListOptions]
+  ...rest: [
+    range?: string | Exclude<Selector, Key> | undefined,
+    options?: LiveListOptions & InitialEntries<Value>,
+  ]
 ): LiveEntries<Value>;
 /** Follows a `LiveQuery`. Undefined means "no query yet". */
 export function useLive<Value>(
   query: LiveQuery<Value> | undefined,
-  options?: LiveOptions,
+  options?: LiveOptions & InitialEntries<Value>,
 ): LiveEntries<Value>;
 export function useLive<Value>(
   from: Store<Value> | LiveQuery<Value> | undefined,
@@ -118,29 +136,31 @@ export function useLiveValue<Value>(
   store: Store<Value>,
   key: string | undefined,
   fallback: Value,
-  options?: LiveOptions,
+  options?: LiveOptions & InitialValue<Value>,
 ): Live<Value>;
 /** Follows the value of one key, which is undefined while it has none. */
 export function useLiveValue<Value>(
   store: Store<Value>,
   key: string | undefined,
   fallback?: undefined,
-  options?: LiveOptions,
+  options?: LiveOptions & InitialValue<Value>,
 ): Live<Value | undefined>;
 export function useLiveValue<Value>(
   store: Store<Value>,
   key: string | undefined,
   fallback?: Value,
-  options?: LiveOptions,
+  options?: LiveOptions & InitialValue<Value>,
 ): Live<Value | undefined> {
   const selector = key === undefined ? undefined : textFrom(key, "a key");
-  checkOptions(options ?? {}, ["suspense"], []);
-  const { source, state } = useRange(wantedKeys("useLiveValue", store, selector, options));
+  checkOptions(options ?? {}, ["suspense", "initial"], []);
+  const wanted = wantedKeys("useLiveValue", store, selector, { suspense: options?.suspense });
+  const { source, state, initial } = useRange({ ...wanted, initial: initialIn(options ?? {}) });
   const raw = key === undefined ? undefined : state.entries.get(key);
   const { codec } = store;
   const latest = useMemo(() => raw && decode(withCodec(raw, codec)), [raw, codec]);
   const { valid } = useDerived<{ source: RangeSource; valid: Decoded<Value> | undefined }>(
     (last) => {
+      if (initial?.value !== undefined) return { source, valid: initial as Decoded<Value> };
       if (latest?.error === undefined) return { source, valid: latest };
       return { source, valid: last?.source === source ? last.valid : undefined };
     },
@@ -163,9 +183,10 @@ export interface QueryResult<Value> extends Loading {
 }
 
 /** A function to follow, with options. `useQuery` takes it in place of the method. */
-export interface QueryWithOptions<Args extends unknown[], Value> {
-  /** A method of `functionsOf`. */
-  readonly query: (...args: Args) => Promise<Value>;
+export interface QueryWithOptions<Args extends unknown[], Value> extends QueryWithInitial<
+  Args,
+  Value
+> {
   /**
    * While other arguments load, `value` is the result of the previous ones, and `isLoading` is true.
    * That suits the pages of a list. It doesn't suit a form, which could save one record into another.
@@ -195,7 +216,7 @@ export function useQuery<Args extends unknown[], Value>(
     Args,
     Value
   >;
-  checkOptions(options, ["query", "keepPreviousValue"], []);
+  checkOptions(options, ["query", "keepPreviousValue", "initial"], []);
   const query = args.includes(skip) ? undefined : queryOfCall(options.query, args);
   const range = query && {
     name: query.name,
@@ -203,16 +224,19 @@ export function useQuery<Args extends unknown[], Value>(
     limit: undefined,
     open: () => new LiveRange(query),
   };
-  const { state, isLoading, client, family } = useRange({
+  const { state, isLoading, client, family, initial } = useRange({
     hook: "useQuery",
     store: query?.store,
     range,
+    initial: initialIn(options),
   });
   const outcome = resultIn<Value>(state.entries);
   const error = state.error ?? outcome.error;
   const { value } = useDerived<LastValue<Value>>((last) => {
     const isSameCaller = last !== undefined && last.client === client && last.family === family;
     const isWaiting = error === undefined ? state.isLoading : BUSY.includes(error.status);
+    if (initial && (error === undefined || isWaiting))
+      return { client, family, value: initial.value as Value };
     if (isWaiting && isSameCaller) return last;
     return { client, family, value: error === undefined ? outcome.value : undefined };
   });
@@ -350,6 +374,7 @@ const EVER_CHANGING: RangeSource = { ...NO_SOURCE, state: () => NEVER_SHOWN };
 interface Wanted<Value> extends LiveOptions {
   /** The hook's name, for errors. */
   readonly hook: string;
+  readonly initial?: Initial | undefined;
   readonly store: Store<Value> | undefined;
   /** Absent if the hook reads nothing yet. In one namespace, equal names and limits mean equal entries. */
   readonly range:
@@ -365,15 +390,16 @@ interface Wanted<Value> extends LiveOptions {
 
 function wantedQuery<Value>(
   query: LiveQuery<Value> | undefined,
-  options: LiveOptions = {},
+  options: LiveOptions & InitialEntries<Value> = {},
 ): Wanted<Value> {
   // Components share one watch, so the options of a single call have no meaning here.
-  checkOptions(options, ["suspense"], []);
+  checkOptions(options, ["suspense", "initial"], []);
   const { watched, sort, limit } = (query && rangeOfQuery(query)) ?? {};
   const name = JSON.stringify(["query", watched ?? query?.name, sort?.order]);
   const family = query?.family ?? name;
   const range = query && { name, family, limit, open: () => new LiveRange(query) };
-  return { ...options, hook: "useLive", store: query?.store, range };
+  const initial = options.initial ? initialIn(options) : undefined;
+  return { ...options, hook: "useLive", store: query?.store, range, initial };
 }
 
 /** A string is a prefix here, and not one key. */
@@ -392,12 +418,12 @@ function wantedKeys<Value>(
   hook: string,
   store: Store<Value>,
   selector: Selector | undefined,
-  options: LiveListOptions = {},
+  options: LiveListOptions & InitialEntries<Value> = {},
 ): Wanted<Value> {
   if (kindOf(store) !== "Object" || !("scope" in store)) {
     refuse(`the first argument of ${hook}`, "a store, as connect() makes it", store);
   }
-  checkOptions(options, ["suspense", "sort", "limit"], []);
+  checkOptions(options, ["suspense", "sort", "limit", "initial"], []);
   const { suspense, sort, limit } = options;
   checkShape(options);
   const range =
@@ -408,10 +434,13 @@ function wantedKeys<Value>(
           limit,
           open: () => new LiveRange(store.as(bytes), selector, { sort, limit }),
         };
-  return { hook, store, range, suspense };
+  const initial = options.initial ? initialIn(options) : undefined;
+  return { hook, store, range, suspense, initial };
 }
 
-function useRange<Value>({ hook, store, range, suspense }: Wanted<Value>): {
+function useRange<Value>({ hook, store, range, suspense, initial: given }: Wanted<Value>): {
+  /** The server's result, while it stands in for the state's entries. */
+  readonly initial?: Initial;
   readonly source: RangeSource;
   /** While the wanted range loads, this may be the state of the previous one. */
   readonly state: RangeState;
@@ -434,6 +463,11 @@ function useRange<Value>({ hook, store, range, suspense }: Wanted<Value>): {
   const current = misses < MISSES_MAX ? source : EVER_CHANGING;
   const latest = useSyncExternalStore(current.subscribe, current.state, onServer);
   const kept = useSyncExternalStore(previous.subscribe, previous.state, onServer);
+  const initial = useInitial({ initial: range && given, client, name }, latest);
+  if (initial !== undefined) {
+    const state = latest.isLoading ? IDLE : latest;
+    return { source, state, isLoading: false, client, family, initial };
+  }
   const state = latest.isLoading && previous !== NO_SOURCE ? kept : latest;
   if (suspense && state.isLoading) {
     // On a server, an error makes React send the boundary's fallback and render in the browser.
@@ -482,9 +516,16 @@ interface Derived<Value> {
 }
 
 function useEntries<Value>(wanted: Wanted<Value>): LiveEntries<Value> {
-  const { state } = useRange(wanted);
+  const { state, initial } = useRange(wanted);
   const codec = wanted.store?.codec;
-  return useDerived<Derived<Value>>((last) => {
+  // The server's values are decoded already, so an inline codec is no change.
+  const fromServer = useMemo(
+    () =>
+      initial &&
+      codec && { ...state, ...restoreListing(initial.value as PlainListing<Value>, codec) },
+    [initial, state],
+  );
+  const { result } = useDerived<Derived<Value>>((last) => {
     if (last?.state === state && last.codec === codec) return last;
     const decoded = new Map<string, Decoded<Value> & { readonly entry: Entry<Value> }>();
     const entries = new Map<string, Entry<Value>>();
@@ -507,7 +548,8 @@ function useEntries<Value>(wanted: Wanted<Value>): LiveEntries<Value> {
     }
     const changed = { ...state, entries, error: state.error ?? rejected };
     return { state, codec, decoded, result: isSame && last ? last.result : changed };
-  }).result;
+  });
+  return fromServer ?? result;
 }
 
 /** Gives an entry the component's codec. The shared watch has none. */

@@ -14,6 +14,7 @@ import {
   defineFunctions,
   functionsOf,
   json,
+  plain,
   schema,
   text,
 } from "../../../shared/sdk/client/index.ts";
@@ -650,5 +651,53 @@ describe("StoreProvider", () => {
     expect(() => html({ edge })).toThrow("needs userId");
     expect(() => html({ userId: 1, edge, tokn: "" })).toThrow('unknown option "tokn"');
     expect(() => renderToString(child)).toThrow("needs a StoreProvider");
+  });
+});
+
+describe("initial", () => {
+  test("a server renders it, without suspending or connecting", async () => {
+    await store.put("a", "1");
+    const initial = plain(await store.list({ prefix: "a" }));
+    const page = cluster.connect();
+    const Page = (): string => {
+      const { value, isLoading } = useLiveValue(page, "a", "none", {
+        initial: "1",
+        suspense: true,
+      });
+      const { entries } = useLive(page, "a", { initial, suspense: true });
+      return `${value} ${isLoading} ${entries.get("a")?.value}`;
+    };
+    expect(renderToString(createElement(Page, null))).toBe("1 false 1");
+    expect(page.connection.state).toBe("idle");
+  });
+
+  test("it is gone once the store has been read", async () => {
+    const functions = defineFunctions({
+      read: defineFunction({ readOnly: true, run: (tx) => tx.get("a") }),
+    });
+    await cluster.stop();
+    cluster = await startTestCluster({ members: 1, functions });
+    store = cluster.connect();
+    await store.put("a", "1");
+    const initial = plain(await store.list({ prefix: "a" }));
+    await store.delete("a");
+    const { shown } = render<unknown>(
+      () => useLiveValue(store, "a", "none", { initial: "1" }).value,
+      () => useLive(store, "a", { initial }).entries.size,
+      () => useQuery({ query: functionsOf<typeof functions>(store).read, initial: "1" }).value,
+    );
+    expect(shown).toEqual(["1", 1, "1"]);
+    await expect.poll(() => shown).toEqual(["none", 0, undefined]);
+  });
+
+  test("it isn't shown for another key, unless it changes too", () => {
+    const { shown } = render(() => {
+      const [{ key, initial }, go] = useState({ key: "a", initial: "of a" });
+      return { go, ...useLiveValue(store, key, "none", { initial }) };
+    });
+    flushSync(() => shown[0]?.go({ key: "b", initial: "of a" }));
+    expect(shown[0]).toMatchObject({ value: "none", isLoading: true });
+    flushSync(() => shown[0]?.go({ key: "c", initial: "of c" }));
+    expect(shown[0]).toMatchObject({ value: "of c", isLoading: false });
   });
 });

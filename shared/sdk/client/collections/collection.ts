@@ -27,6 +27,7 @@ import { TxRecords, recordAt } from "./tx-records.ts";
 import type { QueriesOf, Untyped } from "./typed-query.ts";
 import { hostClockOf } from "./writer.ts";
 import type { Clock } from "./writer.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /**
  * Declares a collection. It needs no store, so one module can serve a Worker and its pages.
@@ -65,13 +66,14 @@ export class Collection<
   Value,
   Index extends string = string,
   Queries = Record<string, QueryOptions>,
-> {
+> extends Opaque {
   /** The prefix of all its keys, within the namespace of the store or transaction. */
   readonly prefix: string;
   readonly #declared: Declaration<Value>;
 
   /** @internal */
   constructor(declared: Declaration<Value>) {
+    super();
     this.prefix = declared.prefix;
     this.#declared = declared;
   }
@@ -135,13 +137,18 @@ export function clockOf(store: Store<Bytes>, options: WaitOptions): Clock {
  * codec or an index rejects the record, with a `UniqueError`, and as `failedPrecondition` if the
  * store has an index that the collection doesn't declare. Then it has written nothing.
  */
-export class Records<Value, Index extends string = string, Queries = Record<string, QueryOptions>> {
+export class Records<
+  Value,
+  Index extends string = string,
+  Queries = Record<string, QueryOptions>,
+> extends Opaque {
   readonly #declared: Declaration<Value>;
   /** The store, in the collection's namespace. */
   readonly #keys: Store<Bytes>;
 
   /** @internal */
   constructor(declared: Declaration<Value>, keys: Store<Bytes>) {
+    super();
     this.#declared = declared;
     this.#keys = keys;
   }

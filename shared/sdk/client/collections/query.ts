@@ -31,6 +31,7 @@ import type { Declaration } from "./declaration.ts";
 import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
 import type { IndexRange, Selection } from "./index-key.ts";
 import { CATALOG, RECORDS, decodeCatalog, idOf, indexPrefix, isIdsOnly } from "./layout.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** What a query of an index selects, in which order, and how many. */
 export interface QueryOptions extends IndexRange, ListOptions {}
@@ -196,7 +197,7 @@ async function checkReady<Value>(
  * it is. Its reads fail as `failedPrecondition` if the index needs `build()`, and as `unavailable`
  * while that runs.
  */
-export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value>> {
+export class Query<Value> extends Opaque implements LiveQuery<Value>, AsyncIterable<Entry<Value>> {
   /** The collection's namespace and codec. */
   readonly store: Store<Value>;
   /** Equal queries of a collection have equal names. */
@@ -212,6 +213,7 @@ export class Query<Value> implements LiveQuery<Value>, AsyncIterable<Entry<Value
 
   /** @internal */
   constructor(keys: Store<Bytes>, plan: Plan<Value>) {
+    super();
     this.#keys = keys;
     this.#plan = plan;
     this.store = keys.as(plan.declared.codec);

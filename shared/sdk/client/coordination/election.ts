@@ -13,6 +13,7 @@ import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** The leader of an election, as observers see it. */
 export interface Leader {
@@ -57,10 +58,11 @@ class LeadershipOver extends RpcError {
  * await election.run(({ token, signal }) => lead({ fencingToken: token, signal }));
  * ```
  */
-export class Election {
+export class Election extends Opaque {
   readonly #line: WaitQueue;
 
   constructor(store: AnyStore, name: string, options: HoldOptions = {}) {
+    super();
     this.#line = new WaitQueue(store, name, options);
   }
 

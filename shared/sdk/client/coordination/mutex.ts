@@ -7,6 +7,7 @@ import type { AnyStore, HoldOptions } from "./session.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /**
  * A fair lock with one holder at a time, compatible with etcd's `concurrency.Mutex` and `etcdctl
@@ -18,10 +19,11 @@ import type { WaitOptions } from "../../../transport/signals.ts";
  * await mutex.run(({ token, signal }) => work({ fencingToken: token, signal }));
  * ```
  */
-export class Mutex {
+export class Mutex extends Opaque {
   readonly #line: WaitQueue;
 
   constructor(store: AnyStore, name: string, options: HoldOptions = {}) {
+    super();
     this.#line = new WaitQueue(store, name, options);
   }
 
@@ -79,11 +81,12 @@ export class Mutex {
  * await using lock = await new ReadWriteLock(store, "catalog").read();
  * ```
  */
-export class ReadWriteLock {
+export class ReadWriteLock extends Opaque {
   readonly #readers: WaitQueue;
   readonly #writers: WaitQueue;
 
   constructor(store: AnyStore, name: string, options: HoldOptions = {}) {
+    super();
     textFrom(name, "a name");
     this.#readers = new WaitQueue(store, `${name}/read`, options);
     this.#writers = new WaitQueue(store, `${name}/write`, options);
@@ -108,7 +111,7 @@ export class ReadWriteLock {
  * await using permit = await new Semaphore(store, "uploads", { permits: 3 }).acquire();
  * ```
  */
-export class Semaphore {
+export class Semaphore extends Opaque {
   readonly #line: WaitQueue;
   readonly #permits: number;
 
@@ -120,6 +123,7 @@ export class Semaphore {
       readonly permits: number;
     },
   ) {
+    super();
     const { permits, ...hold } = options;
     if (!Number.isSafeInteger(permits) || permits < 1) {
       refuse("permits", "an integer of at least 1", permits);

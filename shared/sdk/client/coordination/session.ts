@@ -16,6 +16,7 @@ import { onPage, revokeOnExit } from "./page-exit.ts";
 import { atScopeEnd, throwIfAborted } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** A store with any codec. Recipes that take one choose their own codec. */
 export interface AnyStore {
@@ -49,11 +50,12 @@ export interface HoldOptions extends WaitOptions {
 const TTL_SECONDS = 10;
 
 /** A lease that several locks and elections can share. `openSession` creates one. */
-export class Session implements AsyncDisposable {
+export class Session extends Opaque implements AsyncDisposable {
   /** The session's lease. */
   readonly lease: Lease;
 
   constructor(lease: Lease) {
+    super();
     this.lease = lease;
   }
 

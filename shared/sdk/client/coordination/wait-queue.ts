@@ -32,6 +32,7 @@ import {
 } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** A lock, permit or leadership that is held. `await using` releases it at the end of the scope. */
 export interface Holding extends AsyncDisposable {
@@ -207,7 +208,7 @@ function claim(session: Session, token: number): boolean {
   return true;
 }
 
-export class Waiter implements Holding, Confirmable {
+export class Waiter extends Opaque implements Holding, Confirmable {
   readonly key: string;
   readonly token: number;
   readonly session: Session;
@@ -225,6 +226,7 @@ export class Waiter implements Holding, Confirmable {
       isAdopted: boolean;
     },
   ) {
+    super();
     this.#store = store;
     this.key = waiter.key;
     this.token = waiter.token;

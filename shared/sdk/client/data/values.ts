@@ -219,7 +219,8 @@ class MaybePlain {
  * A key with its value and metadata at one revision. The value is decoded on first access.
  *
  * An entry is a plain object, since Cloudflare's RPC and Workflows reject instances of classes. A
- * spread or a structured clone has the decoded `value`, but no `toJSON`.
+ * spread or a structured clone has the decoded `value`, but no `toJSON`. `plain` returns a form that
+ * every serializer accepts.
  */
 export class Entry<Value> extends MaybePlain {
   /** The key as a string. For a key that is not UTF-8, use `keyBytes`. */
@@ -256,11 +257,12 @@ export class Entry<Value> extends MaybePlain {
     Object.defineProperty(this, "value", hasValue ? ownMembers.value : ownMembers.noValue);
     Object.defineProperty(this, "toJSON", ownMembers.toJSON);
     Object.defineProperty(this, INSPECT, ownMembers.toJSON);
+    Object.defineProperty(this, ORIGINAL, { value: () => this });
   }
 
   /** Makes `instanceof Entry` work without the prototype. */
   static override [Symbol.hasInstance](value: unknown): boolean {
-    return #codec in Object(value);
+    return #codec in Object(value) || ORIGINAL in Object(value);
   }
 
   /**
@@ -270,6 +272,7 @@ export class Entry<Value> extends MaybePlain {
    *   `keysOnly`.
    */
   get value(): Value {
+    if (!(#codec in this)) return (this as Proxied<Value>)[ORIGINAL]().value;
     try {
       this.#value ??= { decoded: this.#codec.decode(this.bytes) };
       return this.#value.decoded;
@@ -291,6 +294,16 @@ export class Entry<Value> extends MaybePlain {
       return { key, ...(bytes.length > 0 && { invalid: messageOf(error) }), ...fields };
     }
   }
+}
+
+/**
+ * A reactive proxy, such as Vue's or Svelte's, has no private fields, so it asks for its entry. The
+ * property is a function, because the proxy would wrap an object again.
+ */
+const ORIGINAL = Symbol("original");
+
+interface Proxied<Value> {
+  [ORIGINAL](): Entry<Value>;
 }
 
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");

@@ -30,6 +30,7 @@ import { MemberClock } from "./member-clock.ts";
 import { uniqueName } from "../../../transport/signals.ts";
 import { atomically } from "../transactions/stm.ts";
 import type { StmRun } from "../transactions/stm.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** Options of `JobQueue.job` and `JobQueue.add`. */
 export interface JobOptions {
@@ -99,13 +100,14 @@ export interface JobCounts {
  * await using worker = emails.work(({ value }) => send(value), { concurrency: 10 });
  * ```
  */
-export class JobQueue<Value> {
+export class JobQueue<Value> extends Opaque {
   readonly #store: Store<Value>;
   readonly #jobs: Store<Value>;
   readonly #prefix: string;
   readonly #clock: MemberClock;
 
   constructor(store: Store<Value>, name: string) {
+    super();
     this.#prefix = `${textFrom(name, "a name")}/`;
     this.#store = store;
     this.#jobs = store.namespace(this.#prefix);

@@ -11,6 +11,7 @@ import { fixedWindow } from "./fixed-window.ts";
 import { OUTAGE_POLICIES, SharedLimit } from "./shared-limit.ts";
 import type { OutagePolicy } from "./shared-limit.ts";
 import { tokenBucket } from "./token-bucket.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** Options of `RateLimiter`. */
 export interface RateLimiterOptions extends CallOptions {
@@ -52,12 +53,13 @@ const TOKENS_PER_MILLISECOND_MAX = 10_000;
  * const { allowed, retryAfterMilliseconds } = await limiter.take("ada");
  * ```
  */
-export class RateLimiter {
+export class RateLimiter extends Opaque {
   readonly #limit: number;
   readonly #counter: Counter;
 
   /** Its keys are below `rate-limits/<name>/`. All users of a name must agree on the options. */
   constructor(store: AnyStore | Transactional, name: string, options: RateLimiterOptions) {
+    super();
     checkOptions(options, ["limit", "windowMilliseconds", "algorithm", "onOutage"]);
     // A caller's ID may contain slashes, and could then reach the keys of a limiter below this one.
     if (!/^[^/]+$/.test(textFrom(name, "a name"))) refuse("a name", 'text without a "/"', name);

@@ -8,6 +8,8 @@ import * as LIMITS from "../../../base/link-limits.ts";
 import { checkOptions, textFrom } from "../../../api/arguments.ts";
 import { pause } from "../../../base/time/timers.ts";
 import type { Selector } from "../data/keys.ts";
+import { restoreListing } from "../data/plain.ts";
+import type { PlainListing } from "../data/plain.ts";
 import { cancelable } from "../store/cancelable-iterator.ts";
 import { ownRequest } from "../store/own-request.ts";
 import type { OwnRequest } from "../store/own-request.ts";
@@ -15,15 +17,25 @@ import type { Store } from "../store/store.ts";
 import type { Entry, ValueError } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import { fixedWindow, isSameWindow, querySource, rangeSource } from "./live-query.ts";
-import type { LiveQuery, LiveShape } from "./live-query.ts";
+import type { LiveQuery, LiveShape, Window } from "./live-query.ts";
 import { WindowFeed } from "./window-feed.ts";
 import type { FedQuery, ShownWindow } from "./window-feed.ts";
 import { joinSignals, isTransient } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** Options of `LiveRange`. */
 export interface LiveRangeOptions extends WaitOptions, LiveShape {}
+
+/** The option with which a live range continues a server's render. */
+export interface InitialEntries<Value> {
+  /**
+   * The server's result, from `plain`, which is shown until the first read. The range then connects
+   * only for a subscription, a loop, `ready` or `keep`, so a server can render it.
+   */
+  readonly initial?: PlainListing<Value> | undefined;
+}
 
 type Taken<Value> = (entries: ReadonlyMap<string, Entry<Value>>) => void;
 
@@ -42,12 +54,15 @@ type Taken<Value> = (entries: ReadonlyMap<string, Entry<Value>>) => void;
  * const newest = new LiveRange(store, { prefix: "chat/" }, { sort, limit: 50 });
  * ```
  */
-export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry<Value>>> {
-  /**
-   * Resolves after the first read. Rejects if that is denied or times out; after an outage the
-   * range is still read.
-   */
-  readonly ready: Promise<void>;
+export class LiveRange<Value>
+  extends Opaque
+  implements AsyncIterable<ReadonlyMap<string, Entry<Value>>>
+{
+  readonly #ready: Promise<void>;
+  /** Whether it was given `initial`, and so doesn't connect merely because it is read. */
+  readonly #isLazy: boolean;
+  /** The server's result, until the first read replaces it. */
+  #initial: Window<Value> | undefined;
   readonly #store: Store<Value>;
   readonly #openFeed: FedQuery<Value>["openFeed"];
   readonly #taken: Taken<Value> | undefined;
@@ -73,23 +88,27 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
   constructor(
     store: Store<Value>,
     selector: Selector,
-    options?: LiveRangeOptions,
+    options?: LiveRangeOptions & InitialEntries<Value>,
     taken?: Taken<Value>,
   );
   /** Follows a query, which has its own order and limit. */
-  constructor(query: LiveQuery<Value>, options?: WaitOptions);
+  constructor(query: LiveQuery<Value>, options?: WaitOptions & InitialEntries<Value>);
   /** @internal */
-  constructor(query: FedQuery<Value>, options?: Pick<WaitOptions, "signal">);
+  constructor(
+    query: FedQuery<Value>,
+    options?: Pick<WaitOptions, "signal"> & InitialEntries<Value>,
+  );
   constructor(
     from: Store<Value> | LiveQuery<Value> | FedQuery<Value>,
     second?: Selector | WaitOptions,
-    third: LiveRangeOptions = {},
+    third: LiveRangeOptions & InitialEntries<Value> = {},
     taken?: Taken<Value>,
   ) {
+    super();
     const isQuery = "watched" in from || "openFeed" in from;
-    const options = isQuery ? ((second ?? {}) as LiveRangeOptions) : third;
-    checkOptions(options, isQuery ? [] : ["sort", "limit"]);
-    const { sort, limit, ...wait } = options;
+    const options = isQuery ? ((second ?? {}) as typeof third) : third;
+    checkOptions(options, isQuery ? ["initial"] : ["sort", "limit", "initial"]);
+    const { sort, limit, initial, ...wait } = options;
     this.#taken = taken;
     this.#store = (isQuery ? from.store : from).withDefaults({ traceparent: options.traceparent });
     if ("openFeed" in from) {
@@ -102,30 +121,49 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
       this.#openFeed = (parts) => new WindowFeed({ ...parts, source }, this.#window);
     }
     this.#options = wait;
-    this.ready = new Promise((resolve, reject) => {
+    const restored = initial ? restoreListing(initial, this.#store.codec) : undefined;
+    this.#initial = restored && fixedWindow(restored.entries, restored);
+    this.#isLazy = restored !== undefined;
+    this.#ready = new Promise((resolve, reject) => {
       this.#settle = (error) => (error === undefined ? resolve() : reject(error));
     });
     // A caller that doesn't await `ready` gets the failure from the iterator.
-    this.ready.catch(() => undefined);
-    this.#start();
+    this.#ready.catch(() => undefined);
+    if (!this.#isLazy) this.#start();
+  }
+
+  /**
+   * Resolves after the first read. Rejects if that is denied or times out; after an outage the
+   * range is still read.
+   */
+  get ready(): Promise<void> {
+    if (this.#isLazy) this.keep();
+    return this.#ready;
   }
 
   /** The latest entries by key, in key order or that of `sort`. A map that was returned never changes. */
   get current(): ReadonlyMap<string, Entry<Value>> {
-    this.keep();
-    return this.#window.snapshot();
+    return this.#read().snapshot();
   }
 
   /** The revision of `current`. Between changes, the store's revision may be higher. */
   get revision(): number {
-    this.keep();
-    return this.#window.revision;
+    return this.#read().revision;
   }
 
   /** Whether the limit leaves entries out of `current`. */
   get more(): boolean {
-    this.keep();
-    return this.#window.more;
+    return this.#read().more;
+  }
+
+  #read(): Window<Value> {
+    this.noteRead();
+    return this.#initial ?? this.#window;
+  }
+
+  /** @internal A range that is read outside of loops must not pause, unless it was given `initial`. */
+  noteRead(): void {
+    if (!this.#isLazy) this.keep();
   }
 
   /** Keeps following the store after the last loop has ended, until `close`. */
@@ -148,14 +186,16 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
   /**
    * Calls `listener` with the first state, and after changes. Changes within 16 ms are coalesced
    * into one call. Returns a function that unsubscribes. `failed` receives a permanent error;
-   * without it, that is an unhandled rejection.
+   * without it, that is an unhandled rejection. With `initial`, the first call is synchronous, as
+   * Svelte expects of a store.
    */
   subscribe(
     listener: (entries: ReadonlyMap<string, Entry<Value>>) => void,
     failed?: (error: unknown) => void,
   ): () => void {
+    let shown = this.#isLazy ? this.#version : 0;
+    if (this.#isLazy) listener(this.current);
     const loop = this.#enter();
-    let shown = 0;
     // Each change reaches the listener one microtask later, so a framework renders a group's views at once.
     const awaitChange = (): void => {
       if (shown !== this.#version || this.#over) queueMicrotask(notify);
@@ -193,7 +233,12 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
   #enter(): { readonly left: boolean; readonly leave: () => void } {
     if (this.#stop !== undefined && !this.#over) this.#request?.check();
     this.#loops += 1;
-    this.#start();
+    const start = (): void => {
+      if (!loop.left) this.#start();
+    };
+    // On a server, Svelte subscribes and unsubscribes within one render, which must not connect.
+    if (this.#isLazy) queueMicrotask(start);
+    else this.#start();
     const leave = (): void => {
       if (loop.left) return;
       loop.left = true;
@@ -231,10 +276,11 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
 
   #suspend(): void {
     const stop = this.#stop;
+    if (stop === undefined) return;
     this.#stop = undefined;
     // The next loop must start from a fresh read.
     if (!this.#over) this.#version = 0;
-    stop?.abort();
+    stop.abort();
     this.#settle(new RpcError("canceled", "every loop over the live range has ended"));
   }
 
@@ -287,6 +333,7 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
     replace: (window, isFirst) => {
       const isSame = !isFirst && isSameWindow(window, this.#window);
       this.#window = window;
+      this.#initial = undefined;
       if (!isSame) this.#publish();
       this.#settle();
     },
@@ -318,12 +365,10 @@ export class LiveRange<Value> implements AsyncIterable<ReadonlyMap<string, Entry
  * const unsubscribe = color.subscribe(paint); // or: for await (const value of color) ...
  * ```
  */
-export class LiveValue<
-  Value,
-  const Fallback extends Value | undefined = Value | undefined,
-> implements AsyncIterable<Value | Extract<Fallback, undefined>> {
-  /** Resolves after the first read, like `LiveRange.ready`. */
-  readonly ready: Promise<void>;
+export class LiveValue<Value, const Fallback extends Value | undefined = Value | undefined>
+  extends Opaque
+  implements AsyncIterable<Value | Extract<Fallback, undefined>>
+{
   readonly #range: LiveRange<Value>;
   readonly #key: string;
   readonly #fallback: Value | Extract<Fallback, undefined>;
@@ -341,19 +386,31 @@ export class LiveValue<
     options: WaitOptions & {
       /** The value while the key has no valid one. */
       readonly fallback?: Fallback;
+      /**
+       * The value that a server has read, or undefined if it found none. It is shown until the first
+       * read, and never again. As with a range's `initial`, reading `current` doesn't connect.
+       */
+      readonly initial?: NoInfer<Value> | undefined;
     } = {},
   ) {
-    const { fallback, ...how } = options;
+    super();
+    const { fallback, initial, ...how } = options;
     checkOptions(how, []);
     this.#key = textFrom(key, "a key");
     this.#fallback = fallback as Value | Extract<Fallback, undefined>;
-    this.#range = new LiveRange(store, key, how, (entries) => this.#take(entries));
-    this.ready = this.#range.ready;
+    if (initial !== undefined) this.#good = { value: initial };
+    const ofRange = "initial" in options ? { ...how, initial: { entries: [] } } : how;
+    this.#range = new LiveRange<Value>(store, key, ofRange, (entries) => this.#take(entries));
+  }
+
+  /** Resolves after the first read, like `LiveRange.ready`. */
+  get ready(): Promise<void> {
+    return this.#range.ready;
   }
 
   /** The latest valid value. A value that the codec rejects is skipped, and `invalid` says why. */
   get current(): Value | Extract<Fallback, undefined> {
-    this.#range.keep();
+    this.#range.noteRead();
     return this.#value();
   }
 
@@ -363,7 +420,7 @@ export class LiveValue<
 
   /** Why the codec rejects the latest value; undefined if it is valid. */
   get invalid(): ValueError | undefined {
-    this.#range.keep();
+    this.#range.noteRead();
     return this.#invalid;
   }
 

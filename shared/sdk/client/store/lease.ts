@@ -18,6 +18,7 @@ import { closedError, isClosed } from "../../../transport/caller.ts";
 import type { CallOptions, Caller } from "../../../transport/caller.ts";
 import { markRequest } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** One client's renewals that fall due within this time share a message. */
 const RENEW_GATHER_MILLISECONDS = 100;
@@ -266,7 +267,7 @@ function expired(): RpcError {
   return new RpcError("notFound", "the lease was lost", { code: "leaseNotFound" });
 }
 
-export class HeldLease implements Lease, Confirmable {
+export class HeldLease extends Opaque implements Lease, Confirmable {
   readonly ttlSeconds: number;
   readonly #id: bigint;
   readonly #keeper: LeaseKeeper;
@@ -277,6 +278,7 @@ export class HeldLease implements Lease, Confirmable {
   #heldUntil = 0;
 
   constructor(id: bigint, ttlSeconds: number, keeper: LeaseKeeper, platform: ClientPlatform) {
+    super();
     this.#id = id;
     this.ttlSeconds = ttlSeconds;
     this.#keeper = keeper;

@@ -46,6 +46,7 @@ import type { Codec } from "../data/values.ts";
 import { ViewOperations } from "../data/view-operations.ts";
 import { Watch, checkWatchOptions } from "./watch.ts";
 import type { WatchOptions } from "./watch.ts";
+import { Opaque } from "../data/opaque.ts";
 
 export type { Listing, ReadOptions };
 
@@ -61,13 +62,14 @@ export interface Status extends LinkResponseOf<"status"> {}
  * `permissionDenied` if it denies access. The error's `outcome` says whether a write may have been
  * applied, and `retryable` whether it is safe to try again.
  */
-export class Store<Value> implements AsyncDisposable {
+export class Store<Value> extends Opaque implements AsyncDisposable {
   readonly #core: ClientCore;
   readonly #view: View<Value>;
   /** The options of calls that don't set their own. */
   readonly #defaults: CallOptions;
 
   constructor(core: ClientCore, view: View<Value>, defaults: CallOptions = {}) {
+    super();
     this.#core = core;
     this.#view = { ...view, storeName: core.endpoints.storeName };
     this.#defaults = defaults;

@@ -27,6 +27,7 @@ import { cancelable } from "./cancelable-iterator.ts";
 import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */
 type Watched = KeyRange & Pick<WatchCreate, "call">;
@@ -114,7 +115,7 @@ type State =
   | { readonly kind: "ended"; readonly error: RpcError | undefined };
 
 /** A stream of changes, as `Store.watch` returns it. Iterate over it with `for await`. */
-export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
+export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Value>> {
   /**
    * Resolves with the first revision that the watch covers, once a member has registered it.
    * Rejects if that takes longer than the timeout; the watch keeps retrying until it is closed.
@@ -171,6 +172,7 @@ export class Watch<Value> implements AsyncIterable<WatchEvent<Value>> {
     range: Watched,
     options: WatchOptions,
   ) {
+    super();
     this.#caller = caller;
     this.#session = session;
     this.#connection = endpoints;
