@@ -100,12 +100,26 @@ export async function runCommand(
   let parsed: ParsedArgs | undefined;
   try {
     parsed = readArguments(command, flagsOf(command), called.args, process.env);
+    if (command.isClient) parsed = await withLocalStore(parsed, called.args, output);
     const action = await command.load();
     return await action(parsed, output);
   } catch (error) {
     const code = await report(error, command, { output, parsed });
     return parsed === undefined ? (command.usageCode ?? code) : code;
   }
+}
+
+/** If the command is to use the project's local store, this says so, and returns arguments that name it. */
+async function withLocalStore(
+  parsed: ParsedArgs,
+  args: readonly string[],
+  output: CommandOutput,
+): Promise<ParsedArgs> {
+  const { localTarget } = await import("./target/local-target.ts");
+  const local = await localTarget(parsed, ".");
+  if (local === undefined) return parsed;
+  output.err(local.notice);
+  return readArguments(parsed.command, parsed.flags, args, { ...process.env, ...local.variables });
 }
 
 const WRONG_NAME_CODE = 2;
@@ -129,7 +143,8 @@ async function report(
   if (rpcError instanceof LimitError) output.err(`Limit: ${rpcError.detail}\n`);
   output.err(`Error: ${shortened(message)}\n`);
   if (rpcError !== undefined && parsed !== undefined) {
-    output.err((await import("./target/advice.ts")).adviceFor(rpcError, parsed));
+    const { adviceFor } = await import("./target/advice.ts");
+    output.err(await adviceFor(rpcError, parsed));
   }
   if (error instanceof CommandFailure) {
     const isMisused = error.code === EXIT.badArguments;

@@ -37,6 +37,7 @@ export const PROJECT_COMMANDS: readonly Command[] = [
     help: "adds the store to a Cloudflare Worker, or makes a new one",
     flags: [
       flag("backup-bucket", "text", "R2 bucket for continuous backups"),
+      flag("beside", "boolean", "make the store a Worker of its own, beside the app"),
       flag("entry", "text", "source file that gets the export, if a build generates the main"),
       flag("dry-run", "boolean", "only list the changes"),
     ],

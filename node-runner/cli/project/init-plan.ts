@@ -1,14 +1,14 @@
 /**
  * Plans `quorate init`: the store for an existing Worker, a new Worker with the store, or one beside
- * a framework's app. It only adds, and only what is missing, so a second run changes nothing.
+ * the app. It only adds, and only what is missing, so a second run changes nothing.
  */
 import { addAgentsNote } from "./agents-file.ts";
 import { addDeploySettings } from "./deploy-settings.ts";
 import { Draft, ProjectError } from "./draft.ts";
 import { checkIsSource, exportStore } from "./entry-point.ts";
 import { addFirstTest } from "./first-test.ts";
-import { frameworkApartFromStore } from "./frameworks.ts";
-import type { Framework } from "./frameworks.ts";
+import { accessToStore } from "./frameworks.ts";
+import type { Access } from "./frameworks.ts";
 import { MANIFEST, addQuorate, addScript, addTestScript, addTools, scriptOf } from "./manifest.ts";
 import { addWorker, workerName } from "./new-worker.ts";
 import { decideBuilds, findPackageManager } from "./package-manager.ts";
@@ -23,6 +23,8 @@ import { environmentsIn, isStoreBound } from "./wrangler-config.ts";
 export interface InitOptions {
   /** The source file that gets the export, in place of the configuration's `main`. */
   readonly entry?: string | undefined;
+  /** Asks for the store in a Worker of its own, in any project. */
+  readonly isBeside?: boolean;
   readonly backupBucket?: string | undefined;
   readonly nodeVersion?: string;
   /** `npm_config_user_agent`, which names the package manager that started init. */
@@ -47,10 +49,10 @@ export interface InApp extends Placement {
   readonly testCommand: string | undefined;
 }
 
-/** The store is a Worker beside a framework's app. */
+/** The store is a Worker beside the app. */
 export interface BesideApp extends Placement {
   readonly kind: "beside-app";
-  readonly framework: Framework;
+  readonly access: Access;
   readonly appConfig: string | undefined;
 }
 
@@ -62,11 +64,12 @@ export interface InitPlan<Where = InApp | BesideApp> {
 
 const FIRST_DEPLOY =
   "Your next deploy adds a Durable Object class. Cloudflare can't roll a Worker back past that, and " +
-  "`wrangler versions upload` can't do it. So deploy this change by itself, with `wrangler deploy`.";
+  "`wrangler versions upload` can't do it. So deploy this change by itself, with `wrangler deploy`. " +
+  "A Worker with such a class also gets no preview URLs for its versions. To avoid all that, undo these changes, and run init with --beside.";
 
 /** Writes nothing. Throws `ProjectError` if the store can't be added safely. */
 export function planInit(folder: string, options: InitOptions = {}): InitPlan {
-  const { entry, backupBucket, nodeVersion = process.versions.node } = options;
+  const { entry, isBeside = false, backupBucket, nodeVersion = process.versions.node } = options;
   const draft = new Draft(folder);
   if (!draft.has(MANIFEST)) draft.create(MANIFEST, manifestText(workerName(folder)), "scripts");
   if (draft.data(MANIFEST)["name"] === "quorate") {
@@ -76,14 +79,14 @@ export function planInit(folder: string, options: InitOptions = {}): InitPlan {
   }
   const manager = findPackageManager(draft, options.userAgent ?? "");
   const appConfig = CONFIG_NAMES.find((name) => draft.has(name));
-  const framework = entry === undefined ? frameworkApartFromStore(draft, appConfig) : undefined;
-  checkCloudflareConfig(draft, { appConfig, framework });
+  const access = entry === undefined ? accessToStore(draft, appConfig, isBeside) : undefined;
+  checkCloudflareConfig(draft, { appConfig, access });
   let store: InApp | BesideApp;
-  if (framework === undefined) {
+  if (access === undefined) {
     store = addToApp(draft, appConfig, manager, options);
   } else {
-    const config = addStoreWorker(draft, { framework, appConfig, manager, backupBucket });
-    store = { kind: "beside-app", config, tools: ["wrangler"], framework, appConfig };
+    const config = addStoreWorker(draft, { access, appConfig, manager, backupBucket });
+    store = { kind: "beside-app", config, tools: ["wrangler"], access, appConfig };
   }
   addQuorate(draft);
   addTools(draft, store.tools, nodeVersion);
@@ -98,11 +101,11 @@ export function planInit(folder: string, options: InitOptions = {}): InitPlan {
  */
 function checkCloudflareConfig(
   draft: Draft,
-  { appConfig, framework }: { appConfig: string | undefined; framework: Framework | undefined },
+  { appConfig, access }: { appConfig: string | undefined; access: Access | undefined },
 ): void {
   const name = "cloudflare.config.ts";
   if (!draft.has(name)) return;
-  if (appConfig === undefined && framework === undefined) {
+  if (appConfig === undefined && access === undefined) {
     throw new ProjectError(
       `${name} configures this Worker, and init can't edit it. Export { PeerObject } from "quorate/edge" in the Worker, ` +
         "declare it there as a Durable Object with SQLite storage, bind it as PEER, and add the flag nodejs_compat. " +
@@ -132,6 +135,12 @@ function addToApp(
   for (const file of entries) {
     if (entry === undefined) checkIsSource(draft, file);
     exportStore(draft, file, isBound);
+  }
+  const foreign = entryPoints(draft, config).find((main) => main.startsWith("@"));
+  if (entry !== undefined && foreign !== undefined) {
+    draft.notes.push(
+      `The main of ${config} is ${foreign}, which doesn't export the store. Change it to ${entry}.`,
+    );
   }
   addDeploySettings(draft, { config, entries, manager, hasPreviews: true });
   // Wrangler keeps the local store's data there.

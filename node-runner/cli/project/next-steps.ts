@@ -64,14 +64,15 @@ function inApp(plan: InitPlan<InApp>): Lines {
 
 function besideApp(plan: InitPlan<BesideApp>): Lines {
   const { name, exec } = plan.manager;
-  const { config, framework, appConfig } = plan.store;
+  const { config, access, appConfig } = plan.store;
+  if (access === "objects") return besideWorker(plan);
   const target = appConfig === undefined ? "edge: env.QUORATE_URL" : "fetcher: env.STORE";
   const isPages = appConfig !== undefined && "pages_build_output_dir" in plan.draft.data(appConfig);
   return [
     `  ${name} run store:dev    # in a terminal of its own`,
     `  ${name} run dev`,
     "",
-    `The store is a Worker of its own, with its console at /console. In ${framework.name}'s server code:`,
+    "The store is a Worker of its own, with its console at /console. In your server code:",
     '  import { connect } from "quorate/client";',
     `  const store = connect({ ${target}, token: env.QUORATE_SECRET, transport: "post" });`,
     "",
@@ -81,6 +82,22 @@ function besideApp(plan: InitPlan<BesideApp>): Lines {
     appConfig === undefined
       ? "Set QUORATE_SECRET and QUORATE_URL at your app's host."
       : `  ${exec} wrangler ${isPages ? "pages " : ""}secret put QUORATE_SECRET`,
+    forEnvironments(plan),
+  ];
+}
+
+function besideWorker(plan: InitPlan<BesideApp>): Lines {
+  const { name, exec } = plan.manager;
+  return [
+    `  ${name} run store:dev    # first, in a terminal of its own`,
+    scriptOf(plan.draft, "dev") === undefined ? `  ${exec} wrangler dev` : `  ${name} run dev`,
+    "",
+    "The store is a Worker of its own, with its console at /console.",
+    'In your Worker: import { openStore } from "quorate/edge", and call openStore(env).',
+    "",
+    "Deploy the store before the app. Its HTTP API and its console need a secret:",
+    `  ${name} run store:deploy`,
+    `  ${exec} wrangler secret put QUORATE_SECRET --config ${plan.store.config}`,
     forEnvironments(plan),
   ];
 }

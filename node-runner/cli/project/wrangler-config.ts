@@ -7,6 +7,10 @@ import type { Draft } from "./draft.ts";
 /** Wrangler takes the first of these that exists. */
 export const CONFIG_NAMES = ["wrangler.json", "wrangler.jsonc", "wrangler.toml"];
 
+/** Where a store beside the app lives. */
+export const STORE_FOLDER = "store-worker";
+export const STORE_CONFIG = `${STORE_FOLDER}/wrangler.jsonc`;
+
 export const STORE_CLASS = "PeerObject";
 export const STORE_BINDING = "PEER";
 const BACKUP_BINDING = "QUORATE_BACKUP";
@@ -94,12 +98,17 @@ export function bindStore(draft: Draft, file: string, backupBucket: string | und
         "is for Pages, which can't define Durable Objects: make a Worker for the store with `npx quorate init FOLDER`",
       );
     }
-    checkDate(section);
-    if (!section.inherits("compatibility_flags")) addNodeCompatibility(section);
+    prepareRuntime(section);
     addBinding(section);
     if (!section.inherits("migrations", "exports")) declareClass(section);
     if (backupBucket !== undefined) addBackup(section, backupBucket);
   }
+}
+
+/** Lets the Worker load `quorate/edge`. */
+export function prepareRuntime(section: Section): void {
+  checkDate(section);
+  if (!section.inherits("compatibility_flags")) addNodeCompatibility(section);
 }
 
 function checkDate(section: Section): void {

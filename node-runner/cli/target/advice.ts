@@ -4,10 +4,11 @@ import type { RpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { NoEndpointError } from "../../network/client/connection.ts";
 import type { ParsedArgs } from "../command.ts";
+import { impliedStore, localAdvice } from "./local-target.ts";
 import { targetFlagOf } from "./target.ts";
 
 /** Returns whole lines, or "" if the error says it all. */
-export function adviceFor(error: RpcError, parsed: ParsedArgs): string {
+export async function adviceFor(error: RpcError, parsed: ParsedArgs): Promise<string> {
   const { message, status, outcome } = error;
   if (outcome === "unknown") return "The change may have been made: check before you repeat it.\n";
   if (message === errorText("unhealthy")) {
@@ -24,6 +25,8 @@ export function adviceFor(error: RpcError, parsed: ParsedArgs): string {
   }
   if (!(error instanceof NoEndpointError) || targetFlagOf(parsed) === "edge") return "";
   if (message.includes("ECONNREFUSED")) {
+    const store = await impliedStore(parsed, ".");
+    if (store !== undefined) return localAdvice(store);
     return "Does a member run there? `quorate` starts one on port 2379; --endpoints=HOST:PORT names another.\n";
   }
   return /HTTP\/2|if the server uses TLS/.test(message)

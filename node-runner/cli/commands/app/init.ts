@@ -24,12 +24,18 @@ export const init: Action = async (parsed, output) => {
       "--backup-bucket must be 3 to 63 lowercase letters, digits and dashes",
     );
   }
+  const isBeside = parsed.boolean("beside");
+  if (isBeside && parsed.isFlag("entry")) {
+    throw new CommandFailure(
+      "--entry puts the store into the app, and --beside doesn't: keep only one",
+    );
+  }
   const folder = resolve(given ?? ".");
   if (given === undefined) checkIsProjectRoot(folder);
 
   const userAgent = process.env["npm_config_user_agent"];
   const plan = explained("nothing was changed", () =>
-    planInit(folder, { entry: option("entry"), backupBucket, userAgent }),
+    planInit(folder, { entry: option("entry"), isBeside, backupBucket, userAgent }),
   );
   const { draft } = plan;
   const isDryRun = parsed.boolean("dry-run");

@@ -46,6 +46,11 @@ export function SignIn({ refusal, onSignIn }: SignInProps): JSX.Element {
         An edge asks for a token or its secret. Members ask for a user or their secret. What you
         enter stays in this tab's memory.
       </p>
+      <p class="hint">
+        The secret is <code>QUORATE_SECRET</code>. On your own machine, it is in{" "}
+        <code>.dev.vars</code> or <code>.env.local</code>, beside the store's wrangler
+        configuration.
+      </p>
     </main>
   );
 }

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { parseVariables } from "../../../../../node-runner/cli/project/local-secrets.ts";
 import {
   PEER,
+  TOML,
   data,
   init,
   read,
@@ -24,6 +25,9 @@ test.each([
   ["@sveltejs/kit", "src/index.ts"],
   ["nuxt", "./.output/server/index.mjs"],
   ["astro", "@astrojs/cloudflare/entrypoints/server"],
+  ["next", ".open-next/worker.js"],
+  ["@tanstack/react-start", "@tanstack/react-start/server-entry"],
+  ["an-unknown-framework", "dist/worker.js"],
 ])("%s with the main %s gets only a service binding", async (name, main) => {
   write({
     ...uses(name),
@@ -102,4 +106,47 @@ test.each([
   const before = snapshot();
   expect(await run()).toEqual({ code: 1, text: expect.stringContaining(message) });
   expect(snapshot()).toEqual(before);
+});
+
+test.each([
+  [{ dev: "next dev" }, 3000],
+  [{ dev: "unknown serve --port 4100" }, 4100],
+  [{ start: "node server.js" }, 3000],
+])("a project with the scripts %j is not taken for an empty one", async (scripts, port) => {
+  write({ "package.json": JSON.stringify({ scripts }) });
+  expect(await init()).toContain("edge: env.QUORATE_URL");
+  expect(data("package.json")).not.toHaveProperty("scripts.deploy");
+  expect(snapshot()).not.toHaveProperty(["tsconfig.json"]);
+  expect(read("store-worker/.dev.vars")).toContain(`http://localhost:${port}`);
+});
+
+test("--beside binds a plain Worker to the other's objects, and later runs keep that", async () => {
+  write({ "wrangler.toml": `${TOML}[previews]\n[env.staging]\n` });
+  expect(await init("--beside")).toContain("openStore(env)");
+  const bound = (script_name: string) => ({
+    durable_objects: { bindings: [{ ...PEER, script_name }] },
+  });
+  expect(data("wrangler.toml")).toMatchObject({
+    ...bound("app-store"),
+    compatibility_flags: ["nodejs_compat"],
+    previews: bound("app-store-previews"),
+    env: { staging: bound("app-store-staging") },
+  });
+  expect(data("wrangler.toml")).not.toHaveProperty("migrations");
+  expect(read("src/index.ts")).not.toContain("PeerObject");
+  expect((await run()).text).toContain("has the store already");
+});
+
+test("--beside doesn't abandon a store that is in the app", async () => {
+  write({ "wrangler.toml": TOML });
+  expect(await init()).toContain("no preview URLs");
+  expect(await run("--beside")).toEqual({
+    code: 1,
+    text: expect.stringContaining("would be empty"),
+  });
+});
+
+test("--entry says so if the main is a package's", async () => {
+  write({ "wrangler.json": '{ "main": "@tanstack/react-start/server-entry" }' });
+  expect(await init("--entry=src/index.ts")).toContain("Change it to src/index.ts");
 });

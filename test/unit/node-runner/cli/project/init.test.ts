@@ -97,12 +97,12 @@ test("the package `node` is added only where wrangler refuses the machine's", ()
 });
 
 test("a project that is no Worker keeps its files, scripts and tests", async () => {
-  const manifest = '{"scripts":{"dev":"next"},"devDependencies":{"jest":"29"}}';
+  const manifest = '{"scripts":{"lint":"eslint"},"devDependencies":{"jest":"29"}}';
   write({ "package.json": manifest, "tsconfig.json": "{}" });
   expect(await init()).toContain("npx vitest run --config vitest.quorate.config.mts");
   expect(read("src/index.ts")).toBe(WORKER);
   expect(data("wrangler.jsonc")).toMatchObject({ main: "src/worker.ts" });
-  expect(data("package.json")).toMatchObject({ scripts: { dev: "next" } });
+  expect(data("package.json")).toMatchObject({ scripts: { lint: "eslint" } });
   expect(read("vitest.quorate.config.mts")).toContain("test/quorate.workerd.ts");
 });
 
@@ -255,9 +255,8 @@ test("a project with Cloudflare's vitest setup gets only the test, and an old vi
   expect(read("package.json")).not.toContain("vitest-plugin");
 });
 
-test("a generated main needs --entry", async () => {
+test("--entry puts the store into a generated main", async () => {
   write({ "wrangler.toml": TOML.replace("src/index.ts", "dist/a.js"), "dist/a.js": WORKER });
-  expect((await run()).text).toContain("--entry=FILE");
   await init("--entry=src/index.ts");
   expect(read("dist/a.js")).toBe(WORKER);
   expect(read("src/index.ts")).toContain("PeerObject");
