@@ -745,6 +745,7 @@ new_sqlite_classes = ["LeaseHub"]
       "./openfeature",
       "./edge",
       "./workers-kv",
+      "./token",
       "./proxy",
       "./proxy/node",
       "./node",

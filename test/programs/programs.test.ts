@@ -17,6 +17,9 @@ import { runProgram } from "./run-program.ts";
 /** The digest of each release's folder. New programs go into the folder of the next release. */
 const FROZEN = { "0.4.0": "cb7178b92262827d" };
 
+/** The last release lacks these entry points, so no program can compare them yet. */
+const UNRELEASED = ["quorate/token"];
+
 const read = (path: string): string => readFileSync(join(import.meta.dirname, path), "utf8");
 const files = globSync("*/*.js", { cwd: import.meta.dirname })
   .map((path) => path.replaceAll("\\", "/"))
@@ -71,9 +74,10 @@ test("each exception names a program, its proof and a reason", () => {
   }
 });
 
-test("the programs import every entry point, and nothing else of the project", () => {
+test("the programs import every released entry point, and nothing else of the project", () => {
   const text = files.map(read).join("\n");
-  expect(new Set(text.match(/(?<=")quorate\/[\w/-]+/g))).toEqual(new Set(PACKAGE_SOURCES.keys()));
+  const released = [...PACKAGE_SOURCES.keys()].filter((name) => !UNRELEASED.includes(name));
+  expect(new Set(text.match(/(?<=")quorate\/[\w/-]+/g))).toEqual(new Set(released));
   expect(text).not.toContain('"../');
 });
 
