@@ -275,7 +275,9 @@ function valueOf<Value>(
 ): FlagResolution<Value> {
   try {
     const value = JSON.parse(stored) as Value;
-    if (typeof value === kind) return { value, reason: "STATIC" };
+    // A caller whose default is an object would read properties of null.
+    const isWrongNull = value === null && fallback !== null;
+    if (typeof value === kind && !isWrongNull) return { value, reason: "STATIC" };
     return refused(fallback, "TYPE_MISMATCH", `the flag ${key} is not of type ${kind}: ${stored}`);
   } catch {
     return refused(fallback, "PARSE_ERROR", `the flag ${key} is not valid JSON: ${stored}`);

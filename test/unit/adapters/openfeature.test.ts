@@ -17,7 +17,9 @@ test("flags are JSON values that follow the store; a missing or invalid flag yie
   await store.put("flags/limits", `{ "cart": 3 }`);
   await store.put("flags/color", `"blue"`);
   await store.put("flags/broken", "{");
+  await store.put("flags/none", "null");
   await provider.initialize();
+  expect((await provider.resolveObjectEvaluation("none", {})).errorCode).toBe("TYPE_MISMATCH");
   expect(await isOn()).toMatchObject({ value: false, errorCode: "FLAG_NOT_FOUND" });
   await store.put("flags/on", "true");
   await expect.poll(isOn).toEqual({ value: true, reason: "STATIC" });
