@@ -43,10 +43,12 @@ export function showLargest(title, call, within, beyond) {
     const status = await refusal(() => call(beyond));
     while (beyond - within > 1) {
       const size = Math.floor((within + beyond) / 2);
-      await call(size).then(
-        () => (within = size),
-        () => (beyond = size),
+      const isAccepted = await call(size).then(
+        () => true,
+        () => false,
       );
+      if (isAccepted) within = size;
+      else beyond = size;
     }
     return [within, status];
   });
