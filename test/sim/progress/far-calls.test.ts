@@ -160,6 +160,15 @@ test("the clients of a page's worker share no cache, because its cookies may nam
     onTestFinished(() => void Reflect.deleteProperty(globalThis, "importScripts"));
     const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };
     const consistency = { maxAgeMilliseconds: 60_000 };
+    await connect({ fetcher, token: "app", transport: "post" }).get("k", { consistency });
+    await connect({ fetcher, token: "app", transport: "post" }).get("k", { consistency });
+    expect(site.calls).toBe(2);
+  }));
+
+test("a server's clients without a token share no cache, because their fetcher may add one", () =>
+  withFarClient({ ...FAR, members: 1, path: "edge post" }, async ({ site }) => {
+    const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };
+    const consistency = { maxAgeMilliseconds: 60_000 };
     await connect({ fetcher, transport: "post" }).get("k", { consistency });
     await connect({ fetcher, transport: "post" }).get("k", { consistency });
     expect(site.calls).toBe(2);

@@ -111,9 +111,10 @@ export function connect(options: ConnectOptions): Store<string> {
   const located = edgeOf(edge);
   const platform = { ...defaultPlatform(), ...binding, ...located.platform, ...options.platform };
   const transport = nameFrom(options.transport ?? usual, ["socket", "post"], "transport");
-  // A browser's cookies and an app's own platform may stand for a user, whom no token names.
+  // A browser's cookies and an app's own fetcher or platform may stand for a user, whom no token names.
   const isBrowser = "document" in globalThis || "importScripts" in globalThis;
-  const isShared = (isWorkerd() || (transport === "post" && !isBrowser)) && !options.platform;
+  const mayHideUser = isBrowser || (fetcher !== undefined && !options.token && !options.user);
+  const isShared = (isWorkerd() || (transport === "post" && !mayHideUser)) && !options.platform;
   const target = isShared ? { fetcher, names: [endpoints, edge, store] } : undefined;
   const core = new RemoteCore(options, {
     target,
