@@ -16,6 +16,7 @@ import { STORES_PATH } from "../shared/api/stores.ts";
 import { grantOf, isListed, isPageAllowed } from "./auth/access.ts";
 import type { PermissionsHook } from "./auth/permissions.ts";
 import type { Grant } from "./auth/grant.ts";
+import { checkConditions, type RouteInput, urlWithBody } from "./http/route-input.ts";
 import { configOf, jurisdictionOf, regionOf } from "./upstream/edge-config.ts";
 import { ownRegion } from "./upstream/voters/own-region.ts";
 import { corsHeaders, preflightResponse } from "./http/cors.ts";
@@ -61,14 +62,14 @@ export interface AppTypes {
 
 type EdgeContext = Context<AppTypes>;
 
-type RouteHandler = Pick<Route, "handler" | "parameters"> & { readonly lasts?: boolean };
+type RouteHandler = Pick<Route, "handler" | "parameters" | "lasts"> & RouteInput;
 
 /**
  * Wraps a route's handler. The upstream's socket, if any, is closed when the handler returns; a
  * streaming response closes it later by itself.
  */
 function serve(
-  { handler, parameters, lasts: mayLast }: RouteHandler,
+  { handler, parameters, lasts: mayLast, ...input }: RouteHandler,
   named: string | undefined,
   { functions }: AppOptions,
   waitUntil: Exchange["waitUntil"],
@@ -78,6 +79,9 @@ function serve(
     const grant = context.get("grant");
     const request = context.req.raw;
     const { env } = context;
+    checkConditions(request, input);
+    const hasFields = input.inBody !== undefined && request.body !== null;
+    const url = hasFields ? await urlWithBody(request, input.inBody ?? []) : request.url;
     await locateStore({ request, config, grant });
     const region = regionOf(request, config);
     if (region !== undefined) ownRegion(jurisdictionOf(config)).saw(region);
@@ -101,7 +105,7 @@ function serve(
         waitUntil,
         // Parsed lazily, because some routes forward any query.
         get params() {
-          return new Params(request.url, parameters);
+          return new Params(url, parameters);
         },
       };
       const response = await handler(exchange, parameter);

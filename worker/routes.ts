@@ -13,6 +13,7 @@ import { deleteKeys, getKeys, incrementKey, putKey } from "./api/kv/kv-routes.ts
 import { grantLease, keepLease, revokeLease, showLease } from "./api/leases/lease-routes.ts";
 import { PAGE_KEYS_MAX } from "./api/kv/listing.ts";
 import { PAGE_MAX } from "./api/stores/store-manager.ts";
+import type { RouteInput } from "./http/route-input.ts";
 import { KEY_HEADERS, PUT_HEADERS, schemaOf } from "./json-schemas.ts";
 import type { HeaderName } from "./json-schemas.ts";
 import { proxyLink } from "./api/link/link-proxy.ts";
@@ -46,7 +47,7 @@ export interface RouteResponse {
   readonly headers?: object;
 }
 
-export interface Route {
+export interface Route extends RouteInput {
   /** The operation's id and tag name a generated client's method and module, so they never change. */
   readonly id: string;
   readonly tag: "kv" | "functions" | "leases" | "watches" | "health" | "stores" | "voters";
@@ -134,6 +135,7 @@ const DELETE_KEYS = {
   tag: "kv",
   method: "delete",
   parameters: [...RANGE, "previous"],
+  inBody: ["to", "previous"],
   headers: [...CONDITIONS, IDEMPOTENCY_KEY],
   responses: {
     200: {
@@ -397,7 +399,8 @@ export const ROUTES: readonly Route[] = [
     path: "/increment",
     summary: "Adds to the integer in a key; a missing key counts as 0",
     parameters: ["key", "by", "ttl"],
-    headers: [IDEMPOTENCY_KEY],
+    inBody: ["key", "by", "ttl"],
+    headers: [...CONDITIONS, IDEMPOTENCY_KEY],
     overrides: KEY_REQUIRED,
     responses: {
       200: {
@@ -406,7 +409,7 @@ export const ROUTES: readonly Route[] = [
         schema: schemaOf("Sum"),
       },
     },
-    problems: [507],
+    problems: [412, 507],
     handler: incrementKey,
   },
   {

@@ -28,6 +28,8 @@ export function integerFrom(minimum: number, maximum = Number.MAX_SAFE_INTEGER):
 
 const count = integerFrom(0);
 const LEASE_ID = /^-?[0-9]{1,19}$/;
+/** A granted id in hexadecimal. A short text, such as "1e3", is more likely a mistake. */
+const PRINTED_LEASE_ID = /^(?=.*[a-f])[0-9a-f]{12,16}$/;
 
 export const KEY_SCHEMA = { ...text, minLength: 1 };
 export const LEASE_ID_SCHEMA = { ...text, pattern: LEASE_ID.source };
@@ -240,8 +242,9 @@ export function parseCount(text: string, name: string, max = Number.MAX_SAFE_INT
   return value;
 }
 
-/** Parses a lease id or another 64-bit integer, in decimal as in etcd's JSON. */
+/** Parses a lease id or another 64-bit integer, in decimal as in etcd's JSON, or as commands print it. */
 export function parseLease(text: string, name = "a lease id"): bigint {
+  if (PRINTED_LEASE_ID.test(text)) return BigInt.asIntN(64, BigInt(`0x${text}`));
   if (!LEASE_ID.test(text) || BigInt.asIntN(64, BigInt(text)) !== BigInt(text)) {
     throw new HttpError(400, `${name} must be a 64-bit integer in decimal`);
   }

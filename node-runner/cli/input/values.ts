@@ -1,5 +1,6 @@
 /** Parses the values that several commands take: key ranges, IDs and the consistency level. */
 import { prefixEnd } from "../../../shared/base/bytes.ts";
+import { parsePastedId } from "../../../shared/base/pasted-id.ts";
 import { CommandFailure, EXIT } from "../command.ts";
 import type { ParsedArgs } from "../command.ts";
 import { bytesOfArgument } from "./raw-text.ts";
@@ -32,15 +33,17 @@ export function revisionOf(revision: bigint): number {
   return Math.max(MIN_SAFE_INTEGER, Math.min(MAX_SAFE_INTEGER, Number(revision)));
 }
 
-/** Parses a lease ID, as etcdctl prints it. */
+/** Parses a lease ID, as etcdctl or the HTTP API prints it. */
 export function parseLease(text: string): bigint {
-  if (/^[0-9a-f]{1,16}$/i.test(text)) return BigInt.asIntN(64, BigInt(`0x${text}`));
+  const id = parsePastedId(text);
+  if (id !== undefined) return BigInt.asIntN(64, id);
   throw new CommandFailure(`"${text}" is not a lease ID, which has up to 16 hexadecimal digits`);
 }
 
 /** Parses a member ID, as `member list` prints it. */
 export function parseMember(text: string): bigint {
-  if (/^[0-9a-f]{1,16}$/i.test(text)) return BigInt(`0x${text}`);
+  const id = parsePastedId(text);
+  if (id !== undefined) return id;
   throw new CommandFailure(
     `"${text}" is not a member ID: \`quorate member list\` shows them, in hexadecimal`,
   );

@@ -3,12 +3,13 @@
  * and conditional headers give compare-and-set. A range is returned as JSON pages with a cursor, or
  * as one NDJSON stream at one revision.
  */
-import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
+import { assert } from "../../../shared/base/assert.ts";
+import { EMPTY, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { KeyValue } from "../../../shared/base/key-value.ts";
 import { KeySpace } from "../../../shared/sdk/client/data/keys.ts";
 import { put, remove } from "../../../shared/sdk/client/data/operations.ts";
-import { Entry, bytes, text } from "../../../shared/sdk/client/data/values.ts";
+import { Entry, bytes } from "../../../shared/sdk/client/data/values.ts";
 import { wholeNumberOf } from "../../../shared/base/counters.ts";
 import {
   changeConditionsOf,
@@ -190,16 +191,29 @@ export async function putKey(exchange: Exchange, pathKey: string | undefined): P
 }
 
 export async function incrementKey(exchange: Exchange): Promise<Response> {
-  const { upstream, params } = exchange;
+  const { request, upstream, params, config } = exchange;
   const key = params.key(undefined);
   if (key === undefined) throw new HttpError(400, "name the key: POST /increment?key=<key>");
   const by = wholeNumberOf(utf8(params.text("by") ?? "1"));
   if (by === undefined) throw new HttpError(400, "by must be a 64-bit integer");
   const { ttl, timeoutMilliseconds } = params;
-  const how = { ttl, timeoutMilliseconds, adds: true, previous: true };
-  const store = storeOver(writerOf(exchange)).as(text);
-  const { revision, previous } = await store.put(key, `${by}`, how);
-  const value = `${BigInt(previous?.value ?? 0) + by}`;
+  const how = { ttl, adds: true, previous: true };
+  const amount = utf8(`${by}`);
+  const conditions = changeConditionsOf(request);
+  const store = storeOver(writerOf(exchange));
+  let revision: number;
+  let previous: Entry<Bytes> | undefined;
+  if (isConditional(conditions)) {
+    const change = { key, operation: put(key, amount, how), timeoutMilliseconds };
+    const outcome = await changeIf(store, conditions, change, config.store);
+    if (!outcome.done) return preconditionFailed(outcome, exchange);
+    assert(outcome.result.kind === "put", "a put has a put's result");
+    ({ revision } = outcome);
+    ({ previous } = outcome.result);
+  } else {
+    ({ revision, previous } = await store.put(key, amount, { ...how, timeoutMilliseconds }));
+  }
+  const value = `${BigInt(textOf(previous?.value ?? EMPTY)) + by}`;
   const headers = {
     ...servedHeaders(upstream.served),
     ...NO_STORE,

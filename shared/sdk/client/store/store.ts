@@ -185,7 +185,8 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
    * @throws {RpcError} `compacted` or `futureRev` if `options.revision` is not available.
    */
   async get(key: Key, options: ReadOptions = {}): Promise<Entry<Value> | undefined> {
-    const { entries } = await this.#range(bytesFrom(key, "a key"), options, { limit: 1 });
+    const fixed = { limit: 1, countOnly: false };
+    const { entries } = await this.#range(bytesFrom(key, "a key"), options, fixed);
     return entries[0];
   }
 
@@ -222,7 +223,7 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     options: ReadOptions = {},
   ): AsyncGenerator<Entry<Value>, void, void> {
     checkObject(options);
-    for await (const page of this.pages(selector, { ...options, skipsCount: true }))
+    for await (const page of this.pages(selector, { ...options, skipsCount: true, countOnly: false }))
       yield* page.entries;
   }
 

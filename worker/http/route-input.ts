@@ -1,0 +1,88 @@
+/**
+ * Input that arrives where a route doesn't expect it: parameters in a body, and conditions without a key.
+ * What would change the call's meaning is honored or refused here. Anything else is harmless, and passes.
+ */
+import { textOf } from "../../shared/base/bytes.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
+import { readBody } from "./body.ts";
+import type { ParameterName } from "./params.ts";
+import { HttpError } from "./problem.ts";
+
+/** What the route table says about a route's input. */
+export interface RouteInput {
+  readonly tag?: string;
+  readonly method?: string;
+  readonly headers?: readonly string[];
+  /** The parameters that may also be fields of a JSON object or a form in the body. */
+  readonly inBody?: readonly ParameterName[];
+}
+
+/** What other stores call an increment's `by`. */
+const NAMES_FOR_BY = ["amount", "delta", "increment", "step", "value"];
+const NUMBER = /^[-+]?\d+(\.\d+)?$/;
+
+/** Refuses a write whose condition the route can't check, since it would apply regardless. */
+export function checkConditions({ headers }: Request, route: RouteInput): void {
+  const { method = "get", tag } = route;
+  if (method === "get" || tag === "watches" || route.headers?.includes("if-match")) return;
+  const match = headers.get("if-match");
+  // `*` asks whether the target exists, which the status of a call on a lease or a store tells anyway.
+  const isRefused =
+    tag === "kv" || tag === "functions"
+      ? match !== null || headers.get("if-none-match") === "*"
+      : match !== null && match !== "*";
+  if (!isRefused) return;
+  throw new HttpError(
+    400,
+    'If-Match and If-None-Match apply to one key, which this route lacks: use the "if" of POST /txn',
+  );
+}
+
+/** Returns the request's URL, with those of `names` that its body gives added to the query. */
+export async function urlWithBody(
+  request: Request,
+  names: readonly ParameterName[],
+): Promise<string> {
+  const body = await readBody(request, LIMITS.edgeJsonBytesMax);
+  const fields = fieldsOf(textOf(body).trim());
+  const url = new URL(request.url);
+  const added = new URLSearchParams();
+  for (const name of names) {
+    const value = fields.get(name) ?? null;
+    if (value === null || (name === "to" && !url.searchParams.has("from"))) continue;
+    const text = parameterText(name, value);
+    const inQuery = url.searchParams.get(name);
+    if (inQuery === null) added.set(name, text);
+    else if (inQuery !== text) {
+      throw new HttpError(400, `${name} differs between the query and the body: give it once`);
+    }
+  }
+  if (names.includes("by") && !url.searchParams.has("by") && !added.has("by")) checkAmount(fields);
+  // The query stays as it was written, because its keys need not be UTF-8.
+  return `${url.origin}${url.pathname}?${url.search.slice(1)}&${added.toString()}`;
+}
+
+/** `curl --data` labels JSON as a form, so the text decides and not its content type. */
+function fieldsOf(text: string): ReadonlyMap<string, unknown> {
+  if (NUMBER.test(text)) return new Map([["by", text]]);
+  if (!text.startsWith("{")) return new Map(new URLSearchParams(text));
+  try {
+    return new Map(Object.entries(JSON.parse(text) as object));
+  } catch {
+    throw new HttpError(400, "the body is not valid JSON");
+  }
+}
+
+function parameterText(name: string, value: unknown): string {
+  if (typeof value === "string") return value;
+  if (typeof value === "boolean" || Number.isSafeInteger(value)) return JSON.stringify(value);
+  throw new HttpError(400, `${name} in the body must be a string, or an integer below 2^53`);
+}
+
+function checkAmount(fields: ReadonlyMap<string, unknown>): void {
+  for (const name of NAMES_FOR_BY) {
+    const text = String(fields.get(name));
+    if (!NUMBER.test(text) || text === "1") continue;
+    throw new HttpError(400, `unknown field "${name}" in the body: the integer to add is "by"`);
+  }
+}
