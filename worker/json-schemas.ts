@@ -189,6 +189,11 @@ export const SCHEMAS = {
         enum: ["none", "unknown"],
         description: "`unknown` if the write may have been applied.",
       },
+      problems: {
+        type: "array",
+        items: text,
+        description: "From /healthz, for an administrator: why the edge can't use its members.",
+      },
       data: { description: "The data of a function's error, as any JSON value." },
       revision: {
         ...count,

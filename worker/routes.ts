@@ -579,7 +579,7 @@ export const ROUTES: readonly Route[] = [
     method: "get",
     path: "/healthz",
     summary: "Whether the store accepts reads and writes",
-    parameters: [],
+    parameters: ["probe"],
     omitted: COMMON,
     responses: {
       200: { description: "Healthy.", type: JSON_TYPE, schema: HEALTH },

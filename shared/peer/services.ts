@@ -338,6 +338,8 @@ export interface ClusterService {
   isLearner(): boolean;
   /** True until a joining member has the cluster's data. */
   isJoining(): boolean;
+  /** The client URLs of each member, as far as this one knows them. A replica knows none. */
+  clientUrls?(): readonly (readonly string[])[];
 }
 
 export interface PeerStatus extends Status {

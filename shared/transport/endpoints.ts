@@ -1,10 +1,11 @@
 /** The client's endpoints: a ring of servers that speak the link, one of which is current until it fails. */
 import { invalid } from "../api/arguments.ts";
 import { within } from "../base/time/timers.ts";
+import { Census } from "./census.ts";
 import { Connection } from "./connection.ts";
-import { postedReplies } from "./unary-call.ts";
+import { fetchWelcome, postedReplies } from "./unary-call.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
-import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
+import { clientConnectMilliseconds, clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { RpcError } from "../api/errors.ts";
 
 /** What a ring has learnt from its attempts, so that a far store isn't probed in every call (`turn.ts`). */
@@ -82,13 +83,22 @@ export function endpointsAt(
   given: string | readonly string[],
   platform: ClientPlatform,
 ): Endpoints {
-  const all = baseUrls(given).map((name): Endpoint => ({
+  const at = (name: string): Endpoint => ({
     name,
     async link(body, { headers, aborter: { signal } }) {
       const init = { method: "POST", headers, body, signal };
       return postedReplies(name, await platform.fetch(postUrl(name), init));
     },
     dial: () => openSocket(platform, socketUrl(name)),
+  });
+  const names = baseUrls(given);
+  const census = new Census(names, () => platform.now());
+  const all = names.map((name): Endpoint => ({
+    ...at(name),
+    admit: (welcome, token) =>
+      census.admit(name, welcome, (other) =>
+        fetchWelcome(at(other), { role: "client", token }, clientConnectMilliseconds),
+      ),
   }));
   return new Endpoints(new FixedRing(all));
 }

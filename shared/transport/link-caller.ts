@@ -394,12 +394,17 @@ export class LinkCaller implements Caller {
           if (this.closed) latest.close();
           return this.#handshakes.race(latest);
         });
+        const welcome = connection.welcome as LinkWelcome;
+        const doubt = connection.endpoint.admit?.(welcome, this.presented ?? "");
+        doubt?.catch(() => connection.close());
+        if (doubt) await doubt;
         if (this.closed) connection.close();
         else this.#open = connection;
         this.#failedDials = 0;
-        heard(this.#options, connection.welcome as LinkWelcome);
+        heard(this.#options, welcome);
         return connection;
-      } catch (error) {
+      } catch (cause) {
+        const error = (cause instanceof RpcError && endpoint.refused?.(cause)) || cause;
         // A rejected token or protocol version would be rejected by the next endpoint too.
         if (error instanceof RpcError && error.status !== "unavailable") throw error;
         if (isOverloaded(error)) throw brokenError(error, false);

@@ -2,9 +2,10 @@
  * The client's runtime dependencies: WebSocket, `fetch`, clock and randomness. The defaults are the
  * globals of Node, browsers and Workers. Tests and other runtimes inject their own.
  */
+import type { RpcError } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
-import type { LinkRequest } from "../wire/link.ts";
+import type { LinkRequest, LinkWelcome, PresentedToken } from "../wire/link.ts";
 import type { Aborter } from "./aborter.ts";
 
 /** The part of the WHATWG WebSocket that the client uses. */
@@ -58,6 +59,10 @@ export interface Endpoint {
   ): Promise<Bytes>;
   /** Opens a WebSocket to the link. With `signal`, it may outlast the connect timeout. */
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
+  /** @internal Checks the cluster in its welcome, as `Census.admit` does. No reply counts before that. */
+  admit?(welcome: LinkWelcome, token: PresentedToken): Promise<void> | undefined;
+  /** @internal Returns the error for its refusal of a hello, where the credentials aren't the caller's. */
+  refused?(error: RpcError): RpcError;
 }
 
 /** The parts of the runtime that the option `platform` can override. */

@@ -8,7 +8,7 @@ import { textOf } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { isOriginUnreached, isRefusedAsOverloaded } from "../base/cloudflare-errors.ts";
 import { messageOf } from "../base/message-of.ts";
-import { limit, runtimeTimer } from "../base/time/timers.ts";
+import { limit, runtimeTimer, within } from "../base/time/timers.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
 import { LINK_VERSION } from "../wire/link.ts";
@@ -68,11 +68,42 @@ export async function exchangeFrames(
   const soleRequest = calls.length === 1 ? calls[0]?.request : undefined;
   const batch = await post(endpoint, body, soleRequest, options);
   const replies = decodeReplies(endpoint.name, batch, write ? "unknown" : "none");
+  const [first] = replies;
+  checkGreeted(endpoint, first);
+  const doubt = first?.kind === "welcome" && endpoint.admit?.(first, greeting.token);
+  if (doubt) {
+    const bounds = { milliseconds: options.timeoutMilliseconds, signal: options.signal };
+    // The member has run the calls, and its cluster may yet turn out to be a restored one.
+    const verdict = doubt.catch((error: RpcError) => {
+      throw write ? withOutcome(error, "unknown") : error;
+    });
+    await within(verdict, bounds, (aborted) =>
+      (aborted ? cancelledError : deadlineError)({ write }),
+    );
+  }
   for (const frame of replies) {
     if (frame.kind === "bye") throw errorOf(frame.failure);
     if (frame.kind === "welcome") options.heard(frame);
   }
   return replies;
+}
+
+/** Throws if the first reply of a listed member refuses the edge's hello. */
+export function checkGreeted(endpoint: Endpoint, first: LinkReplyFrame | undefined): void {
+  if (first?.kind === "bye" && endpoint.refused) throw endpoint.refused(errorOf(first.failure));
+}
+
+/** Sends only a hello, and returns the welcome. */
+export async function fetchWelcome(
+  endpoint: Endpoint,
+  greeting: Greeting,
+  timeoutMilliseconds: number,
+  signal?: AbortSignal,
+): Promise<LinkWelcome> {
+  const how = { greeting, timeoutMilliseconds, signal, write: false, heard: () => undefined };
+  const [first] = await exchangeFrames(endpoint, [], how);
+  if (first?.kind === "welcome") return first;
+  throw new RpcError("unavailable", `${endpoint.name} sent no response`);
 }
 
 /** Sends a single call and returns its response, or throws its error. */

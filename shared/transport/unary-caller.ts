@@ -23,7 +23,7 @@ import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { EventLink } from "./link-events.ts";
 import type { UnaryOptions } from "./unary-call.ts";
-import { unaryCall, exchangeFrames, probingTimer } from "./unary-call.ts";
+import { unaryCall, exchangeFrames, probingTimer, ResponseError } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
 import { turnMilliseconds, turnOf } from "./turn.ts";
 import type { Aborter } from "./aborter.ts";
@@ -75,7 +75,9 @@ export class UnaryCaller implements Caller {
           this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
         );
       } catch (error) {
-        if (!isEndpointFailure(error)) throw error;
+        // A proxy in front of one member may refuse what the others serve.
+        const isBlocked = error instanceof ResponseError && [403, 404].includes(error.httpStatus);
+        if (!isEndpointFailure(error) && !(isBlocked && attempt < count)) throw error;
         const { status, message, outcome, code } = error as RpcError;
         const late = status === "deadlineExceeded";
         endpoints.leave(endpoint, error);

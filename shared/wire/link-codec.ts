@@ -466,7 +466,11 @@ export function encodeReplyFrame(frame: LinkReplyFrame): Bytes {
     case "welcome": {
       const { version, clusterId, appliedIndex } = frame;
       const memberId = frame.server === "member" ? frame.memberId : 0n;
-      const offers = [frame.respondsToPings === true, frame.keepsOrder === true];
+      const offers = [
+        frame.respondsToPings === true,
+        frame.keepsOrder === true,
+        frame.memberTags ?? false,
+      ];
       while (offers.at(-1) === false) offers.pop();
       return encodeCbor([16, version, clusterId, memberId, appliedIndex, ...offers]);
     }
@@ -558,6 +562,9 @@ function replyFrameOf(value: unknown): LinkReplyFrame {
         ...(memberId === 0n ? { server: "intermediary" } : { server: "member", memberId }),
         ...(fields[5] === true && { respondsToPings: true }),
         ...(fields[6] === true && { keepsOrder: true }),
+        ...(Array.isArray(fields[7]) && {
+          memberTags: listOf(fields[7]).map((tags) => listOf(tags).map((tag) => countOf(tag))),
+        }),
       };
     }
     case 17:

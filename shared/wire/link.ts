@@ -355,6 +355,8 @@ export type LinkWelcome = LinkServer & {
   readonly respondsToPings?: true;
   /** Every hop passes a write's `after` on, and the member enforces it. */
   readonly keepsOrder?: true;
+  /** From a Node member: for each member of its cluster, the `urlTag` of each client URL. */
+  readonly memberTags?: readonly (readonly number[])[];
 };
 
 /** Frames from the server. */

@@ -113,6 +113,10 @@ export const PARAMETERS = {
     schema: text,
   },
   cluster: { description: "The former QUORATE_CLUSTER of the store to erase.", schema: text },
+  probe: {
+    description: "For an administrator: first asks every member in QUORATE_PEERS.",
+    schema: flag,
+  },
   ticket: {
     description: "A ticket from POST /watch, in place of a token.",
     schema: text,

@@ -1,6 +1,7 @@
 /** Parsers for the Worker's variables. An invalid value is rejected with the variable's name. */
 import { RpcError } from "../../shared/api/errors.ts";
 import { parseDuration } from "../../shared/base/duration.ts";
+import { parsePastedId } from "../../shared/base/pasted-id.ts";
 
 /** `text` is empty for a variable that is unset and has no default. */
 export type Parser<Value> = (text: string, name: string) => Value;
@@ -67,4 +68,10 @@ export function secureUrl(text: string, name: string): string {
     url?.protocol === "http:" && /^(localhost|127\.0\.0\.1|\[::1\])$/.test(url.hostname);
   if (isLocal || url?.protocol === "https:") return text;
   throw misconfigured(`${name} must be an https URL`);
+}
+
+export function clusterId(text: string, name: string): bigint {
+  const id = parsePastedId(text);
+  if (id !== undefined) return id;
+  throw misconfigured(`${name} must be the cluster_id in "quorate member list --hex -w json"`);
 }

@@ -9,7 +9,15 @@ import { DEFAULT_RETENTION, RETENTION_EXPECTED } from "../../shared/peer/backup/
 import { CALLER_DEFAULTS } from "../../shared/peer/service/auth/named-limits.ts";
 import { parseHostedMembers } from "./hosted-members.ts";
 import { JURISDICTION_NAMES } from "./location.ts";
-import { anyText, duration, headerName, integer, list, misconfigured } from "./parsers.ts";
+import {
+  anyText,
+  clusterId,
+  duration,
+  headerName,
+  integer,
+  list,
+  misconfigured,
+} from "./parsers.ts";
 import { onOrOff, optional, origins, secureUrl, type Parser } from "./parsers.ts";
 
 export interface Variable {
@@ -103,6 +111,11 @@ const ACCESS = {
 
 const MEMBERS = {
   peers: { name: "QUORATE_PEERS", parse: list, help: "the client URLs of Node members" },
+  clusterId: {
+    name: "QUORATE_CLUSTER_ID",
+    parse: optional(clusterId),
+    help: "the ID of their cluster. The edge then uses [no member of another](../edge/deploy.md#pin-the-cluster)",
+  },
   user: {
     name: "QUORATE_USER",
     parse: anyText,

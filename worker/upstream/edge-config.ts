@@ -2,6 +2,7 @@
  * What the requests of an isolate share for one store: the settings, the route to its members, and the
  * counts and caches that outlive a request. None of it holds a socket, a stream or a timer.
  */
+import { assert } from "../../shared/base/assert.ts";
 import { defaultPlatform, type ClientPlatform } from "../../shared/transport/platform.ts";
 import { LastingLanes, WriteLanes } from "../../shared/transport/write-lanes.ts";
 import type { AccessConfig } from "../auth/access.ts";
@@ -20,6 +21,7 @@ import { isServerless, settingsOf } from "../settings/settings.ts";
 import type { DIRECTORY_CLUSTER, Settings } from "../settings/settings.ts";
 import { VARIABLES, type Variable } from "../settings/variables.ts";
 import type { EdgeEnv } from "./bindings.ts";
+import { ListedMembers } from "./members/listed-members.ts";
 import { followedRanges, type FollowedRanges } from "./replicas/followed-ranges.ts";
 import { Hedges } from "./members/hedge.ts";
 import { ListedRing } from "./members/listed-ring.ts";
@@ -32,6 +34,8 @@ export interface EdgeConfig extends AccessConfig {
   /** The named store that this configuration leads to (`storeConfig`). Absent for the default store. */
   readonly store?: StoreAccess;
   readonly members: Members;
+  /** The state of the members in `QUORATE_PEERS`, if there are any. */
+  readonly listed?: ListedMembers | undefined;
   /** The voters behind `members`. Undefined in front of Node members. */
   readonly voters: VoterRing | undefined;
   /** Idempotency keys for writes. */
@@ -84,11 +88,16 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
   const lanes = voters
     ? new LastingLanes()
     : new WriteLanes((count) => platform.randomBytes(count));
+  const listed =
+    settings.peers.length === 0
+      ? undefined
+      : new ListedMembers(urlMembers(settings.peers, env.MEMBER_NETWORK, platform), settings);
   return {
     settings,
+    listed,
     members:
       voters ??
-      new ListedRing(listedMembers(env, settings, platform), { settings, lanes, platform }),
+      new ListedRing(listed?.members ?? ownMembers(env, settings), { settings, lanes, platform }),
     voters,
     lanes,
     tokens: hasKeys ? new JwtVerifier({ keys, keysUrl, issuer, audience }) : undefined,
@@ -133,6 +142,9 @@ export function withHooks(config: EdgeConfig, hooks: TokenHooks): EdgeConfig {
 
 /** Throws if a setting needs a binding that is missing, or a binding is of the wrong kind. */
 function checkBindings(env: EdgeEnv, settings: Settings): void {
+  if (settings.clusterId !== undefined && settings.peers.length === 0) {
+    throw misconfigured("QUORATE_CLUSTER_ID is for the Node members in QUORATE_PEERS");
+  }
   if (env.PEER !== undefined) return void readBackupSettings(env, settings);
   if (settings.peers.length === 0) {
     throw misconfigured(
@@ -146,12 +158,9 @@ function checkBindings(env: EdgeEnv, settings: Settings): void {
   }
 }
 
-/** Returns the Node members, or else the members beside them that run in this Worker. */
-function listedMembers(env: EdgeEnv, settings: Settings, platform: ClientPlatform): Member[] {
-  const { peers, hostedMembers, jurisdiction } = settings;
-  const { PEER } = env;
-  if (peers.length > 0 || PEER === undefined)
-    return urlMembers(peers, env.MEMBER_NETWORK, platform);
+/** Returns the members that run in this Worker, beside Node members. */
+function ownMembers({ PEER }: EdgeEnv, { hostedMembers, jurisdiction }: Settings): Member[] {
+  assert(PEER !== undefined, "an edge without listed members has the binding PEER");
   return hostedMembers.map((member) =>
     objectMember(member.name, () => stubNamed(PEER, objectNameOf(member), { jurisdiction })),
   );

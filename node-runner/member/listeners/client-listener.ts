@@ -13,6 +13,7 @@ import { secretsOf } from "../../network/same-secret.ts";
 import { SecretGate } from "../auth/secret-gate.ts";
 import type { Config } from "../../config/config.ts";
 import { urlOf, type ListenAddress } from "../../network/url.ts";
+import { withOwnCluster } from "../http/own-cluster.ts";
 import { createGrpcHandler } from "./grpc-handler.ts";
 import { withCleanPaths } from "../http/clean-path.ts";
 import { withCors, withListedOrigins } from "../http/cors.ts";
@@ -217,7 +218,7 @@ async function openListener(
     endpoint: "client",
     listeners: wanted.listeners,
     bound: options.bound?.get(wanted.address),
-    http,
+    http: withOwnCluster(identity.clusterId, http),
     grpc: wanted.grpc,
     attachUpgrades: (server) => server.on("upgrade", upgrade),
     streamsMax: config.concurrentStreamsMax,

@@ -89,6 +89,7 @@ export class LinkListener {
     this.#link = {
       clusterId,
       memberId,
+      isListed: true,
       accepts: (token) =>
         secrets.length === 0 ||
         secrets.some((each) => sameSecret(token, each)) ||

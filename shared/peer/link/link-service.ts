@@ -18,6 +18,7 @@ import { LIMITS } from "../../base/limits.ts";
 import { RpcError, errorText, rpcError } from "../../api/errors.ts";
 import { itemLimit, type ItemLimit } from "../../api/request-items.ts";
 import { WireError } from "../../wire/cbor.ts";
+import { urlTag } from "../../wire/cluster-identity.ts";
 import {
   encodeEvents,
   encodeReplyFrame,
@@ -109,6 +110,8 @@ export interface LinkOptions {
   accepts(secret: string): boolean;
   /** The connection that carries its responses, if other sessions share that. */
   readonly connection?: Connection | undefined;
+  /** Callers have this member's URL in a list, so its welcome tells them of its fellows. */
+  readonly isListed?: boolean | undefined;
   /** The port answers `LINK_PING`. */
   readonly respondsToPings?: boolean | undefined;
   /** Reports a batch of this size that had a call with too many items, or that ended the session. */
@@ -396,7 +399,9 @@ class ServedLink implements LinkSession {
       memberId === undefined ? { server: "intermediary" } : { server: "member", memberId };
     const isKept = frame.asksForOrder === true && this.#services.order?.isKept === true;
     const welcome = { kind: "welcome", version, clusterId, ...server, appliedIndex } as const;
-    this.#reply({ ...welcome, ...offers, ...(isKept && { keepsOrder: true }) });
+    const urls = this.#options.isListed ? this.#services.cluster.clientUrls?.() : undefined;
+    const fellows = urls && { memberTags: urls.map((each) => each.map(urlTag)) };
+    this.#reply({ ...welcome, ...offers, ...fellows, ...(isKept && { keepsOrder: true }) });
   }
 
   /** Closes the link if its token is no longer valid, so that the client authenticates again. */

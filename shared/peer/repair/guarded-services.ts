@@ -55,6 +55,7 @@ export function guardServices(services: Services, guard: StorageGuard): Services
       memberUpdate: write(cluster.memberUpdate.bind(cluster)),
       memberPromote: write(cluster.memberPromote.bind(cluster)),
       memberChange: write(cluster.memberChange.bind(cluster)),
+      clientUrls: () => cluster.clientUrls?.() ?? [],
       isLearner: () => cluster.isLearner(),
       // A refilling member knows no members either, but its refusals should say why.
       isJoining: () => guard.state.kind !== "refilling" && cluster.isJoining(),

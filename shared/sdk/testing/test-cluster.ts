@@ -373,7 +373,7 @@ export class TestMember {
   }
 
   get #link(): Omit<LinkOptions, "push"> {
-    return { clusterId: CLUSTER_ID, memberId: this.id, accepts: () => true };
+    return { clusterId: CLUSTER_ID, memberId: this.id, isListed: true, accepts: () => true };
   }
 
   #silence(): void {

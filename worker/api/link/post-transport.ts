@@ -6,9 +6,14 @@ import { limit } from "../../../shared/base/time/timers.ts";
 import type { WaitBounds } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
 import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
-import { brokenError, postedReplies, probingTimer } from "../../../shared/transport/unary-call.ts";
+import {
+  brokenError,
+  checkGreeted,
+  postedReplies,
+  probingTimer,
+} from "../../../shared/transport/unary-call.ts";
 import { turnMilliseconds, turnOf } from "../../../shared/transport/turn.ts";
-import { encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
+import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { DECLINED as RPC_DECLINED } from "../../cluster/call-group.ts";
@@ -193,6 +198,9 @@ export class PostTransport extends UnaryTransport {
     let replies: MemberReplies;
     try {
       replies = await aborter.race(post(member, batch, frames, aborter));
+      if (replies instanceof Uint8Array && member.refused && beginsWithFailure(replies)) {
+        checkGreeted(member, knownFrames(replies)[0]);
+      }
     } catch (cause) {
       this.hasFailed = true;
       throw aborter.isAborted ? deadlineError({ write, cause }) : brokenError(cause, write);

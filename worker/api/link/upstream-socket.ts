@@ -8,14 +8,26 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
+import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
+import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import {
   FailureDetector,
   WATCH_TICK_MILLISECONDS,
 } from "../../../shared/transport/failure-detector.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
-import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
-import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";
+import {
+  beginsWithFailure,
+  encodeCallFrame,
+  encodeReplyFrame,
+  joinFrames,
+} from "../../../shared/wire/link-codec.ts";
+import {
+  LINK_PING,
+  LINK_PONG,
+  type LinkCallFrame,
+  type LinkWelcome,
+} from "../../../shared/wire/link.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
@@ -29,6 +41,7 @@ const TRY_AGAIN_LATER = 1013;
 
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
+const UNADMITTED_BATCHES_MAX = 4;
 
 export interface UpstreamListener {
   batch(batch: Bytes): void;
@@ -50,6 +63,10 @@ export class UpstreamSocket {
   #waitingBytes = 0;
   #isClosed = false;
   #isFirstBatch = true;
+  /** The member's batches, while its cluster is in doubt. */
+  #unadmitted: Bytes[] | undefined;
+  /** Whether the hello has a caller's own credentials, whose refusal is the caller's to hear. */
+  readonly #isUser: boolean;
   #detector: FailureDetector | undefined;
   /** The detector's pings in flight, whose pongs the client doesn't get. */
   #ownPings = 0;
@@ -58,7 +75,8 @@ export class UpstreamSocket {
   #hasWatched = false;
   #cancelDetourCheck = (): void => undefined;
 
-  constructor(members: Members, listener: UpstreamListener, window: ClientWindow) {
+  constructor(members: Members, listener: UpstreamListener, window: ClientWindow, isUser = false) {
+    this.#isUser = isUser;
     this.#credit = new WatchCredit(window, (frame) => this.send([frame]));
     this.#members = members;
     this.#listener = listener;
@@ -69,7 +87,8 @@ export class UpstreamSocket {
     try {
       // Each attempt has a timeout of its own.
       await withMember(this.#members, Infinity, (member) => this.#dial(member));
-    } catch {
+    } catch (error) {
+      if (this.#members.current.refused !== undefined) this.#sayBye(error);
       this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
     }
   }
@@ -145,18 +164,62 @@ export class UpstreamSocket {
     }
     if (!(data instanceof ArrayBuffer)) return;
     const batch = new Uint8Array(data);
-    if (this.#isFirstBatch) this.#monitor(member, batch);
+    if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
+    if (this.#unadmitted === undefined) return this.#deliver(member, batch);
+    this.#unadmitted.push(batch);
+    // A client waits for its welcome before it calls, so little can arrive meanwhile.
+    if (this.#unadmitted.length > UNADMITTED_BATCHES_MAX) {
+      this.#listener.end(TRY_AGAIN_LATER, "too much before the link opened");
+    }
+  }
+
+  /** Holds the member's batches back if it has refused the edge, or its cluster is in doubt. */
+  #greeted(member: Member, firstBatch: Bytes): void {
+    const [first] = knownFrames(firstBatch);
+    if (first?.kind === "bye" && member.refused !== undefined && !this.#isUser) {
+      const error = member.refused(errorOf(first.failure));
+      if (isEndpointFailure(error)) this.#abandon(member, error);
+    }
+    if (first?.kind !== "welcome") return;
+    this.#monitor(member, first);
+    const doubt = member.admit?.(first, "");
+    if (doubt === undefined) return;
+    const held: Bytes[] = [];
+    this.#unadmitted = held;
+    doubt.then(
+      () => {
+        this.#unadmitted = undefined;
+        for (const batch of held) this.#deliver(member, batch);
+      },
+      (error: unknown) => this.#abandon(member, error),
+    );
+  }
+
+  #abandon(member: Member, error: unknown): void {
+    this.#members.leave(member, error);
+    this.#sayBye(error);
+    this.#listener.end(TRY_AGAIN_LATER, "the edge can't use this member: try again");
+  }
+
+  /** A close frame has no room for the reason. */
+  #sayBye(error: unknown): void {
+    if (this.#isClosed) return;
+    const bye = encodeReplyFrame({ kind: "bye", failure: linkFailure(error, false) });
+    this.#listener.batch(joinFrames([bye]));
+  }
+
+  #deliver(member: Member, batch: Bytes): void {
+    if (this.#isClosed) return;
     // Looking at the first frame lets most batches pass undecoded.
     if (beginsWithFailure(batch)) leaveIfUnavailable(this.#members, member, batch);
     this.#listener.batch(batch);
     this.#credit.received(batch.length);
   }
 
-  #monitor(member: Member, firstBatch: Bytes): void {
-    const [welcome] = knownFrames(firstBatch);
+  #monitor(member: Member, welcome: LinkWelcome): void {
     // Node members up to 0.2.0 take no pings. Then only the client's detector watches the link.
-    if (welcome?.kind !== "welcome" || welcome.respondsToPings !== true) return;
+    if (welcome.respondsToPings !== true) return;
     if (this.#members.count === 1 || welcome.server !== "member") return;
     this.#detector = new FailureDetector({
       endpoint: member,

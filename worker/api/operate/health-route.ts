@@ -2,6 +2,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
+import { problemResponse } from "../../http/problem.ts";
 import { Upstream } from "../../upstream/upstream.ts";
 import type { Exchange } from "../exchange.ts";
 import { appProblemsOf, damagesOf, reportOf, survey } from "../voters/survey.ts";
@@ -49,7 +50,19 @@ const ALARM_PROBLEMS: Readonly<Record<string, string>> = {
 
 /** A store that has lost a minority of its voters still serves: it is healthy, and lists its problems. */
 export async function health(exchange: Exchange): Promise<Response> {
-  const { available, alarms, problems, ...rest } = await healthOf(exchange);
+  const { request, config, grant } = exchange;
+  const listed = grant?.admin === true ? config.listed : undefined;
+  // A silent member makes a probe slow, so monitors get only what the edge's calls have shown.
+  if (new URL(request.url).searchParams.get("probe") === "true") await listed?.probe();
+  let found: Health;
+  try {
+    found = await healthOf(exchange);
+  } catch (error) {
+    if (listed === undefined || !(error instanceof RpcError)) throw error;
+    return problemResponse(error, { problems: listed.problems });
+  }
+  const { available, alarms, problems: ofStore, ...rest } = found;
+  const problems = [...ofStore, ...(listed?.problems ?? [])];
   const healthy = available && alarms.length === 0;
   const all = [...alarms.map((alarm) => ALARM_PROBLEMS[alarm] ?? `alarm ${alarm}`), ...problems];
   return Response.json(

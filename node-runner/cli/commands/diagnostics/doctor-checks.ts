@@ -33,6 +33,8 @@ export interface MemberReport {
 }
 
 export interface ClusterReport {
+  /** Why an edge can't use some of its listed members. Each text includes its advice. */
+  readonly edgeProblems?: readonly string[];
   /** Advice names only what exists in this mode. "edge" is an edge whose store isn't known to be serverless. */
   readonly mode: "members" | "edge" | "serverless";
   readonly members: ReplyOf<"memberList">["members"];
@@ -71,6 +73,7 @@ const NO_MAJORITY_ADVICE = `No hash has a majority, so delete nothing. Start the
 
 export function findingsOf(cluster: ClusterReport): Finding[] {
   return [
+    edgeFindings,
     voterFindings,
     reachability,
     storage,
@@ -104,6 +107,10 @@ function orOk<Item>(
   healthy: string,
 ): Finding[] {
   return items.length === 0 ? [ok(healthy)] : items.map(finding);
+}
+
+function edgeFindings({ edgeProblems = [] }: ClusterReport): Finding[] {
+  return edgeProblems.map((problem) => ({ level: "problem", text: `at the edge, ${problem}` }));
 }
 
 const responding = ({ reports }: ClusterReport) =>
@@ -165,7 +172,9 @@ function reachability(cluster: ClusterReport): Finding[] {
         text: `${endpoint} doesn't respond: ${problem}`,
         advice: accessAdvice(cluster, problem) ?? unreachableAdvice(cluster, problem),
       }),
-      `${all.length} of ${cluster.reports.length} members respond, the slowest in ${Math.ceil(slowest)} ms`,
+      cluster.mode === "edge" && cluster.members.length === 0
+        ? "the edge responds"
+        : `${all.length} of ${cluster.reports.length} members respond, the slowest in ${Math.ceil(slowest)} ms`,
     ),
     ...slow.map(({ endpoint, milliseconds }): Finding => ({
       level: "warning",

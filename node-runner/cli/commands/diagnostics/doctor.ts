@@ -65,7 +65,15 @@ async function examineCluster(target: Target): Promise<ClusterReport> {
   const voters = target.isEdge ? await withClientAt(target, tryReadVoters) : undefined;
   const hasVoters = voters !== undefined || isServerless(cluster.members);
   const mode = hasVoters ? "serverless" : target.isEdge ? "edge" : "members";
-  return { ...cluster, mode, voters, reports: await withHashes(all), now: new Date() };
+  const edgeProblems = mode === "edge" ? await withClientAt(target, edgeProblemsOf) : [];
+  return {
+    ...cluster,
+    mode,
+    voters,
+    edgeProblems,
+    reports: await withHashes(all),
+    now: new Date(),
+  };
 }
 
 function problemOf(error: unknown): { readonly problem: string } {
@@ -107,6 +115,15 @@ async function healthOf(client: ClusterClient): Promise<string | undefined> {
   }).catch(problemOf);
   const { reason } = (json ?? {}) as { readonly reason?: unknown };
   return typeof reason === "string" ? reason : undefined;
+}
+
+/** Has the edge ask each of its listed members, which needs no leader. */
+async function edgeProblemsOf(client: ClusterClient): Promise<readonly string[]> {
+  const request = { method: "GET", path: "/healthz?probe=true", acceptsAnyStatus: true } as const;
+  const json = await requestJson(client, request).catch(problemOf);
+  const { problems = [] } = (json ?? {}) as { readonly problems?: readonly string[] };
+  // These begin with their member's URL. The others, such as alarms, have checks of their own.
+  return problems.filter((problem) => /^\w+:\/\//.test(problem));
 }
 
 /** Status reports etcd's API version, which is the same in all releases of Quorate. */

@@ -47,6 +47,10 @@ export class ClusterMembers implements ClusterService, Duty {
     return this.#context.atReadPoint({ serializable }, call, "user", () => this.#response());
   }
 
+  clientUrls(): readonly (readonly string[])[] {
+    return this.#members.map(({ clientUrls }) => clientUrls);
+  }
+
   async memberAdd(
     options: Parameters<ClusterService["memberAdd"]>[0],
     call: CallContext,

@@ -223,7 +223,11 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     options: ReadOptions = {},
   ): AsyncGenerator<Entry<Value>, void, void> {
     checkObject(options);
-    for await (const page of this.pages(selector, { ...options, skipsCount: true, countOnly: false }))
+    for await (const page of this.pages(selector, {
+      ...options,
+      skipsCount: true,
+      countOnly: false,
+    }))
       yield* page.entries;
   }
 

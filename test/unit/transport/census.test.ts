@@ -1,0 +1,58 @@
+/** shared/transport/census: which cluster a list of members stands for. */
+import { expect, test } from "vitest";
+import { Census, VOTE_MILLISECONDS } from "../../../shared/transport/census.ts";
+import { urlTag } from "../../../shared/wire/cluster-identity.ts";
+import type { LinkWelcome } from "../../../shared/wire/link.ts";
+
+/** Each letter of `hosts` is one member. */
+function cluster(clusterId: bigint, hosts: string): LinkWelcome {
+  const memberTags = hosts.split("").map((host) => [urlTag(`http://${host}`)]);
+  const server = { server: "member", memberId: 1n } as const;
+  return { kind: "welcome", version: 1, clusterId, appliedIndex: 1, memberTags, ...server };
+}
+
+const NAMES = ["http://a", "http://b", "http://c"];
+const OURS = cluster(1n, "abc");
+const STRAY = cluster(2n, "a");
+const SILENT = new Promise<LinkWelcome>(() => undefined);
+
+type Listed = (LinkWelcome | typeof SILENT | undefined)[];
+
+/** Returns a function that gives one census's verdict on the first of the members. */
+function newCensus(): (members: Listed, now?: number) => Promise<string> {
+  let time = 0;
+  const census = new Census(NAMES, () => time);
+  return async (members, now = time) => {
+    time = now;
+    const doubt = census.admit("http://a", members[0] as LinkWelcome, async (name) => {
+      return members[NAMES.indexOf(name)] ?? Promise.reject(new Error("down"));
+    });
+    return doubt?.then(() => "confirmed").catch(() => "refused") ?? "believed";
+  };
+}
+
+test.each<[string, string, Listed]>([
+  ["a healthy member", "believed", [OURS, SILENT, SILENT]],
+  ["a member behind a proxy", "believed", [cluster(1n, "xyz"), SILENT, SILENT]],
+  ["a stray member", "refused", [STRAY, OURS, OURS]],
+  ["a stray member beside one that is down", "refused", [STRAY, undefined, OURS]],
+  ["a member of staging", "refused", [cluster(2n, "ayz"), OURS, OURS]],
+  ["a joining member beside a silent one", "confirmed", [cluster(1n, ""), SILENT, OURS]],
+])("%s is %s", async (_, verdict, members) => {
+  expect(await newCensus()(members)).toBe(verdict);
+});
+
+test("a restored cluster is followed at once", async () => {
+  const verdictOn = newCensus();
+  const restored = cluster(3n, "abc");
+  await verdictOn([OURS]);
+  expect(await verdictOn([restored, restored, OURS])).toBe("confirmed");
+  expect(await verdictOn([restored])).toBe("believed");
+});
+
+test("a lone member is used only until the others contradict it", async () => {
+  const verdictOn = newCensus();
+  expect(await verdictOn([STRAY])).toBe("confirmed");
+  expect(await verdictOn([STRAY, OURS, OURS], VOTE_MILLISECONDS)).toBe("refused");
+  expect(await verdictOn([STRAY])).toBe("refused");
+});
