@@ -141,7 +141,7 @@ export type { AnyStore, HoldOptions, Presence, SessionOptions } from "./coordina
 export { StmRun, atomically } from "./transactions/stm.ts";
 export type { ListOptions } from "./transactions/stm.ts";
 export type { WaitOptions } from "../../transport/signals.ts";
-export type { Holding } from "./coordination/wait-queue.ts";
+export type { Holding, LockOptions } from "./coordination/wait-queue.ts";
 
 // These are internal. TypeScript must be able to name them when a library exports a store's `scope`.
 export type { Caller } from "../../transport/caller.ts";

@@ -1,10 +1,11 @@
 /**
- * `locks` lists the holder and the waiters of each lock and election. Their keys are `NAME/LEASE`,
+ * `locks` lists the holders and the waiters of each lock and election. Their keys are `NAME/LEASE`,
  * ordered by create revision; no other key is named after its own lease. Without a name, the keys
  * are found through the leases, so no other key is read.
  */
-import { prefixEnd } from "../../../../shared/base/bytes.ts";
-import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { fromBinaryString, prefixEnd, toBinaryString, utf8 } from "../../../../shared/base/bytes.ts";
+import { lockKindText, lockStates, queueOfKey, withRivalQueues } from "../../../../shared/sdk/client/coordination/lock-states.ts";
+import type { LockState, QueuedKey } from "../../../../shared/sdk/client/coordination/lock-states.ts";
 import { inTurns } from "../../../../shared/sdk/client/store/concurrent-map.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import type { KeyValue } from "../../../network/client/messages.ts";
@@ -18,81 +19,125 @@ import { boxTable, leaseText, show } from "../../output/show.ts";
 /** The limit of concurrent requests. */
 const CALLS_MAX = 32;
 
-interface QueueEntry {
-  readonly name: Bytes;
+/** Names of queues have one character for each byte. */
+interface QueueEntry extends QueuedKey {
   readonly kv: KeyValue;
-  /** The holder has position 0. */
-  readonly position: number;
   readonly ttl: bigint;
   /** The seconds since its lease was renewed. */
   readonly renewedAgo: bigint;
 }
 
+type LockEntry = QueueEntry & LockState;
+
+const COLUMNS = ["name", "state", "lease", "since", "renewed", "value", "kind", "owner", "asked"];
+
 export const locks: Action = (parsed, output) => {
   const [text, ...rest] = parsed.positionals;
   if (rest.length > 0) throw new CommandFailure("locks takes one name");
   return withClient(parsed, async (client) => {
-    const names = text === undefined ? await heldNames(client) : [bytesOfArgument(text)];
-    const queues = await inTurns(names, CALLS_MAX, (name) => queueOf(client, name));
-    const entries = queues.flat();
-    const rows = entries.map(({ name, kv, position, ttl, renewedAgo }) => [
-      quote(name).slice(1, -1),
-      position === 0 ? "holds" : `waits (${position})`,
-      leaseText(kv.lease),
-      `revision ${kv.create_revision}`,
-      `${renewedAgo}s ago, TTL ${ttl}s`,
-      quote(kv.value),
-    ]);
+    const name = text === undefined ? undefined : toBinaryString(bytesOfArgument(text));
+    const entries = (await readLocks(client, name)).flat();
+    const rows = entries.map(rowOf);
     show(parsed, output, {
       simple: () => rows.map((row) => `${row.join(", ")}\n`).join(""),
-      table: () => boxTable(["name", "state", "lease", "since", "renewed", "value"], rows),
-      json: () =>
-        `${jsonText(
-          entries.map(({ name, kv, position, ttl, renewedAgo }) => ({
-            name: quote(name).slice(1, -1),
-            holds: position === 0,
-            position,
-            lease: leaseText(kv.lease),
-            key: kv.key,
-            value: kv.value,
-            create_revision: kv.create_revision,
-            ttl,
-            renewed_seconds_ago: renewedAgo,
-          })),
-        )}\n`,
+      table: () => boxTable(COLUMNS, rows),
+      json: () => `${jsonText(entries.map(jsonOf))}\n`,
     });
     return EXIT.done;
   });
 };
 
-/** Returns the name of the lock that a key belongs to, if it belongs to one. */
-function nameOf(key: Bytes, lease: bigint): Bytes | undefined {
-  const ending = Buffer.from(`/${BigInt.asUintN(64, lease).toString(16)}`);
-  const end = key.length - ending.length;
-  return end > 0 && ending.equals(key.subarray(end)) ? key.subarray(0, end) : undefined;
+/** Returns `top`'s table of holders. Those whose lock has the oldest waiter come first, then the oldest. */
+export async function holderTable(client: ClusterClient, rowsMax: number): Promise<string[][]> {
+  const holders = (await readLocks(client)).flatMap((line) => {
+    const waiters = line.filter(({ state }) => state === "waits");
+    // An election's candidates wait by design.
+    const blocked = waiters.find(({ kind }) => kind !== "election");
+    const blocksFrom = blocked?.createRevision ?? Number.MAX_SAFE_INTEGER;
+    const held = line.filter(({ state }) => state === "holds");
+    return held.map((entry) => ({ ...entry, waiters, blocksFrom }));
+  });
+  holders.sort((a, b) => a.blocksFrom - b.blocksFrom || a.createRevision - b.createRevision);
+  const rows = holders.slice(0, rowsMax).map((entry) => [
+    nameText(entry.lock),
+    String(entry.waiters.length),
+    ...noteCells(entry),
+    leaseText(entry.kv.lease),
+  ]);
+  return [["LOCK", "WAITERS", "KIND", "OWNER", "ASKED", "LEASE"], ...rows];
 }
 
-async function heldNames(client: ClusterClient): Promise<Bytes[]> {
+function rowOf(entry: LockEntry): string[] {
+  const { queue, state, position, kv, renewedAgo, ttl, note } = entry;
+  return [
+    nameText(queue),
+    state === "waits" ? `waits (${position})` : state,
+    leaseText(kv.lease),
+    `revision ${kv.create_revision}`,
+    `${renewedAgo}s ago, TTL ${ttl}s`,
+    note === undefined ? quote(kv.value) : '""',
+    ...noteCells(entry),
+  ];
+}
+
+function noteCells(entry: LockEntry): string[] {
+  const owner = entry.note?.owner;
+  return [lockKindText(entry), owner ? quote(utf8(owner)) : "-", askedAt(entry) ?? "-"];
+}
+
+function jsonOf(entry: LockEntry): object {
+  const { kv, note } = entry;
+  return {
+    name: nameText(entry.queue),
+    holds: entry.state === "holds",
+    position: entry.position,
+    lease: leaseText(kv.lease),
+    key: kv.key,
+    value: kv.value,
+    create_revision: kv.create_revision,
+    ttl: entry.ttl,
+    renewed_seconds_ago: entry.renewedAgo,
+    kind: entry.kind,
+    assumed: entry.isAssumed,
+    ...(note && { owner: note.owner ?? "", asked_at: askedAt(entry) }),
+  };
+}
+
+function askedAt({ note }: LockEntry): string | undefined {
+  return note && new Date(note.since).toISOString();
+}
+
+function nameText(name: string): string {
+  return quote(fromBinaryString(name)).slice(1, -1);
+}
+
+/** Reads the lock of this name, or all locks. */
+async function readLocks(client: ClusterClient, name?: string): Promise<LockEntry[][]> {
+  const names = name === undefined ? await heldNames(client) : [name, `${name}/read`];
+  const queues = await inTurns(withRivalQueues(names), CALLS_MAX, (each) => queueOf(client, each));
+  const lines = lockStates(queues.flat());
+  if (name === undefined) return lines;
+  return lines.map((line) => line.filter(({ lock, queue }) => lock === name || queue === name));
+}
+
+async function heldNames(client: ClusterClient): Promise<string[]> {
   const { leases } = await client.call("leases", {});
   const found = await inTurns(leases, CALLS_MAX, async ({ ID }) => {
     const { keys } = await client.call("leaseTimeToLive", { ID, keys: true });
-    return keys.map((key) => nameOf(key, ID)).filter((name) => name !== undefined);
+    return keys.flatMap((key) => queueOfKey(toBinaryString(key), ID) ?? []);
   });
-  const names = new Map(found.flat().map((name) => [Buffer.from(name).toString("latin1"), name]));
-  return [...names].toSorted(([one], [other]) => (one < other ? -1 : 1)).map(([, name]) => name);
+  return found.flat();
 }
 
-/** Lists one lock's queue, holder first. */
-async function queueOf(client: ClusterClient, name: Bytes): Promise<QueueEntry[]> {
-  const prefix = Buffer.concat([name, Buffer.from("/")]);
-  const range = { key: prefix, range_end: prefixEnd(prefix), sort_target: 2, sort_order: 1 };
-  const { kvs } = await client.call("range", range);
-  const own = kvs.filter(({ key, lease }) => nameOf(key, lease)?.length === name.length);
+/** Lists the keys of one queue whose leases are alive. */
+async function queueOf(client: ClusterClient, queue: string): Promise<QueueEntry[]> {
+  const prefix = fromBinaryString(`${queue}/`);
+  const { kvs } = await client.call("range", { key: prefix, range_end: prefixEnd(prefix) });
+  const own = kvs.filter(({ key, lease }) => queueOfKey(toBinaryString(key), lease) === queue);
   const entries = await inTurns(own, CALLS_MAX, async (kv) => {
     const { TTL, grantedTTL } = await client.call("leaseTimeToLive", { ID: kv.lease });
-    return { name, kv, ttl: grantedTTL, renewedAgo: grantedTTL - TTL, hasExpired: TTL < 0n };
+    const key = { queue, createRevision: Number(kv.create_revision), value: kv.value };
+    return TTL < 0n ? [] : [{ ...key, kv, ttl: grantedTTL, renewedAgo: grantedTTL - TTL }];
   });
-  return entries
-    .filter(({ hasExpired }) => !hasExpired)
-    .map(({ name, kv, ttl, renewedAgo }, position) => ({ name, kv, ttl, renewedAgo, position }));
+  return entries.flat();
 }

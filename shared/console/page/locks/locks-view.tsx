@@ -1,6 +1,7 @@
 /** The Locks view: locks and elections with their queues, and all leases. */
 import { useState } from "preact/hooks";
 import type { JSX } from "preact";
+import { lockKindText } from "../../../sdk/client/coordination/lock-states.ts";
 import { Empty, Loading, Problem, Table, View } from "../ui/elements.tsx";
 import { formatDuration } from "../ui/format.ts";
 import { useLoaded } from "../ui/hooks.ts";
@@ -37,7 +38,7 @@ export function LocksView({ session }: { readonly session: ConsoleSession }): JS
           ) : (
             <div class="cards wide">
               {value.lines.map((line) => (
-                <LineCard key={line.name} line={line} />
+                <LineCard key={line[0]?.queue} line={line} />
               ))}
             </div>
           )}
@@ -62,29 +63,31 @@ export function LocksView({ session }: { readonly session: ConsoleSession }): JS
   );
 }
 
-function LineCard({ line: { name, places } }: { readonly line: Line }): JSX.Element {
+function LineCard({ line }: { readonly line: Line }): JSX.Element {
   return (
     <section class="card line">
       <header>
-        <h3 class="key">{shown(name)}</h3>
+        <h3 class="key">{shown(line[0]?.lock ?? "")}</h3>
       </header>
       <ol class="summary">
-        {places.map(({ lease, value, revision, secondsLeft }, position) => (
-          <li key={lease}>
-            <span class={position === 0 ? "badge good" : "badge"}>
-              {position === 0 ? "holds" : "waits"}
-            </span>
-            <span class="name key" title={`Lease ${lease}`}>
-              {preview(value) || lease}
+        {line.map((place) => (
+          <li key={`${place.queue}/${place.lease}`}>
+            <span class={place.state === "holds" ? "badge good" : "badge"}>{place.state}</span>
+            <span class="name key" title={`Lease ${place.lease}`}>
+              {(place.note ? place.note.owner : preview(place.value)) || place.lease}
             </span>
             <span class="hint">
-              since revision {revision}, {formatDuration(secondsLeft)} left
+              {lockKindText(place)}, since {sinceText(place)}, {formatDuration(place.secondsLeft)} left
             </span>
           </li>
         ))}
       </ol>
     </section>
   );
+}
+
+function sinceText({ note, createRevision }: Line[number]): string {
+  return note === undefined ? `revision ${createRevision}` : new Date(note.since).toLocaleString();
 }
 
 function LeaseRow({ lease }: { readonly lease: Lease }): JSX.Element {

@@ -3,9 +3,9 @@ import { RpcError } from "../../../api/errors.ts";
 import { toBinaryString } from "../../../base/bytes.ts";
 import { refuse, textFrom } from "../../../api/arguments.ts";
 import type { Confirmable } from "../store/lease.ts";
-import type { AnyStore, HoldOptions } from "./session.ts";
+import type { AnyStore } from "./session.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
-import type { Holding } from "./wait-queue.ts";
+import type { Holding, LockOptions } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { Opaque } from "../data/opaque.ts";
 
@@ -22,9 +22,9 @@ import { Opaque } from "../data/opaque.ts";
 export class Mutex extends Opaque {
   readonly #line: WaitQueue;
 
-  constructor(store: AnyStore, name: string, options: HoldOptions = {}) {
+  constructor(store: AnyStore, name: string, options: LockOptions = {}) {
     super();
-    this.#line = new WaitQueue(store, name, options);
+    this.#line = new WaitQueue(store, name, options, { lock: "mutex" });
   }
 
   /**
@@ -85,11 +85,11 @@ export class ReadWriteLock extends Opaque {
   readonly #readers: WaitQueue;
   readonly #writers: WaitQueue;
 
-  constructor(store: AnyStore, name: string, options: HoldOptions = {}) {
+  constructor(store: AnyStore, name: string, options: LockOptions = {}) {
     super();
     textFrom(name, "a name");
-    this.#readers = new WaitQueue(store, `${name}/read`, options);
-    this.#writers = new WaitQueue(store, `${name}/write`, options);
+    this.#readers = new WaitQueue(store, `${name}/read`, options, { lock: "read" });
+    this.#writers = new WaitQueue(store, `${name}/write`, options, { lock: "write" });
   }
 
   /** Acquires a shared lock, after all writers that arrived earlier. */
@@ -118,7 +118,7 @@ export class Semaphore extends Opaque {
   constructor(
     store: AnyStore,
     name: string,
-    options: HoldOptions & {
+    options: LockOptions & {
       /** How many may hold it at a time. All users of a name must agree. */
       readonly permits: number;
     },
@@ -128,7 +128,7 @@ export class Semaphore extends Opaque {
     if (!Number.isSafeInteger(permits) || permits < 1) {
       refuse("permits", "an integer of at least 1", permits);
     }
-    this.#line = new WaitQueue(store, name, hold);
+    this.#line = new WaitQueue(store, name, hold, { lock: "semaphore", permits });
     this.#permits = permits;
   }
 

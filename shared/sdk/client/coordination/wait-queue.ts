@@ -20,6 +20,8 @@ import type { ReadOptions, Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
+import { encodeLockNote } from "./lock-note.ts";
+import type { LockKind } from "./lock-note.ts";
 import { confirmSession, openSession } from "./session.ts";
 import type { AnyStore, HoldOptions, Session } from "./session.ts";
 import {
@@ -49,6 +51,12 @@ export interface Holding extends AsyncDisposable {
   release(): Promise<void>;
 }
 
+/** The options of a mutex, a read-write lock or a semaphore. */
+export interface LockOptions extends HoldOptions {
+  /** A label, such as a host's name, that `quorate locks` and the console show. */
+  readonly owner?: string | undefined;
+}
+
 export interface WaiterOptions extends HoldOptions {
   /** The value of the key, for observers to read. */
   readonly value?: string | undefined;
@@ -62,10 +70,14 @@ export interface WaiterOptions extends HoldOptions {
 export class WaitQueue {
   readonly store: Store<string>;
   readonly prefix: string;
-  readonly #hold: HoldOptions;
+  readonly #hold: LockOptions;
+  readonly #kind: LockKind | undefined;
 
-  constructor(store: AnyStore, name: string, hold: HoldOptions) {
-    checkOptions(hold, ["session", "ttl"]);
+  /** An election passes no `kind`, because its values are its candidates' own. */
+  constructor(store: AnyStore, name: string, hold: LockOptions, kind?: LockKind) {
+    checkOptions(hold, kind ? ["session", "ttl", "owner"] : ["session", "ttl"]);
+    if (hold.owner !== undefined) textFrom(hold.owner, "owner");
+    this.#kind = kind;
     this.store = store.as(text).withDefaults({ traceparent: hold.traceparent });
     this.prefix = `${textFrom(name, "a name")}/`;
     this.#hold = hold;
@@ -76,9 +88,11 @@ export class WaitQueue {
     { signal, traceparent }: WaitOptions,
     how: Pick<WaiterOptions, "value" | "rivals" | "isTry"> = {},
   ): Promise<Waiter> {
+    const note = this.#kind && { ...this.#kind, owner: this.#hold.owner, since: Date.now() };
     return Waiter.take(this.store.withDefaults({ traceparent }), this.prefix, {
       ...this.#hold,
       ...how,
+      value: note ? encodeLockNote(note) : how.value,
       signal,
     });
   }
