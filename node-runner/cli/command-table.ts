@@ -2,6 +2,7 @@
  * The table of all commands. Parsing, help and completion read it, and nothing else declares a
  * command's name or flags. The commands that etcdctl has use its names and flags.
  */
+import { MEASURES } from "../../shared/api/activity.ts";
 import { type Command, type CommandFlag, type CommandTable, flag } from "./command.ts";
 import { PROJECT_COMMANDS } from "./project-commands.ts";
 
@@ -421,7 +422,7 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
     client(
       "locks",
       "[NAME]",
-      "lists the holder and the waiters of each lock and election",
+      "lists the holders and the waiters of each lock and election",
       async () => (await import("./commands/leases/locks.ts")).locks,
     ),
   ],
@@ -435,11 +436,14 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
     client(
       "top",
       "",
-      "shows members, request rates and busy prefixes, live",
+      "shows members, and the callers and keys behind their load",
       async () => (await import("./commands/diagnostics/top.ts")).top,
       [
         flag("interval", "duration", "refresh interval", { default: "1s" }),
         flag("once", "boolean", "print one screen and exit"),
+        flag("by", "text", "what ranks callers and keys", { default: "calls", choices: MEASURES }),
+        flag("space", "boolean", "print once, with the keys that take the most space"),
+        flag("locks", "boolean", "print once, with the locks that block others longest"),
       ],
     ),
     client(

@@ -510,6 +510,7 @@ function peerConfig(
     followsWrites: config.followsWrites,
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,
+    slowRequestMilliseconds: config.slowRequestMilliseconds,
     writeBounds: {
       response: {
         keys: Math.floor(heapBytes / READ_KEY_HEAP_BYTES),

@@ -68,6 +68,8 @@ export interface PeerConfig {
   readonly followsWrites?: boolean | undefined;
   readonly requestBytesMax: number;
   readonly txnOpsMax: number;
+  /** Calls that take this long are logged. Without it, none is. */
+  readonly slowRequestMilliseconds?: number | undefined;
   /** The default suits a heap of 128 MB. */
   readonly watchLimits?: WatchLimits | undefined;
   /** All are off by default. */

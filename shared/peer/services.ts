@@ -4,6 +4,7 @@
  * values; `shared/peer/proto` maps etcd's protobuf messages to them. Failures are thrown as
  * `RpcError`, with `outcome: "unknown"` if a write may have been applied.
  */
+import type { MemberActivity, SpaceReport } from "../api/activity.ts";
 import type { RpcError } from "../api/errors.ts";
 import type { ItemLimit } from "../api/request-items.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -19,16 +20,17 @@ import type {
   WriteName,
 } from "../wire/command.ts";
 import type {
+  CallOrigin,
   Freshness,
-  LinkResponse,
-  LinkResponseOf,
   LinkRequest,
   LinkRequestOf,
+  LinkResponse,
+  LinkResponseOf,
+  LinkWatchResponse,
   Member,
   OpResult,
   Status,
   WatchCreate,
-  LinkWatchResponse,
 } from "../wire/link.ts";
 import type { StorageState } from "./repair/storage-state.ts";
 
@@ -82,6 +84,8 @@ export interface CallContext {
   readonly caller?: Credentials | "cluster" | undefined;
   /** The caller's address and port for the audit log, if known. */
   readonly from?: string | undefined;
+  /** For whom the caller says that it acts. It grants nothing. */
+  readonly origin?: CallOrigin | undefined;
   /** The same object for all calls on one connection. If absent, the call has its own. */
   readonly connection?: Connection | undefined;
   /** Absent if the protocol carries a response of any size. */
@@ -474,6 +478,13 @@ export interface OrderService {
   isReadOnlyFunction(name: string): boolean;
 }
 
+/** Names the callers and keys behind a member's load and space. */
+export interface ReportService {
+  activity(call: CallContext): Promise<MemberActivity>;
+  /** Reads every stored version, in steps. */
+  space(call: CallContext): Promise<SpaceReport>;
+}
+
 export interface Services {
   /** This member's applied index: a floor for writes that start now. */
   readonly appliedIndex: number;
@@ -486,6 +497,8 @@ export interface Services {
   readonly cluster: ClusterService;
   readonly maintenance: MaintenanceService;
   readonly auth: AuthService;
+  /** Only a member has it. */
+  readonly reports?: ReportService | undefined;
   /** What a member thinks of its storage, and its error for requests while it serves none. */
   readonly storage?: { readonly state: StorageState; refusal(): RpcError | undefined } | undefined;
   /** Absent unless the app's functions run beside this member. */

@@ -8,6 +8,7 @@ import { Lessor } from "../lease/lessor.ts";
 import { createStore } from "../mvcc/mvcc-store.ts";
 import type { Message, NodeId } from "../raft/types.ts";
 import type { PeerCall, PeerReply } from "../wire/peer-call.ts";
+import { withActivity } from "./activity/with-activity.ts";
 import { Admission } from "./admission/admission.ts";
 import { guardHost } from "./admission/guarded-host.ts";
 import { ContinuousBackup } from "./backup/continuous-backup.ts";
@@ -176,7 +177,7 @@ class RunningPeer implements Peer {
         isReadOnlyFunction: (name) => config.app?.functions?.isReadOnly(name) === true,
       },
     };
-    this.services = guardServices(services, this.#storage);
+    this.services = withActivity(guardServices(services, this.#storage), context);
     this.#backup =
       config.backup &&
       new ContinuousBackup(context, config.backup, {

@@ -33,7 +33,8 @@
  * serializable range demands [revision, milliseconds|null], 4 the last item is an idempotency key
  * [client, sequence, floor, tenant?, isPooled?], 16 the last item, or the one before that key, is a
  * `traceparent`, 32 the item before those two is `resultBytesMax`, 64 the item before those three is
- * the key's `after` [client, sequence], 128 the key's `isOrdered`.
+ * the key's `after` [client, sequence], 128 the key's `isOrdered`, 256 the item before those four is the
+ * request's origin [tenant|null, function|null].
  * The items of `run` are its name, its arguments, and [subject, tenant, isAdmin] or null.
  * For watchCreate: 1 progressNotify, 2 noPut, 4 noDelete, 8 previousKv, 16 fragment, 32 resumable,
  * 64 eagerProgress, 128 promptProgress.
@@ -65,6 +66,7 @@ import { TAG_MAX } from "./caller-tag.ts";
 import type { Op, WriteIdentity, WriteName } from "./command.ts";
 import { encodeEvent, encodeFailure, encodeOp, eventOf, failureOf, opOf } from "./link-values.ts";
 import type {
+  CallOrigin,
   Freshness,
   FunctionCaller,
   LinkCallFrame,
@@ -161,7 +163,7 @@ export function encodeCallFrame(frame: LinkCallFrame): Bytes {
  * The union of all request fields. Each method uses a subset, and all are encoded in the same
  * order.
  */
-interface RequestFields extends Pick<LinkRequest, "method"> {
+interface RequestFields extends Pick<LinkRequest, "method" | "origin"> {
   readonly op?: Op;
   readonly revision?: number;
   readonly id?: bigint;
@@ -189,7 +191,7 @@ const LIVE_PREFIX = "\0";
 function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
   const { requireLeader, identity, traceparent } = frame;
   const request: RequestFields = frame.request;
-  const { op, fresh, resultBytesMax } = request;
+  const { op, fresh, resultBytesMax, origin } = request;
   const flag = request.serializable || request.linearizable || request.physical || request.keys;
   const isLive = request.liveAt !== undefined;
   const after = identity?.after;
@@ -205,6 +207,7 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
     request.liveAt,
     request.sharedPart,
     fresh && [fresh.atLeastRevision ?? 0, fresh.maxAgeMilliseconds ?? null],
+    origin && [originItem(origin.tenant), originItem(origin.functionName)],
     after && [after.client, after.sequence],
     resultBytesMax,
     traceparent || undefined,
@@ -220,10 +223,50 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
       resultBytesMax !== undefined,
       after,
       identity?.isOrdered,
+      origin,
     ),
     LINK_METHODS.indexOf(request.method),
     ...items.filter((item) => item !== undefined),
   ];
+}
+
+/** Members keep the names of an origin in memory. */
+const ORIGIN_LENGTH_MAX = 128;
+
+/** The cut must not leave half of a surrogate pair, which is no valid text. */
+function originItem(name: string | undefined): string | null {
+  return name?.slice(0, ORIGIN_LENGTH_MAX).replace(/\p{Cs}/gu, "?") ?? null;
+}
+
+function originIndex(fields: Fields, flags: number): number {
+  const laterItems = [4, 16, 32, 64].filter((flag) => (flags & flag) !== 0);
+  return fields.length - 1 - laterItems.length;
+}
+
+function originOf(fields: Fields, flags: number): CallOrigin {
+  const [tenant, functionName] = listOf(fields[originIndex(fields, flags)], "origin");
+  return { tenant: originNameOf(tenant), functionName: originNameOf(functionName) };
+}
+
+function originNameOf(item: unknown): string | undefined {
+  if (item === null) return undefined;
+  if (typeof item === "string" && item.length <= ORIGIN_LENGTH_MAX) return item;
+  throw new WireError(`a name in an origin is text of at most ${ORIGIN_LENGTH_MAX} characters`);
+}
+
+/** Returns a client's batch as it would be without origins; throws `WireError`. */
+export function withoutOrigins(batch: Bytes): Bytes {
+  let hasOrigin = false;
+  const frames = listOf(decodeCbor(batch), "batch").map((frame) => {
+    const fields = [...listOf(frame, "frame")];
+    const flags = fields[0] === 1 ? countOf(fields[3], "flags") : 0;
+    if ((flags & 256) === 0) return fields;
+    hasOrigin = true;
+    fields.splice(originIndex(fields, flags), 1);
+    fields[3] = flags - 256;
+    return fields;
+  });
+  return hasOrigin ? encodeCbor(frames) : batch;
 }
 
 function callerItems(caller: FunctionCaller | undefined): unknown[] | null {
@@ -319,12 +362,14 @@ export function callFrameOf(value: unknown): LinkCallFrame {
       };
     case 1: {
       const flags = countOf(fields[3], "flags");
+      const request = (flags & 32) === 0 ? requestOf(fields) : boundedRequestOf(fields, flags);
+      if ((flags & 256) !== 0) Object.assign(request, { origin: originOf(fields, flags) });
       return {
         kind: "call",
         id: number,
         timeoutMilliseconds: countOf(fields[2], "timeout"),
         requireLeader: (flags & 1) !== 0,
-        request: (flags & 32) === 0 ? requestOf(fields) : boundedRequestOf(fields, flags),
+        request,
         ...((flags & 4) === 0 ? {} : { identity: identityOf(fields, flags) }),
         ...traceOf(fields, flags),
       };

@@ -201,8 +201,17 @@ export interface Status {
   readonly timeMilliseconds?: number | undefined;
 }
 
+/** For whom an edge makes a call. Members count their load by it. */
+export interface CallOrigin {
+  readonly tenant?: string | undefined;
+  /** The function whose read or commit this is. */
+  readonly functionName?: string | undefined;
+}
+
 export type LinkRequestOf<Method extends LinkMethod> = {
   readonly method: Method;
+  /** The edge sets it, whatever its caller has sent. Releases up to 0.4.0 ignore it. */
+  readonly origin?: CallOrigin | undefined;
 } & LinkMethods[Method]["request"];
 
 export type LinkResponseOf<Method extends LinkMethod> = {
@@ -402,4 +411,9 @@ export function isLinkWrite(request: LinkRequest): boolean {
     default:
       return false;
   }
+}
+
+/** Returns the origin of a function's reads and of its commit. A live run has only its `caller`. */
+export function originOfRun({ origin, caller, name }: LinkRequestOf<"run">): CallOrigin {
+  return { tenant: origin?.tenant ?? caller?.tenant, functionName: name };
 }

@@ -809,6 +809,16 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
     other.close();
   });
 
+  test("the activity names the largest call, and on request what takes the space", async () => {
+    await store.put("heavy/one", "x".repeat(1_400_000));
+    const page = await open("#/activity");
+    const script = `await see("table", "heavy/one"); await click("button", "Measure the space");
+      return (await see("table", "Versions")).innerText;`;
+    expect(await use(page, script)).toContain("heavy/one");
+    await page.close();
+    await store.delete("heavy/one");
+  });
+
   test("a lock is shown even if its lease isn't on the first page of leases", async () => {
     const first = Array.from({ length: 50 }, (_, n) => store.lease({ ttl: 60, id: BigInt(n + 1) }));
     const leases = await Promise.all(first);

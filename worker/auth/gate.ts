@@ -9,6 +9,7 @@ import { rpcError } from "../../shared/api/errors.ts";
 import type { KeyRange } from "../../shared/base/key-value.ts";
 import type { LinkResponse, LinkRequest, LinkRequestOf } from "../../shared/wire/link.ts";
 import type { WriteIdentity } from "../../shared/wire/command.ts";
+import { withOrigin } from "./call-origin.ts";
 import { CallerMeter, type Arrival, type MeteredStore } from "./caller-limits.ts";
 import { authorize, authorizeRun, authorizeWatch, checkExpiry, type Grant } from "./grant.ts";
 import { foreignLeaseQuery, visibleTtl } from "./lease-query.ts";
@@ -46,15 +47,15 @@ export class Gate {
   /** `identity` is the idempotency key that the caller has chosen, if any. */
   admit(request: LinkRequest, identity?: WriteIdentity): Admitted {
     const grant = this.validGrant();
-    if (grant.admin) return { request: authorize(grant, request), identity };
+    if (grant.admin) return { request: withOrigin(grant, authorize(grant, request)), identity };
     const query = foreignLeaseQuery(grant, request);
     if (query !== undefined) {
       const review = (response: LinkResponse): LinkResponse =>
         response.method === "leaseTimeToLive" ? visibleTtl(grant, response) : response;
-      return { request: query, review };
+      return { request: withOrigin(grant, query), review };
     }
     const scoped = identity && scopedIdentity(grant, identity);
-    return { request: this.admitUnreviewed(request, scoped), identity: scoped };
+    return { request: withOrigin(grant, this.admitUnreviewed(request, scoped)), identity: scoped };
   }
 
   /** Admits a call whose response the edge passes on unread. What would need a review is denied. */

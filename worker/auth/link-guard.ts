@@ -12,6 +12,7 @@ import { WireError } from "../../shared/wire/cbor.ts";
 import type { LinkCallFrame, LinkReplyFrame } from "../../shared/wire/link.ts";
 import { memberHello } from "../../shared/wire/user-link.ts";
 import { grantOfToken, type AccessConfig } from "./access.ts";
+import { withOrigin } from "./call-origin.ts";
 import type { Arrival, CallerMeter } from "./caller-limits.ts";
 import { Gate } from "./gate.ts";
 import { authorize, checkExpiry } from "./grant.ts";
@@ -169,10 +170,13 @@ export class LinkGuard {
   }
 }
 
-/** An administrator's frames pass no gate, but a function must learn who it is. */
+/** An administrator's frames pass no gate, but functions and members must learn who it is. */
 function withCaller(grant: Grant, frame: LinkCallFrame): LinkCallFrame {
-  const isRun = frame.kind === "call" && frame.request.method === "run";
-  return isRun ? { ...frame, request: authorize(grant, frame.request) } : frame;
+  if (frame.kind !== "call") return frame;
+  const authorized =
+    frame.request.method === "run" ? authorize(grant, frame.request) : frame.request;
+  const request = withOrigin(grant, authorized);
+  return request === frame.request ? frame : { ...frame, request };
 }
 
 /**

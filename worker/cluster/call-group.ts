@@ -12,7 +12,8 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
-import { decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
+import { WireError, decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
+import { withoutOrigins } from "../../shared/wire/link-codec.ts";
 import type { HttpKind } from "./http-call.ts";
 import type { RegionalLoad } from "./regional-tiers.ts";
 import type { RelayRange } from "./relay-tree.ts";
@@ -91,8 +92,19 @@ export interface GroupPart extends VoterNews {
 /** Returns what equal calls share, or undefined for a call that must not be merged with an equal one. */
 export function mergeKeyOf({ batch, http }: GroupedCall): string | undefined {
   if (http === "write") return undefined;
+  const shared = http === undefined ? withoutNames(batch) : batch;
   // A grouped batch is small enough for one call, where `toBinaryString` would append byte by byte.
-  return (http ?? "link") + String.fromCharCode.apply(undefined, batch as unknown as number[]);
+  return (http ?? "link") + String.fromCharCode.apply(undefined, shared as unknown as number[]);
+}
+
+/** Equal reads of different tenants are merged too. A malformed batch is left for the voter to refuse. */
+function withoutNames(batch: Bytes): Bytes {
+  try {
+    return withoutOrigins(batch);
+  } catch (error) {
+    if (error instanceof WireError) return batch;
+    throw error;
+  }
 }
 
 export function packCalls(calls: readonly GroupedCall[]): Bytes {

@@ -12,7 +12,7 @@ import { RunCounts } from "../../shared/functions/run-counts.ts";
 import { RUNTIME_TIMERS } from "../../shared/functions/timers.ts";
 import type { Functions } from "../../shared/sdk/client/functions/functions.ts";
 import type { WriteIdentity } from "../../shared/wire/command.ts";
-import { isLinkWrite } from "../../shared/wire/link.ts";
+import { isLinkWrite, originOfRun } from "../../shared/wire/link.ts";
 import type { LinkRequestOf, LinkResponse } from "../../shared/wire/link.ts";
 import { FUNCTION_RUNS } from "../host/isolate-budget.ts";
 import type { MemberCaller } from "./members/member-caller.ts";
@@ -69,15 +69,19 @@ export class EdgeFunctions {
   /** Runs an authorized call once. Its reads are calls of their own, and are retried. */
   run(request: LinkRequestOf<"run">, attempt: RunAttempt): Promise<LinkResponse> {
     const { client, traceparent } = attempt;
+    const origin = originOfRun(request);
     return this.service.run(request, {
       timeoutMilliseconds: attempt.timeoutMilliseconds,
       call: (inner, timeoutMilliseconds) =>
         inner.method === "txn" && isLinkWrite(inner)
-          ? this.#commit(inner, { ...attempt, timeoutMilliseconds })
-          : (client.call(inner, {
-              traceparent,
-              timeoutMilliseconds,
-            }) as Promise<LinkResponse>),
+          ? this.#commit({ ...inner, origin }, { ...attempt, timeoutMilliseconds })
+          : (client.call(
+              { ...inner, origin },
+              {
+                traceparent,
+                timeoutMilliseconds,
+              },
+            ) as Promise<LinkResponse>),
     });
   }
 

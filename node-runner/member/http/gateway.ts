@@ -6,6 +6,7 @@ import type { GatewayRuntime, PushedRequest } from "../../../shared/peer/gateway
 import { serveGateway } from "../../../shared/peer/gateway/gateway.ts";
 import type { Gateway } from "../../../shared/peer/gateway/gateway.ts";
 import type { ProtoServices } from "../../../shared/peer/proto/methods.ts";
+import type { ReportService } from "../../../shared/peer/services.ts";
 import { connectionOf } from "../../network/http2/connection.ts";
 import { addressOf } from "../../network/address-of.ts";
 
@@ -27,6 +28,7 @@ export const NODE_RUNTIME: GatewayRuntime<NodeGatewayRequest> = {
 export function createGateway(
   services: ProtoServices,
   requestBytesMax: number = LIMITS.requestBytesMax,
+  reports?: ReportService,
 ): Gateway<NodeGatewayRequest> {
-  return serveGateway(services, { runtime: NODE_RUNTIME, requestBytesMax });
+  return serveGateway(services, { runtime: NODE_RUNTIME, requestBytesMax, reports });
 }

@@ -6,6 +6,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { Registry } from "prom-client";
+import { METERED_METHODS } from "../../../shared/peer/activity/metered-services.ts";
 import type { ProtoServices } from "../../../shared/peer/proto/methods.ts";
 import type { Services } from "../../../shared/peer/services.ts";
 import type { RaftStatus } from "../../../shared/raft/types.ts";
@@ -81,7 +82,7 @@ export function openClientListeners(given: ClientListenerOptions): Promise<reado
     hasOlderMember: given.hasOlderMember,
   });
   const options = { ...given, gate, methods: gate.withSignIn(given.methods) };
-  const grpc = createGrpcHandler(options);
+  const grpc = createGrpcHandler({ ...options, loggedElsewhere: Object.values(METERED_METHODS) });
   const health = createHealthMetrics(options.metrics);
   const http = clientHandler(options, health);
   const apart = config.listenClientHttpUrls.length > 0;
@@ -114,7 +115,7 @@ export function clientPorts(config: Config): readonly ClientPort[] {
 function clientHandler(options: GatedOptions, health: HealthObserver): HttpHandler {
   const { config, methods, services, metrics, raft, progress, logger, gate } = options;
   const gateway = config.gateway
-    ? gate.guard<HttpRequest>(createGateway(methods, config.requestBytesMax))
+    ? gate.guard<HttpRequest>(createGateway(methods, config.requestBytesMax, services.reports))
     : NOT_FOUND;
   const routes = fetchHandler(options, clientRoutes(services, metrics, { health, raft, progress }));
   const profiler = gate.guardAlways(

@@ -24,6 +24,8 @@ export interface GrpcHandlerOptions {
   readonly metrics: Registry;
   readonly methods: ProtoServices;
   readonly gate: SecretGate;
+  /** The methods whose slow calls the services log, for all protocols. */
+  readonly loggedElsewhere?: readonly string[];
 }
 
 export function createGrpcHandler(options: GrpcHandlerOptions): GrpcHandler {
@@ -38,7 +40,8 @@ export function createGrpcHandler(options: GrpcHandlerOptions): GrpcHandler {
   };
 }
 
-function createGrpc({ config, logger, metrics, methods }: GrpcHandlerOptions): GrpcServer {
+function createGrpc(options: GrpcHandlerOptions): GrpcServer {
+  const { config, logger, metrics, methods, loggedElsewhere = [] } = options;
   const isDue = throttle();
   return new GrpcServer({
     services: grpcServices(methods, config.clientTls.clientCertAuth),
@@ -48,6 +51,7 @@ function createGrpc({ config, logger, metrics, methods }: GrpcHandlerOptions): G
       extensive: config.metrics === "extensive",
       onUnary({ service, method }, seconds) {
         if (seconds * 1000 < config.slowRequestMilliseconds) return;
+        if (loggedElsewhere.includes(`/${service}/${method}`)) return;
         logger.report("warn", "request stats", { method: `/${service}/${method}`, seconds });
       },
     }),

@@ -50,6 +50,10 @@ export class TracedCall implements CallContext {
     return this.#call.from;
   }
 
+  get origin(): CallContext["origin"] {
+    return this.#call.origin;
+  }
+
   get connection(): object | undefined {
     return this.#call.connection;
   }

@@ -24,6 +24,7 @@ export function tracedServices(services: Services, tracer: Tracer): Services {
     cluster: services.cluster,
     maintenance: services.maintenance,
     auth: services.auth,
+    reports: services.reports,
   };
 }
 

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { storePath } from "../../api/stores.ts";
 import { isOutage } from "../../transport/signals.ts";
+import { ActivityView } from "./activity/activity-view.tsx";
 import { ChangesView } from "./changes/changes-view.tsx";
 import { ClusterView } from "./cluster/cluster-view.tsx";
 import { CollectionView } from "./collections/collection-view.tsx";
@@ -123,6 +124,7 @@ export function Shell({ session, theme, cycle, onSignOut, onMoved }: ShellProps)
       ),
     locks: <LocksView session={session} />,
     quotas: <QuotasView session={session} />,
+    activity: <ActivityView session={session} />,
     cluster: <ClusterView monitored={monitored} />,
     stores:
       listed === undefined ? (

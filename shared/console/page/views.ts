@@ -13,6 +13,7 @@ export const VIEWS = {
   queues: { title: "Queues", letter: "j" },
   locks: { title: "Locks", letter: "l" },
   quotas: { title: "Quotas", letter: "q" },
+  activity: { title: "Activity", letter: "a" },
   cluster: { title: "Cluster", letter: "m" },
   stores: { title: "Stores", letter: "s" },
 } as const;

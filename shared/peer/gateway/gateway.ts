@@ -6,6 +6,7 @@
  * `{"result": ...}`; a failure ends it with a line of `{"error": ...}`.
  */
 import { toJson, type JsonValue, type Message } from "@bufbuild/protobuf";
+import { ACTIVITY_METHOD, SPACE_METHOD } from "../../api/activity.ts";
 import { AdvisedError } from "../../api/advised-error.ts";
 import { RpcError, STATUS } from "../../api/errors.ts";
 import { parseTimeout } from "../../api/grpc-timeout.ts";
@@ -20,7 +21,7 @@ import { presentedCredentials } from "../presented-credentials.ts";
 import { GATEWAY_PATHS, plainPath } from "../proto/gateway-paths.ts";
 import type { ResponseSink, ProtoMethod, StreamHandler } from "../proto/method.ts";
 import type { ProtoServices } from "../proto/methods.ts";
-import type { CallContext } from "../services.ts";
+import type { CallContext, ReportService } from "../services.ts";
 import { readBody } from "./exchange.ts";
 import type { GatewayRuntime, PushedRequest, PushedResponse } from "./exchange.ts";
 import { HEARTBEAT, HEARTBEAT_HEADER, HEARTBEAT_MILLISECONDS } from "./heartbeat.ts";
@@ -34,6 +35,7 @@ export function jsonBytesMaxOf(requestBytesMax: number): number {
   return 2 * (requestBytesMax + LIMITS.requestOverheadBytes);
 }
 
+const REPORT_REQUEST_BYTES_MAX = 1024;
 const JSON_HEADERS = { "content-type": "application/json" };
 
 /** Whether the gateway serves this target. */
@@ -50,7 +52,11 @@ function pathOf(target: string): string | undefined {
 /** `requestBytesMax` is the limit that the services enforce. */
 export function serveGateway<Request extends PushedRequest>(
   services: ProtoServices,
-  options: { readonly runtime: GatewayRuntime<Request>; readonly requestBytesMax: number },
+  options: {
+    readonly runtime: GatewayRuntime<Request>;
+    readonly requestBytesMax: number;
+    readonly reports?: ReportService | undefined;
+  },
 ): Gateway<Request> {
   const { runtime } = options;
   const jsonBytesMax = jsonBytesMaxOf(options.requestBytesMax);
@@ -59,7 +65,8 @@ export function serveGateway<Request extends PushedRequest>(
     const refuseUnread = (refusal: { error: RpcError; status?: number }): void =>
       refuseOnceRead(request, response, { ...refusal, jsonBytesMax });
     const name = methodNameOf(request.target);
-    if (name === undefined) {
+    const report = name === undefined ? reportAt(request.target, options.reports) : undefined;
+    if (name === undefined && report === undefined) {
       return refuseUnread({ error: new RpcError("notFound", "Not Found") });
     }
     if (request.method !== "POST") {
@@ -72,7 +79,9 @@ export function serveGateway<Request extends PushedRequest>(
       const error = new RpcError("invalidArgument", `invalid grpc-timeout: ${timeout}`);
       return refuseUnread({ error });
     }
-    const [service, methodName] = name.split("/") as [string, string];
+    const begin = () => new GatewayCall(request, response, { runtime, milliseconds, jsonBytesMax });
+    if (report !== undefined) return void serveReport(report, begin());
+    const [service, methodName] = (name as string).split("/") as [string, string];
     const method = services[service]?.[methodName];
     if (method === undefined) {
       const text =
@@ -81,7 +90,7 @@ export function serveGateway<Request extends PushedRequest>(
           : `unknown method ${methodName} for service ${service}`;
       return refuseUnread({ error: new RpcError("unimplemented", text) });
     }
-    const call = new GatewayCall(request, response, { runtime, milliseconds, jsonBytesMax });
+    const call = begin();
     if (method.kind === "unary") void serveUnary(method, call, refusals);
     else serveStream(method, call);
   };
@@ -180,6 +189,33 @@ class GatewayCall {
     const { response } = this;
     if (response.heartbeat !== undefined) response.heartbeat();
     else if (response.hasHead) response.write(HEARTBEAT);
+  }
+}
+
+type Report = (call: CallContext) => Promise<object>;
+
+/** Quorate's own reports are plain JSON. They are served here so that they have the gateway's access rules. */
+function reportAt(target: string, reports: ReportService | undefined): Report | undefined {
+  const path = pathOf(target);
+  if (path === ACTIVITY_METHOD) return reports?.activity.bind(reports);
+  return path === SPACE_METHOD ? reports?.space.bind(reports) : undefined;
+}
+
+async function serveReport(report: Report, call: GatewayCall): Promise<void> {
+  const { request, response } = call;
+  try {
+    const body = await readBody(request, REPORT_REQUEST_BYTES_MAX);
+    if (body === undefined || !/^(\{\s*\})?$/.test(textOf(body).trim())) {
+      throw new RpcError("invalidArgument", "a report takes no options: send an empty body or {}");
+    }
+    const json = await report(call.context((error) => refuse(response, error)));
+    if (response.isOver) return;
+    response.writeHead(200, JSON_HEADERS);
+    response.end(JSON.stringify(json));
+  } catch (error) {
+    refuse(response, rpcErrorOf(error));
+  } finally {
+    call.over();
   }
 }
 

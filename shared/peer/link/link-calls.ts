@@ -7,7 +7,7 @@ import { shortened } from "../../base/shortened.ts";
 import { RpcError, rpcError } from "../../api/errors.ts";
 import type { ErrorCode } from "../../api/errors.ts";
 import { LimitError } from "../../api/limit-error.ts";
-import { isLinkWrite } from "../../wire/link.ts";
+import { isLinkWrite, originOfRun } from "../../wire/link.ts";
 import type { LinkResponse, LinkFailure, LinkRequest, LinkRequestOf } from "../../wire/link.ts";
 import { learnerRefusal } from "../learner-rules.ts";
 import { checkGet } from "../service/kv/read-bounds.ts";
@@ -80,15 +80,19 @@ function runFunction(
   if (after !== undefined && order?.isRecorded(after) !== true) {
     return Promise.reject(rpcError("writeOutOfOrder"));
   }
-  return functions.run(request, localPort(services, call));
+  return functions.run(request, localPort(services, call, originOfRun(request)));
 }
 
 /** Returns the port of a function that runs beside this member, with its caller's credentials. */
-function localPort(services: Services, call: CallContext): Parameters<FunctionService["run"]>[1] {
+function localPort(
+  services: Services,
+  call: CallContext,
+  origin: CallContext["origin"],
+): Parameters<FunctionService["run"]>[1] {
   const { caller, from, requireLeader, traceparent } = call;
   // The predecessor is applied. Its lane may be reused before the commit, which would be refused then.
   const identity = call.identity && { ...call.identity, after: undefined };
-  const shared = { caller, from, requireLeader, traceparent, onCancel: () => undefined };
+  const shared = { caller, from, origin, requireLeader, traceparent, onCancel: () => undefined };
   return {
     timeoutMilliseconds: call.timeoutMilliseconds,
     credentials: caller,

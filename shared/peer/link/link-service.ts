@@ -178,6 +178,7 @@ class LinkCall implements CallContext {
   readonly traceparent: string | undefined;
   connection: Connection | undefined;
   carrier: LinkCarrier | undefined;
+  origin: CallContext["origin"];
   readonly hasReserve = true;
   /** The check that delays its write, if there is one. */
   check: Promise<void> | undefined;
@@ -475,6 +476,7 @@ class ServedLink implements LinkSession {
   #perform({ id, request }: CallFrame, call: LinkCall): void {
     const carrier = new LinkCarrier(this.#postedResponse);
     call.carrier = carrier;
+    call.origin = request.origin;
     const write = isLinkWrite(request);
     const failed = (error: unknown): void => {
       if (!this.#settle(id, call)) return;

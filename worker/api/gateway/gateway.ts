@@ -19,10 +19,10 @@ import { pipeStream } from "./stream-pipe.ts";
 
 /** Idempotent calls, which the edge may retry at another member. */
 const READS =
-  /^\/v3\/(kv\/range|watch|lease\/(keepalive|timetolive|leases)|kv\/lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/status|auth\/(status|authenticate))$/;
+  /^\/v3\/(kv\/range|watch|lease\/(keepalive|timetolive|leases)|kv\/lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/status|quorate\/(activity|space)|auth\/(status|authenticate))$/;
 
 /** Calls that read the whole store: the edge sets no deadline for them. */
-const LONG_CALLS = /^\/v3\/maintenance\/(snapshot|hash|hashkv|defragment)$/;
+const LONG_CALLS = /^\/v3\/(maintenance\/(snapshot|hash|hashkv|defragment)|quorate\/space)$/;
 
 /**
  * A compressor buffers its input, so an event would wait for later ones. An explicit encoding and

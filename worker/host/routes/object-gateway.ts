@@ -44,6 +44,7 @@ export class ObjectGateway {
     this.#serve = serveGateway(this.#methods, {
       runtime: { ...runtimeOf(room), onHeartbeat: () => this.#checkMember() },
       requestBytesMax: REQUEST_BYTES_MAX,
+      reports: node.peer.services.reports,
     });
   }
 

@@ -474,6 +474,15 @@ function openFiles(cluster: ClusterReport): Finding[] {
   });
 }
 
+/** Whether a member is near its space quota, or has exceeded it. */
+export function isFilling({ reports, alarms }: ClusterReport): boolean {
+  const isNear = ({ status }: MemberReport): boolean =>
+    status !== undefined &&
+    status.dbSizeQuota > 0n &&
+    Number(status.dbSizeInUse) > QUOTA_SHARE_MAX * Number(status.dbSizeQuota);
+  return reports.some(isNear) || alarms.some(({ alarm }) => ALARMS[alarm] === "NOSPACE");
+}
+
 function quota(cluster: ClusterReport): Finding[] {
   const all = responding(cluster).flatMap(({ endpoint, status }) => {
     const { dbSizeInUse, dbSizeQuota } = status;

@@ -17,6 +17,7 @@ import { formatOf, show } from "../../output/show.ts";
 import { targetOf, withClientAt } from "../../target/target.ts";
 import type { Address, Target } from "../../target/target.ts";
 import { isServerless, tryReadVoters } from "../cluster/voters.ts";
+import { spaceFindings } from "./space-finding.ts";
 
 /** The member has already let one request time out, so the second gets less. */
 const HEALTH_MILLISECONDS = 2000;
@@ -26,6 +27,7 @@ export const doctor: Action = async (parsed, output) => {
   formatOf(parsed);
   const report = await examineCluster(await targetOf(parsed));
   const findings = [...findingsOf(report), ...(await clientCertificate(parsed))];
+  findings.push(...(await spaceFindings(await targetOf(parsed), report)));
   show(parsed, output, {
     simple: () =>
       findings

@@ -1,12 +1,18 @@
 /**
  * `top` shows the whole cluster on one screen, refreshed every second: the members, their request
- * rates and disks, and the prefixes that change most. Without a terminal it prints one screen and
- * exits.
+ * rates and disks, and the callers and keys behind their load. Without a terminal it prints one screen
+ * and exits. If no member reports its activity, as in etcd, a watch finds the prefixes that change most.
  */
 import { once } from "node:events";
 import { setTimeout as pause } from "node:timers/promises";
+import { activityTables, spaceTables } from "../../../../shared/api/activity-tables.ts";
+import type { ReportTable } from "../../../../shared/api/activity-tables.ts";
+import { MEASURES, RANKS_MAX, mergeActivity } from "../../../../shared/api/activity.ts";
+import type { Measure, MemberActivity } from "../../../../shared/api/activity.ts";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { readActivity, readSpace } from "../../../network/client/reports.ts";
+import type { NoReport } from "../../../network/client/reports.ts";
 import { watchOf } from "../../../network/client/store-of.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { readMetrics } from "../../../network/client/member-metrics.ts";
@@ -15,12 +21,17 @@ import type { ReplyOf, WatchReply } from "../../../network/client/messages.ts";
 import { targetOf, withClient } from "../../target/target.ts";
 import type { Address, Target } from "../../target/target.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
-import type { Action } from "../../command.ts";
+import type { Action, CommandOutput, ParsedArgs } from "../../command.ts";
 import { printable } from "../../output/escaped-output.ts";
 import { quote } from "../../output/go-text.ts";
 import { sizeText } from "../../output/show.ts";
+import { holderTable } from "../leases/locks.ts";
 
 const PREFIXES_SHOWN = 10;
+/** The live screen shortens its tables, so that all of them fit a tall terminal. */
+const LIVE_RANKS = 4;
+/** Measuring the space reads the whole store. */
+const SPACE_MILLISECONDS = 600_000;
 /** The limit of prefixes that are counted between two screens. */
 const PREFIXES_MAX = 10_000;
 
@@ -42,25 +53,33 @@ export interface MemberSample {
   readonly status?: ReplyOf<"status">;
   readonly milliseconds?: number;
   readonly metrics?: MemberMetrics | undefined;
+  readonly activity?: MemberActivity | NoReport;
 }
 
 export const top: Action = (parsed, output) => {
   const interval = parsed.milliseconds("interval");
   if (interval < 100) throw new CommandFailure("--interval must be at least 100ms");
+  const by = MEASURES.find((measure) => measure === parsed.text("by"));
+  if (by === undefined) throw new CommandFailure(`--by must be one of ${MEASURES.join(", ")}`);
   return withClient(parsed, async (client) => {
     const stop = new AbortController();
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => stop.abort());
     const changes = new BusyPrefixes();
-    const watch = watchOf(await client.transport(), { key: Buffer.of(0), range_end: Buffer.of(0) });
-    /** Only a failure ends `top`. The watch of a user who may not read every key just ends. */
-    const failed = changes.count(watch).then(() => new Promise<never>(() => undefined));
-    failed.catch(() => undefined);
-    const isLive = process.stdout.isTTY && !parsed.boolean("once");
+    let watch: ReturnType<typeof watchOf> | undefined;
+    const isOnce = ["once", "space", "locks"].some((flag) => parsed.boolean(flag));
+    const isLive = process.stdout.isTTY && !isOnce;
     if (isLive) quitOnKey(stop);
     const members = new Members(await targetOf(parsed), client);
     try {
       if (isLive) output.draw("out", ENTER_ALTERNATE_SCREEN);
       let before = await members.sample();
+      if (reportsOf(before).length === 0) {
+        watch = watchOf(await client.transport(), { key: Buffer.of(0), range_end: Buffer.of(0) });
+      }
+      const counted = watch === undefined ? Promise.resolve() : changes.count(watch);
+      /** Only a failure ends `top`. The watch of a user who may not read every key just ends. */
+      const failed = counted.then(() => new Promise<never>(() => undefined));
+      failed.catch(() => undefined);
       while (!stop.signal.aborted) {
         await Promise.race([
           pause(interval, undefined, { signal: stop.signal }).catch(() => undefined),
@@ -68,9 +87,11 @@ export const top: Action = (parsed, output) => {
         ]);
         if (stop.signal.aborted) break;
         const now = await members.sample();
-        const frame = frameOf(before, now, changes.busiest());
+        const load = loadText(now, by, isLive ? LIVE_RANKS : RANKS_MAX);
+        const frame = frameOf(before, now, watch && changes.busiest()) + load;
         if (!isLive) {
           output.out(frame);
+          await printSurveys(parsed, output, client);
           break;
         }
         const { rows, columns } = process.stdout;
@@ -81,12 +102,50 @@ export const top: Action = (parsed, output) => {
       }
       return EXIT.done;
     } finally {
-      watch.close();
+      watch?.close();
       members.close();
       if (isLive) output.draw("out", LEAVE_ALTERNATE_SCREEN);
     }
   });
 };
+
+function reportsOf(samples: readonly (MemberSample | undefined)[]): MemberActivity[] {
+  const all = samples.flatMap((sample) => sample?.activity ?? []);
+  return all.filter((activity) => "member" in activity);
+}
+
+/** Adds up the members' reports, and names the members that have none. */
+function loadText(samples: readonly MemberSample[], by: Measure, ranks: number): string {
+  const gaps = samples.flatMap(({ name, activity }) =>
+    activity && "problem" in activity ? [`\n${name} names no callers: ${activity.problem}\n`] : [],
+  );
+  const reports = reportsOf(samples);
+  if (reports.length === 0) return gaps.join("");
+  const merged = mergeActivity(reports);
+  const tables = tablesText(activityTables(merged, by, sizeText), ranks);
+  return `${gaps.join("")}\nthe last ${merged.seconds} s, by ${by}\n${tables}`;
+}
+
+/** Prints the tables that cost too much to refresh. */
+async function printSurveys(
+  parsed: ParsedArgs,
+  output: CommandOutput,
+  client: ClusterClient,
+): Promise<void> {
+  if (parsed.boolean("locks")) output.out(`\n${textTable(await holderTable(client, RANKS_MAX))}`);
+  if (!parsed.boolean("space")) return;
+  const space = await readSpace(client, SPACE_MILLISECONDS);
+  if ("problem" in space) throw new CommandFailure(`--space: ${space.problem}`, EXIT.failed);
+  output.out(tablesText(spaceTables(space, sizeText), RANKS_MAX));
+}
+
+function tablesText(tables: readonly ReportTable[], ranks: number): string {
+  const texts = tables.map(({ columns, rows }) => {
+    const titles = columns.map((column) => column.toUpperCase());
+    return `\n${textTable([titles, ...rows.slice(0, ranks)])}`;
+  });
+  return texts.join("");
+}
 
 /** Crops a frame to the terminal. A line that wrapped would scroll the first ones out. */
 export function fitted(frame: string, size: { rows: number; columns: number }): string[] {
@@ -145,8 +204,8 @@ class Members {
     try {
       const status = await client.call("status", {});
       const at = performance.now();
-      const metrics = await readMetrics(client);
-      return { endpoint, name, at, milliseconds: at - start, status, metrics };
+      const [metrics, activity] = await Promise.all([readMetrics(client), readActivity(client)]);
+      return { endpoint, name, at, milliseconds: at - start, status, metrics, activity };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
       return { endpoint, name, at: performance.now() };
@@ -189,7 +248,7 @@ export function prefixOf(key: Bytes): string {
   return /^\/?[^/]*\/(?:[^/]*\/)?/.exec(text)?.[0] ?? text;
 }
 
-/** A member in a Durable Object serves no gRPC, so these counters replace those of its calls. */
+/** For a member without a report, these counters include the calls that gRPC has not carried. */
 const STORE_COUNTERS = ["range", "put", "delete", "txn"].map((op) => `etcd_mvcc_${op}_total`);
 
 const TITLES = [
@@ -209,7 +268,7 @@ const TITLES = [
 export function frameOf(
   before: readonly MemberSample[],
   now: readonly MemberSample[],
-  changes: readonly (readonly [string, number])[],
+  changes: readonly (readonly [string, number])[] | undefined,
 ): string {
   const applied = now.map(({ status }) => status?.raftAppliedIndex ?? 0n);
   const newest = applied.reduce((most, each) => (each > most ? each : most), 0n);
@@ -222,11 +281,11 @@ export function frameOf(
     return own > most ? own : most;
   }, 0n);
   const seconds = Math.max(0.001, ((now[0]?.at ?? 0) - (before[0]?.at ?? 0)) / 1000);
-  const busy = changes.map(([prefix, count]) => [rate(count / seconds), prefix]);
+  const busy = changes?.map(([prefix, count]) => [rate(count / seconds), prefix]);
   return [
     `revision ${revision}, ${now.filter(({ status }) => status !== undefined).length} of ${now.length} members respond\n`,
     textTable([TITLES, ...rows]),
-    textTable([["CHANGES/S", "PREFIX"], ...busy]),
+    ...(busy === undefined ? [] : [textTable([["CHANGES/S", "PREFIX"], ...busy])]),
   ].join("\n");
 }
 
@@ -234,15 +293,16 @@ function rowOf(sample: MemberSample, before: MemberSample | undefined, newest: b
   const { endpoint, name, status, metrics, milliseconds = 0 } = sample;
   if (status === undefined) return [name, "down", "", "", "", "", "", "", "", endpoint];
   const seconds = (sample.at - (before?.at ?? 0)) / 1000;
-  const perSecond = (...names: readonly string[]): string => {
-    const changes = names.flatMap((name) => {
-      const from = before?.metrics?.sum(name);
-      const to = metrics?.sum(name);
-      // A counter starts again at 0 when its member restarts.
-      return from === undefined || to === undefined ? [] : [to < from ? to : to - from];
-    });
-    return changes.length === 0 ? "" : rate(changes.reduce((sum, each) => sum + each) / seconds);
+  const growth = (...names: readonly string[]): number[] => {
+    const changes = names.flatMap((name) =>
+      increase(before?.metrics?.sum(name), metrics?.sum(name)),
+    );
+    return changes.length === 0 ? [] : [changes.reduce((sum, each) => sum + each)];
   };
+  const perSecond = (counts: readonly number[]): string =>
+    counts.length === 0 ? "" : rate(Math.max(...counts) / seconds);
+  const [earlier, later] = reportsOf([before, sample]);
+  const reported = increase(earlier?.callsTotal, later?.callsTotal);
   const leads = status.leader === status.header?.member_id;
   const sync = metrics?.quantile("etcd_disk_wal_fsync_duration_seconds", 0.99, before?.metrics);
   return [
@@ -250,13 +310,22 @@ function rowOf(sample: MemberSample, before: MemberSample | undefined, newest: b
     leads ? "leader" : status.isLearner ? "learner" : "follower",
     status.version,
     String(newest - status.raftAppliedIndex),
-    perSecond("grpc_server_started_total") || perSecond(...STORE_COUNTERS),
-    perSecond("etcd_mvcc_put_total"),
+    perSecond(
+      reported.length > 0
+        ? reported
+        : [...growth("grpc_server_started_total"), ...growth(...STORE_COUNTERS)],
+    ),
+    perSecond(growth("etcd_mvcc_put_total")),
     `${milliseconds.toFixed(1)} ms`,
     sync === undefined ? "" : `${sync * 1000} ms`,
     sizeText(Number(status.dbSizeInUse)),
     endpoint,
   ];
+}
+
+/** The list is empty unless both values are known. A counter starts again at 0 when its member restarts. */
+function increase(from: number | undefined, to: number | undefined): number[] {
+  return from === undefined || to === undefined ? [] : [to < from ? to : to - from];
 }
 
 const rate = (perSecond: number): string =>

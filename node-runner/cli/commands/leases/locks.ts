@@ -3,9 +3,22 @@
  * ordered by create revision; no other key is named after its own lease. Without a name, the keys
  * are found through the leases, so no other key is read.
  */
-import { fromBinaryString, prefixEnd, toBinaryString, utf8 } from "../../../../shared/base/bytes.ts";
-import { lockKindText, lockStates, queueOfKey, withRivalQueues } from "../../../../shared/sdk/client/coordination/lock-states.ts";
-import type { LockState, QueuedKey } from "../../../../shared/sdk/client/coordination/lock-states.ts";
+import {
+  fromBinaryString,
+  prefixEnd,
+  toBinaryString,
+  utf8,
+} from "../../../../shared/base/bytes.ts";
+import {
+  lockKindText,
+  lockStates,
+  queueOfKey,
+  withRivalQueues,
+} from "../../../../shared/sdk/client/coordination/lock-states.ts";
+import type {
+  LockState,
+  QueuedKey,
+} from "../../../../shared/sdk/client/coordination/lock-states.ts";
 import { inTurns } from "../../../../shared/sdk/client/store/concurrent-map.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import type { KeyValue } from "../../../network/client/messages.ts";
@@ -58,12 +71,14 @@ export async function holderTable(client: ClusterClient, rowsMax: number): Promi
     return held.map((entry) => ({ ...entry, waiters, blocksFrom }));
   });
   holders.sort((a, b) => a.blocksFrom - b.blocksFrom || a.createRevision - b.createRevision);
-  const rows = holders.slice(0, rowsMax).map((entry) => [
-    nameText(entry.lock),
-    String(entry.waiters.length),
-    ...noteCells(entry),
-    leaseText(entry.kv.lease),
-  ]);
+  const rows = holders
+    .slice(0, rowsMax)
+    .map((entry) => [
+      nameText(entry.lock),
+      String(entry.waiters.length),
+      ...noteCells(entry),
+      leaseText(entry.kv.lease),
+    ]);
   return [["LOCK", "WAITERS", "KIND", "OWNER", "ASKED", "LEASE"], ...rows];
 }
 

@@ -77,7 +77,8 @@ function LineCard({ line }: { readonly line: Line }): JSX.Element {
               {(place.note ? place.note.owner : preview(place.value)) || place.lease}
             </span>
             <span class="hint">
-              {lockKindText(place)}, since {sinceText(place)}, {formatDuration(place.secondsLeft)} left
+              {lockKindText(place)}, since {sinceText(place)}, {formatDuration(place.secondsLeft)}{" "}
+              left
             </span>
           </li>
         ))}

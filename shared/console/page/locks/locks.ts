@@ -2,7 +2,11 @@
  * Loads the leases, and the holders and waiters of locks and elections. The keys of such a queue
  * are `NAME/LEASE`, with the lease in hexadecimal.
  */
-import { lockStates, queueOfKey, withRivalQueues } from "../../../sdk/client/coordination/lock-states.ts";
+import {
+  lockStates,
+  queueOfKey,
+  withRivalQueues,
+} from "../../../sdk/client/coordination/lock-states.ts";
 import type { LockState, QueuedKey } from "../../../sdk/client/coordination/lock-states.ts";
 import { inTurns } from "../../../sdk/client/store/concurrent-map.ts";
 import { formatId } from "../ui/format.ts";
@@ -45,7 +49,9 @@ export async function readLocks(session: ConsoleSession, leasesMax: number): Pro
     await inTurns(ids.slice(0, leasesMax), CALLS_MAX, (id) => readLease(session, id))
   ).filter((lease) => lease !== undefined);
   const known = new Map(leases.map((lease) => [lease.id, lease]));
-  const names = leases.flatMap(({ id, keys }) => keys.flatMap((key) => queueOfKey(key, BigInt(`0x${id}`)) ?? []));
+  const names = leases.flatMap(({ id, keys }) =>
+    keys.flatMap((key) => queueOfKey(key, BigInt(`0x${id}`)) ?? []),
+  );
   const queues = await inTurns(withRivalQueues(names), CALLS_MAX, async (name) => {
     const { entries } = await session.store.list(
       { prefix: bytesOf(`${name}/`) },

@@ -99,7 +99,9 @@ export class DoubleBarrier {
     },
   ) {
     const { count, ...hold } = options;
-    this.#waiters = new WaitQueue(store, `${textFrom(name, "a name")}/waiters`, hold, { lock: "barrier" });
+    this.#waiters = new WaitQueue(store, `${textFrom(name, "a name")}/waiters`, hold, {
+      lock: "barrier",
+    });
     this.#store = this.#waiters.store;
     this.#ready = `${name}/ready`;
     if (!Number.isSafeInteger(count)) refuse("the count of a barrier", "an integer", count);

@@ -60,6 +60,8 @@ export interface LockOptions extends HoldOptions {
 export interface WaiterOptions extends HoldOptions {
   /** The value of the key, for observers to read. */
   readonly value?: string | undefined;
+  /** The value of a lock's key, unless there is no room for it. */
+  readonly note?: string | undefined;
   /** The prefixes of the queues that it will wait for. The transaction that joins counts their keys. */
   readonly rivals?: readonly string[] | undefined;
   /** Fails as `alreadyExists`, and leaves no key, if the queue has an owner. */
@@ -92,7 +94,7 @@ export class WaitQueue {
     return Waiter.take(this.store.withDefaults({ traceparent }), this.prefix, {
       ...this.#hold,
       ...how,
-      value: note ? encodeLockNote(note) : how.value,
+      note: note && encodeLockNote(note),
       signal,
     });
   }
@@ -280,12 +282,13 @@ export class Waiter extends Opaque implements Holding, Confirmable {
     const key = `${prefix}${session.name}`;
     // A key that this session created before this call cannot be newer than this revision.
     const before = store.scope.core.session.revision;
+    let { note } = options;
     let needsEmpty = options.isTry === true;
     const join = (): Transaction<string> => ({
       if: [keyIs(key).isMissing(), ...(needsEmpty ? [keyIs({ prefix }).isMissing()] : [])],
       do: [
         ...rivals.map((rival) => get({ prefix: rival }, COUNT_READ)),
-        put(key, value, { lease: session.lease }),
+        put(key, note ?? value, { lease: session.lease }),
       ],
       else: [get(key, { keysOnly: true }), ...(needsEmpty ? [get({ prefix }, OWNER_READ)] : [])],
     });
@@ -313,9 +316,14 @@ export class Waiter extends Opaque implements Holding, Confirmable {
         if (isHeld) throw heldError(prefix);
         needsEmpty = false;
       } catch (error) {
+        const { outcome, code } = error as Partial<RpcError>;
+        // A full store or prefix still grants locks, but only to keys without a value.
+        if (note !== undefined && (code === "noSpace" || code === "quotaExceeded")) {
+          note = undefined;
+          continue;
+        }
         // Retry until the outcome is known: an orphaned key blocks the queue while a shared session
         // lives.
-        const { outcome } = error as Partial<RpcError>;
         if (own) void session.close().catch(() => undefined);
         if (own || outcome !== "unknown" || isClosed(error) || session.signal.aborted) throw error;
         isUnknown = true;

@@ -295,7 +295,7 @@ test("a screen of top has rates between two samples", () => {
     at,
     milliseconds: 1,
     status: { ...status, header: { member_id: 1n, cluster_id: 1n, revision: 5n, raft_term: 1n } },
-    metrics: metrics({ text: `etcd_mvcc_put_total ${puts}\n` }),
+    metrics: metrics({ text: `grpc_server_started_total 7\netcd_mvcc_put_total ${puts}\n` }),
   });
   const frame = frameOf([sample(0, 100)], [sample(2000, 300)], [["/jobs/", 50]]);
   expect(frame).toMatch(/^m1 +leader +3\.7\.0 +0 +100 /m);

@@ -1,0 +1,146 @@
+/** One command ranks four planted culprits first among 100 ordinary tenants, on both hosts. */
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { runCommand } from "../../node-runner/cli/commands.ts";
+import { Mutex, ReadWriteLock, Semaphore, connect } from "../../shared/sdk/client/index.ts";
+import { inTurns } from "../../shared/sdk/client/store/concurrent-map.ts";
+import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
+import type { TokenKey } from "../support/clients/tokens.ts";
+import { startQuorate } from "../support/processes/cluster.ts";
+import type { Cluster } from "../support/processes/cluster.ts";
+import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+import { PATIENT, startServerless, startWorkerd } from "./edge.ts";
+import type { Edge } from "./edge.ts";
+
+const SECRET = "the-culprit-tests-secret-of-32-chars";
+const QUOTA_BYTES = 4_000_000;
+const WAIT = { timeout: 30_000, interval: 200 };
+const HOLD = { ttl: 300 };
+
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+
+/** Returns the cells of the first row below the titles that match. */
+function firstRow(screen: string, titles: RegExp): string[] {
+  const lines = screen.split("\n");
+  const at = lines.findIndex((line) => titles.test(line));
+  expect(at, screen).toBeGreaterThan(0);
+  return (lines[at + 1] ?? "").split(/ {2,}/);
+}
+
+describe.each(["Node members", "a serverless store"])("on %s", (host) => {
+  const folder = makeTempDir("culprits");
+  let cluster: Cluster | undefined;
+  let edge: Edge;
+  let key: TokenKey;
+
+  beforeAll(async () => {
+    key = await makeKey("ES256", "k1");
+    const variables = {
+      ...PATIENT,
+      QUORATE_SECRET: SECRET,
+      QUORATE_JWT_KEYS: JSON.stringify({ keys: [key.jwk] }),
+      QUORATE_JWT_AUDIENCE: "quorate",
+    };
+    if (host === "Node members") {
+      const flags = [
+        `--quota-backend-bytes=${QUOTA_BYTES}`,
+        "--warning-unary-request-duration=1ns",
+      ];
+      cluster = await startQuorate({ members: 1, flags, env: { QUORATE_SECRET: SECRET } });
+      edge = await startWorkerd([`http://${cluster.addresses[0]}`], variables);
+    } else {
+      const store = { QUORATE_VOTERS: "1", QUORATE_QUOTA_BYTES: String(QUOTA_BYTES) };
+      edge = await startServerless(folder, { ...variables, ...store });
+    }
+  });
+  afterAll(async () => {
+    await edge?.stop();
+    await cluster?.stop();
+    removeTempDir(folder);
+  });
+
+  async function run(line: string, target = `--edge=${edge.url}`): Promise<string> {
+    let text = "";
+    const take = (piece: string | Uint8Array): void => void (text += Buffer.from(piece).toString());
+    const flags = [target, `--token=${SECRET}`, "--command-timeout=30s"];
+    await runCommand([...line.split(" "), ...flags], { out: take, err: take });
+    return text;
+  }
+
+  function tokenOf(sub: string): Promise<string> {
+    const quorate = { read: [`${sub}/`, "flags/"], write: [`${sub}/`] };
+    return key.sign({ sub, aud: "quorate", exp: secondsFromNow(600), quorate });
+  }
+
+  const open = (token: string) =>
+    connect({ edge: edge.url as string, token, timeoutMilliseconds: 30_000 });
+
+  test("locks tells holders from waiters", async () => {
+    await using store = open(SECRET);
+    const catalog = (owner: string) => new ReadWriteLock(store, "catalog", { ...HOLD, owner });
+    const uploads = new Semaphore(store, "uploads", { ...HOLD, permits: 2 });
+    const readers = [await catalog("ann").read(), await catalog("bob").read()];
+    const permits = [await uploads.acquire(), await uploads.acquire()];
+    const writer = catalog("cy").write();
+    await expect
+      .poll(() => run("locks catalog"), WAIT)
+      .toMatch(/holds.*"ann", 2.*\n.*holds.*"bob".*\n.*waits \(1\).*"cy"/);
+    expect(await run("locks catalog/write")).toMatch(/^catalog\/write, waits \(1\).*\n$/);
+    expect((await run("locks")).match(/uploads, holds.*semaphore of 2/g)).toHaveLength(2);
+    await Promise.all([...readers, ...permits].map((held) => held.release()));
+    await (await writer).release();
+  });
+
+  test("top ranks each culprit first, and doctor names what fills the store", async () => {
+    await using admin = open(SECRET);
+    await using _harmless = await new Mutex(admin, "t1/lock", HOLD).lock();
+    const stuck = await new Mutex(admin, "t9/export", { ...HOLD, owner: "web-3" }).lock();
+    const blocked = new Mutex(admin, "t9/export", HOLD).lock();
+    await admin.put("t2/largest-value", "v".repeat(100_000));
+    await inTurns(upTo(100), 10, async (tenant) => {
+      await using store = open(await tokenOf(`t${tenant}`));
+      await Promise.all(upTo(3).map((item) => store.put(`t${tenant}/items/${item}`, "ordinary")));
+      for (const _ of upTo(4)) await store.get("flags/hot");
+    });
+    await using lister = open(await tokenOf("t42"));
+    for (const _ of upTo(150)) await lister.list({ prefix: "t42/items/" });
+    await using writer = open(await tokenOf("t7"));
+    for (const _ of upTo(20)) await writer.put("t7/state", "s".repeat(70_000));
+
+    const screen = await run("top --space --locks --interval=100ms");
+    expect(firstRow(screen, /^CALLS.* KEY$/).at(-1)).toBe("flags/hot");
+    expect(firstRow(screen, /^CALLS.* CALLER$/).at(-1)).toBe("tenant t42");
+    expect(firstRow(screen, /^SPACE.* KEY$/)).toEqual(["1.4 MB", "1.3 MB", "20", "t7/state"]);
+    expect(firstRow(screen, /^SPACE.* PREFIX$/).at(-1)).toBe("t7/");
+    expect(firstRow(screen, /^LOCK/).slice(0, 4)).toEqual(["t9/export", "1", "mutex", '"web-3"']);
+    expect(screen).toContain("t42/items/*");
+    expect(screen.includes(" ROWS ")).toBe(cluster === undefined);
+    const direct = cluster && `--endpoints=${cluster.addresses[0]}`;
+    const byBytes = await run("top --by=bytes --interval=100ms", direct);
+    expect(firstRow(byBytes, /^CALLS.* CALLER$/).at(-1)).toBe("tenant t7");
+    await cluster?.members[0]?.child.logged('"caller":"address ');
+    await stuck.release();
+    await (await blocked).release();
+
+    expect(await run("doctor")).not.toContain("the largest");
+    // A serverless store compacts its history when it fills, so only values keep it full.
+    const fill = async (): Promise<void> => {
+      for (const at of upTo(200))
+        await writer.put(cluster ? "t7/state" : `t7/${at}`, "s".repeat(200_000));
+    };
+    await expect(fill()).rejects.toMatchObject({ code: "noSpace" });
+    await new Mutex(admin, "cleanup", HOLD).run(() => undefined);
+    expect(await run("doctor")).toMatch(/the largest key is "t7\/.*the largest prefix is "t7\/"/);
+  }, 120_000);
+
+  test.each(["activity", "space"])("only an administrator gets the report on %s", async (name) => {
+    const statusFor = async (token: string, body = ""): Promise<number> => {
+      const headers = { authorization: `Bearer ${token}` };
+      const response = await edge.fetch(`/v3/quorate/${name}`, { method: "POST", headers, body });
+      await response.text();
+      return response.status;
+    };
+    expect(await statusFor(await tokenOf("t1"))).toBe(403);
+    expect(await statusFor(SECRET)).toBe(200);
+    expect(await statusFor(SECRET, '{"prefix":"a"}')).toBe(400);
+  });
+});
