@@ -232,6 +232,7 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
 
 /** Members keep the names of an origin in memory. */
 const ORIGIN_LENGTH_MAX = 128;
+const FLAGS_AFTER_ORIGIN = [4, 16, 32, 64];
 
 /** The cut must not leave half of a surrogate pair, which is no valid text. */
 function originItem(name: string | undefined): string | null {
@@ -239,8 +240,9 @@ function originItem(name: string | undefined): string | null {
 }
 
 function originIndex(fields: Fields, flags: number): number {
-  const laterItems = [4, 16, 32, 64].filter((flag) => (flags & flag) !== 0);
-  return fields.length - 1 - laterItems.length;
+  let index = fields.length - 1;
+  for (const flag of FLAGS_AFTER_ORIGIN) if ((flags & flag) !== 0) index -= 1;
+  return index;
 }
 
 function originOf(fields: Fields, flags: number): CallOrigin {
@@ -362,8 +364,9 @@ export function callFrameOf(value: unknown): LinkCallFrame {
       };
     case 1: {
       const flags = countOf(fields[3], "flags");
-      const request = (flags & 32) === 0 ? requestOf(fields) : boundedRequestOf(fields, flags);
-      if ((flags & 256) !== 0) Object.assign(request, { origin: originOf(fields, flags) });
+      const request: LinkRequest & { origin?: CallOrigin | undefined } =
+        (flags & 32) === 0 ? requestOf(fields) : boundedRequestOf(fields, flags);
+      if ((flags & 256) !== 0) request.origin = originOf(fields, flags);
       return {
         kind: "call",
         id: number,

@@ -1,16 +1,25 @@
 /** One command ranks four planted culprits first among 100 ordinary tenants, on both hosts. */
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { runCommand } from "../../node-runner/cli/commands.ts";
-import { Mutex, ReadWriteLock, Semaphore, connect } from "../../shared/sdk/client/index.ts";
+import {
+  Mutex,
+  ReadWriteLock,
+  Semaphore,
+  connect,
+  functionsOf,
+} from "../../shared/sdk/client/index.ts";
 import { inTurns } from "../../shared/sdk/client/store/concurrent-map.ts";
+import type { bank } from "../support/bank-functions.ts";
 import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
 import type { TokenKey } from "../support/clients/tokens.ts";
 import { startQuorate } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
-import { PATIENT, startServerless, startWorkerd } from "./edge.ts";
+import { PATIENT, startEvictable, startServerless } from "./edge.ts";
 import type { Edge } from "./edge.ts";
 
+const entry = join(import.meta.dirname, "..", "worker", "functions-app.ts");
 const SECRET = "the-culprit-tests-secret-of-32-chars";
 const QUOTA_BYTES = 4_000_000;
 const WAIT = { timeout: 30_000, interval: 200 };
@@ -46,10 +55,15 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
         "--warning-unary-request-duration=1ns",
       ];
       cluster = await startQuorate({ members: 1, flags, env: { QUORATE_SECRET: SECRET } });
-      edge = await startWorkerd([`http://${cluster.addresses[0]}`], variables);
+      edge = await startEvictable({
+        peers: [`http://${cluster.addresses[0]}`],
+        dataDir: folder,
+        variables,
+        entry,
+      });
     } else {
       const store = { QUORATE_VOTERS: "1", QUORATE_QUOTA_BYTES: String(QUOTA_BYTES) };
-      edge = await startServerless(folder, { ...variables, ...store });
+      edge = await startServerless(folder, { ...variables, ...store }, { entry });
     }
   });
   afterAll(async () => {
@@ -71,8 +85,13 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     return key.sign({ sub, aud: "quorate", exp: secondsFromNow(600), quorate });
   }
 
-  const open = (token: string) =>
-    connect({ edge: edge.url as string, token, timeoutMilliseconds: 30_000 });
+  const open = (token: string) => connect({ edge: edge.url, token, timeoutMilliseconds: 30_000 });
+
+  test("a function's calls are counted under its name", async () => {
+    await using store = open(SECRET);
+    await functionsOf<typeof bank>(store).transfer("a", "b", 1);
+    expect(await run("top --interval=100ms")).toMatch(/FUNCTION\n(.+\n)*.* transfer\n/);
+  });
 
   test("locks tells holders from waiters", async () => {
     await using store = open(SECRET);

@@ -9,7 +9,7 @@ import { exchangeLink } from "../../../shared/peer/link/link-exchange.ts";
 import { DEFAULT_SIGN_IN } from "../../../shared/peer/peer.ts";
 import type { SignedTokens } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
-import type { CallContext, WatchResponse } from "../../../shared/peer/services.ts";
+import type { CallContext, ReportService, WatchResponse } from "../../../shared/peer/services.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkCallFrame, LinkReplyFrame, PresentedToken } from "../../../shared/wire/link.ts";
 import { READ_LEASES, encodeReadLease } from "../../../shared/wire/read-lease.ts";
@@ -99,6 +99,20 @@ test("write permission allows a TTL in a lease shared with other users; an incre
   const merges = { ...putOp("c", ""), value: new Uint8Array(9), merges: true };
   await expect(settled(kv.put(merges, ann))).rejects.toThrow("permission denied");
   await settled(kv.put(putOp("c", "1"), ann));
+  await settled(cluster.stop());
+});
+
+test("only root gets the reports, which name a user's refusals", async () => {
+  const driven = await startWithUsers();
+  const { cluster, settled } = driven;
+  const member = cluster.member(0);
+  const reports = member.peer.services.reports as ReportService;
+  const [ann, root] = [await signIn(driven, member), await signIn(driven, member, "root")];
+  await expect(settled(put(member, ann, "b"))).rejects.toThrow("permission denied");
+  await expect(settled(reports.activity(ann))).rejects.toThrow("permission denied");
+  await expect(settled(reports.space(ann))).rejects.toThrow("permission denied");
+  const { callers } = await settled(reports.activity(root));
+  expect(callers).toMatchObject([{ name: "user ann", calls: 1, refusals: 1 }]);
   await settled(cluster.stop());
 });
 
