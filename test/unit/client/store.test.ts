@@ -23,6 +23,9 @@ import type { ConnectOptions, Store } from "../../../shared/sdk/client/index.ts"
 import { failureOf } from "../../support/failure-of.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 let services: MemoryServices;
 let a: Endpoint;
