@@ -409,6 +409,7 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
             default: "10",
           },
         ),
+        flag("owner", "text", "a label that the command locks shows, with the time"),
       ],
       "PROGRAM finds ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment. Put -- before one with flags.\n",
     ),

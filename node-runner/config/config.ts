@@ -77,6 +77,7 @@ export interface Config extends TlsConfig, MaintenanceSettings, LogSettings, Sto
   readonly keepaliveTimeoutMilliseconds: number;
   readonly progressNotifyMilliseconds: number;
   readonly slowRequestMilliseconds: number;
+  readonly logsSlowKeys?: boolean;
   /** The flag's raw value, which `sign-in-config.ts` parses. */
   readonly authToken: string;
   readonly tokenMilliseconds: number;
@@ -254,6 +255,7 @@ function check(
     ...keepaliveOf(values),
     progressNotifyMilliseconds: Math.max(100, values.duration("watch-progress-notify-interval")),
     slowRequestMilliseconds: values.duration("warning-unary-request-duration"),
+    logsSlowKeys: values.boolean("log-slow-request-keys"),
     authToken: values.text("auth-token"),
     tokenMilliseconds: 1000 * values.integer("auth-token-ttl", { min: 1, max: 4294967295 }),
     bcryptCost: bcryptCostOf(values, ownWarnings),

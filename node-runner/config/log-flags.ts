@@ -19,6 +19,7 @@ export const LOG_FLAGS: readonly Flag[] = [
     "",
     "Outputs of the audit log, as for --log-outputs (empty: off).",
   ),
+  flag("log-slow-request-keys", "boolean", "false", "Adds the key to the line of a slow request."),
   flag("enable-log-rotation", "boolean", "false", "Rotates the log file by size."),
   flag(
     "log-rotation-config-json",

@@ -511,6 +511,7 @@ function peerConfig(
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,
     slowRequestMilliseconds: config.slowRequestMilliseconds,
+    logsSlowKeys: config.logsSlowKeys,
     writeBounds: {
       response: {
         keys: Math.floor(heapBytes / READ_KEY_HEAP_BYTES),

@@ -70,6 +70,8 @@ export interface PeerConfig {
   readonly txnOpsMax: number;
   /** Calls that take this long are logged. Without it, none is. */
   readonly slowRequestMilliseconds?: number | undefined;
+  /** Whether those lines have the call's key. */
+  readonly logsSlowKeys?: boolean | undefined;
   /** The default suits a heap of 128 MB. */
   readonly watchLimits?: WatchLimits | undefined;
   /** All are off by default. */

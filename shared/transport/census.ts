@@ -9,11 +9,19 @@
  * A Worker's requests share a census and can't share a promise, so each one that doubts asks by itself.
  */
 import { RpcError } from "../api/errors.ts";
+import { isWorkerd } from "../base/is-workerd.ts";
+import { settledWithin } from "../base/time/timers.ts";
 import { urlTag } from "../wire/cluster-identity.ts";
 import type { LinkWelcome } from "../wire/link.ts";
 
 /** How long a member's welcome counts as its vote, and how long a choice without a majority holds. */
 export const VOTE_MILLISECONDS = 5000;
+/**
+ * How long a call waits for a first count, and for a recount. The lost members of a forced cluster stay silent.
+ * If the wait outlasted an attempt's turn (`turn.ts`), the call would leave the only member that responds.
+ */
+const COUNT_MILLISECONDS = 1000;
+const RECOUNT_MILLISECONDS = 250;
 
 /** Resolves to a member's welcome, which it doesn't validate. It must end within a timeout. */
 export type AskMember = (name: string) => Promise<LinkWelcome>;
@@ -53,7 +61,7 @@ export class Census {
     // Other calls go on during a recount, since a silent member makes it slow.
     if (start >= this.#recountAt) this.#recountAt = start + VOTE_MILLISECONDS;
     const fresh = [welcome];
-    await new Promise((resolve) => {
+    const voted = new Promise((resolve) => {
       const others = this.#names.filter((other) => other !== name);
       const asked = others.map(async (other) => {
         const vote = await ask(other);
@@ -63,10 +71,22 @@ export class Census {
       });
       void Promise.allSettled(asked).then(resolve);
     });
-    const chosen = this.#choose(start - VOTE_MILLISECONDS);
+    const choose = (): bigint => this.#choose(start - VOTE_MILLISECONDS);
+    // Votes that come too late for this call count for the next.
+    await this.#waitForVotes(welcome, voted.then(choose));
+    const chosen = choose();
     if (chosen === welcome.clusterId) return;
     const text = `${name} belongs to the cluster ${welcome.clusterId.toString(16)}, and other listed members to ${chosen.toString(16)}`;
     throw new RpcError("unavailable", text);
+  }
+
+  #waitForVotes({ clusterId }: LinkWelcome, voted: Promise<unknown>): Promise<unknown> {
+    const isRecount = this.clusterId === clusterId;
+    // Only a whole count may replace the cluster in use.
+    if (!isRecount && this.clusterId !== undefined) return voted;
+    // A Worker's count ends with its request, so it gets no late votes.
+    const milliseconds = isRecount && !isWorkerd() ? RECOUNT_MILLISECONDS : COUNT_MILLISECONDS;
+    return settledWithin(voted, { milliseconds });
   }
 
   /** A tie goes to the cluster that accounts for more of the list, and then to the one in use. */

@@ -61,7 +61,7 @@ export interface Endpoint {
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
   /** @internal Checks the cluster in its welcome, as `Census.admit` does. No reply counts before that. */
   admit?(welcome: LinkWelcome, token: PresentedToken): Promise<void> | undefined;
-  /** @internal Returns the error for its refusal of a hello, where the credentials aren't the caller's. */
+  /** @internal Returns the error for its refusal of credentials that aren't the caller's. */
   refused?(error: RpcError): RpcError;
 }
 

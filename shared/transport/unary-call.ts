@@ -85,7 +85,15 @@ export async function exchangeFrames(
     if (frame.kind === "bye") throw errorOf(frame.failure);
     if (frame.kind === "welcome") options.heard(frame);
   }
-  return replies;
+  return endpoint.refused ? replies.map((frame) => blameEdge(endpoint, frame)) : replies;
+}
+
+/** A member checks the edge's password at each call. Returns its refusal as the edge's own failure. */
+export function blameEdge(endpoint: Endpoint, frame: LinkReplyFrame): LinkReplyFrame {
+  if (!endpoint.refused || !("failure" in frame) || frame.failure.code !== "authFailed")
+    return frame;
+  const { status, code, message } = endpoint.refused(errorOf(frame.failure));
+  return { ...frame, failure: { ...frame.failure, status, code, message } };
 }
 
 /** Throws if the first reply of a listed member refuses the edge's hello. */

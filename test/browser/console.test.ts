@@ -506,7 +506,7 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
       page,
       `await type("[type=search]", "doomed/<");
        await see(".row", "kept");
-       await see(".row", "≈ 14.1 KiB");
+       await see(".row", "> 11.7 KiB");
        await click(".row-menu");
        await click("dialog button", "Measure");
        await until(() => find("dialog dd", "KiB")?.innerText === "112 KiB");

@@ -53,6 +53,7 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
       const flags = [
         `--quota-backend-bytes=${QUOTA_BYTES}`,
         "--warning-unary-request-duration=1ns",
+        "--log-slow-request-keys",
       ];
       cluster = await startQuorate({ members: 1, flags, env: { QUORATE_SECRET: SECRET } });
       edge = await startEvictable({
@@ -91,6 +92,23 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     await using store = open(SECRET);
     await functionsOf<typeof bank>(store).transfer("a", "b", 1);
     expect(await run("top --interval=100ms")).toMatch(/FUNCTION\n(.+\n)*.* transfer\n/);
+  });
+
+  test("a call of the JSON gateway is counted under its tenant", async () => {
+    const headers = { authorization: `Bearer ${await tokenOf("zoë")}` };
+    const body = JSON.stringify({ key: btoa("flags/json") });
+    await (await edge.fetch("/v3/kv/range", { method: "POST", headers, body })).text();
+    expect(await run("top --interval=100ms")).toContain("tenant zoë");
+    await cluster?.members[0]?.child.logged('"range":"flags/json"');
+  });
+
+  test("the command lock shows its owner", async () => {
+    await using store = open(SECRET);
+    const held = await new Mutex(store, "nightly", HOLD).lock();
+    const waiting = run("lock nightly true --owner=cron --ttl=300");
+    await expect.poll(() => run("locks nightly"), WAIT).toMatch(/waits \(1\).*mutex, "cron", 2/);
+    await held.release();
+    expect(await waiting).toBe("");
   });
 
   test("locks tells holders from waiters", async () => {

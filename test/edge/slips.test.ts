@@ -18,7 +18,7 @@ import { MAIN } from "../support/processes/cluster.ts";
 
 const SECRET = "the-secret-of-these-slips-0123456789";
 const PATIENT = { timeout: 60_000 };
-const PLACES = ["a", "b", "c", "stray", "otherSecret"] as const;
+const PLACES = ["a", "b", "c", "stray", "otherSecret", "users"] as const;
 const urlAt = (port: number | undefined): string => `http://127.0.0.1:${port}`;
 
 const ports: Record<string, number | undefined> = {};
@@ -73,7 +73,7 @@ afterAll(async () => {
 });
 
 /** A new edge, whose listed URLs lead to `places`. A place with "https " is listed with that scheme. */
-async function deploy(places: string[], variables: Record<string, string> = {}) {
+async function deploy(places: string[], variables: Record<string, string> = {}, status = 503) {
   const sockets: Socket[] = [];
   const urls: string[] = [];
   for (const [position, place] of places.entries()) {
@@ -109,7 +109,7 @@ async function deploy(places: string[], variables: Record<string, string> = {}) 
       const response = await fetch(url + path, { method, headers, body });
       const text = await response.text();
       if (response.ok) return text;
-      throw new Error(response.status === 503 ? text : `HTTP ${response.status}`);
+      throw new Error(response.status === status ? text : `HTTP ${response.status}`);
     },
     /** Lets the first URLs lead elsewhere. */
     async rewire(...next: string[]): Promise<void> {
@@ -243,4 +243,23 @@ test("doctor names a member that the edge has never used", async () => {
     execFile(process.execPath, args, (_, text) => resolve(text));
   });
   expect(output).toContain(`PROBLEM  at the edge, ${edge.urls[3]} belongs to the cluster`);
+});
+
+test("a wrong password of the edge is named by every entry point, and logged", async () => {
+  await startMember("users", ["users"]);
+  const user = { QUORATE_USER: "root", QUORATE_PASSWORD: "wrong" };
+  const edge = await deploy(["users"], user, 500);
+  const admin = await deploy(["users"]);
+  await admin.send("POST", "/v3/auth/user/add", '{"name":"root","password":"right"}');
+  await admin.send("POST", "/v3/auth/user/grant", '{"user":"root","role":"root"}');
+  await admin.send("POST", "/v3/auth/enable", "{}");
+  const named = ENTRY_POINTS.map(async ([name, use]) => {
+    expect.soft(await use(edge, "lost").catch(messageOf), name).toContain("QUORATE_PASSWORD");
+  });
+  await Promise.all(named);
+  const problem = `${edge.urls[0]} refuses the edge's user`;
+  expect(await edge.send("GET", "/healthz?probe=true").catch(messageOf)).toContain(problem);
+  expect(warn.mock.calls.join()).toContain(problem);
+  const signIn = edge.send("POST", "/v3/auth/authenticate", '{"name":"root","password":"guess"}');
+  await expect(signIn).rejects.toThrow("HTTP 400");
 });

@@ -12,6 +12,7 @@ import type { CallerLimitsConfig } from "../../shared/peer/service/auth/named-li
 import type { LinkRequest } from "../../shared/wire/link.ts";
 import type { Grant } from "./grant.ts";
 import { PresenceCounts } from "./presence-limits.ts";
+import { RefusalLog } from "./refusal-log.ts";
 import { SignInLimit } from "./sign-in-limit.ts";
 import { WatchCounts } from "./watch-counts.ts";
 import type { WatchHold } from "./watch-counts.ts";
@@ -44,6 +45,7 @@ export class CallerCounts {
   readonly liveFunctions: WatchCounts | undefined;
   readonly presence = new PresenceCounts();
   readonly signIns = new SignInLimit();
+  readonly refusals = new RefusalLog();
 
   /** `requestsPerSecond` is 0 for no limit. */
   constructor(requestsPerSecond: number, config: CallerLimitsConfig) {
@@ -70,6 +72,8 @@ export interface MeteredStore {
 export class CallerMeter {
   readonly #limits: CallerCounts;
   readonly #key: string;
+  readonly #caller: string;
+  readonly #storeName: string | undefined;
   readonly #isAdmin: boolean;
   readonly #rateLimiter: RateLimiterBinding | undefined;
 
@@ -80,6 +84,8 @@ export class CallerMeter {
   ) {
     const who = grant?.caller || `address ${address}`;
     this.#limits = limits;
+    this.#caller = who;
+    this.#storeName = store?.name;
     this.#key = store === undefined ? who : `${store.name}\n${who}`;
     this.#isAdmin = grant?.admin === true;
     this.#rateLimiter = rateLimiter;
@@ -91,15 +97,15 @@ export class CallerMeter {
 
   async request(): Promise<void> {
     if (this.#limits.requests?.take(this.#key, Date.now()) === false)
-      throw tooManyRequests(RATE_SETTING);
+      throw this.#logged(tooManyRequests(RATE_SETTING));
     const limited = await this.#rateLimiter?.limit({ key: this.#key });
-    if (limited?.success === false) throw tooManyRequests("RATE_LIMITER");
+    if (limited?.success === false) throw this.#logged(tooManyRequests("RATE_LIMITER"));
   }
 
   /** Counts a message on a socket that renews leases or creates a watch. */
   upkeep(kind: "renewal" | "watch"): void {
     const isAllowed = this.#limits.upkeep?.take(`${kind}\n${this.#key}`, Date.now());
-    if (isAllowed === false) throw tooManyRequests(RATE_SETTING);
+    if (isAllowed === false) throw this.#logged(tooManyRequests(RATE_SETTING));
   }
 
   /** Counts runs of live functions apart from the caller's calls. Returns how long its next ones must wait. */
@@ -116,7 +122,7 @@ export class CallerMeter {
     const args = request.method === "run" ? request.args.length : 0;
     const bytes = "op" in request ? writtenBytes(request.op) : args;
     if (bytes > 0 && writes?.take(this.#key, Date.now(), bytes) === false) {
-      throw writesTooFast(limit);
+      throw this.#logged(writesTooFast(limit));
     }
   }
 
@@ -134,6 +140,11 @@ export class CallerMeter {
   /** Does the same for live functions, each of which costs far more than a watch. */
   holdLiveFunctions(): WatchHold {
     return (this.#isAdmin ? undefined : this.#limits.liveFunctions?.hold(this.#key)) ?? UNCOUNTED;
+  }
+
+  #logged(refusal: RpcError): RpcError {
+    this.#limits.refusals.add(this.#storeName, this.#caller, refusal);
+    return refusal;
   }
 }
 

@@ -14,7 +14,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { WireError, decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
 import { withoutOrigins } from "../../shared/wire/link-codec.ts";
-import type { HttpKind } from "./http-call.ts";
+import { withoutTenant, type HttpKind } from "./http-call.ts";
 import type { RegionalLoad } from "./regional-tiers.ts";
 import type { RelayRange } from "./relay-tree.ts";
 
@@ -92,15 +92,15 @@ export interface GroupPart extends VoterNews {
 /** Returns what equal calls share, or undefined for a call that must not be merged with an equal one. */
 export function mergeKeyOf({ batch, http }: GroupedCall): string | undefined {
   if (http === "write") return undefined;
-  const shared = http === undefined ? withoutNames(batch) : batch;
+  const shared = withoutNames(batch, http);
   // A grouped batch is small enough for one call, where `toBinaryString` would append byte by byte.
   return (http ?? "link") + String.fromCharCode.apply(undefined, shared as unknown as number[]);
 }
 
 /** Equal reads of different tenants are merged too. A malformed batch is left for the voter to refuse. */
-function withoutNames(batch: Bytes): Bytes {
+function withoutNames(batch: Bytes, http: HttpKind | undefined): Bytes {
   try {
-    return withoutOrigins(batch);
+    return http === undefined ? withoutOrigins(batch) : withoutTenant(batch);
   } catch (error) {
     if (error instanceof WireError) return batch;
     throw error;

@@ -10,6 +10,7 @@
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { decodeCbor, encodeCbor } from "../../shared/wire/cbor.ts";
+import { TENANT_HEADER } from "../../shared/wire/tenant-header.ts";
 
 /** A write has no idempotency key, so it must be neither merged nor repeated. */
 export type HttpKind = "read" | "write";
@@ -42,6 +43,15 @@ export function unpackRequest(packed: Bytes): [path: string, init: RequestInit] 
   type Packed = [string, string, [string, string][], Uint8Array<ArrayBuffer> | null];
   const [method, path, headers, body] = decodeCbor(packed) as Packed;
   return [path, { method, headers, body }];
+}
+
+/** Returns a packed request as it would be without its tenant's name. */
+export function withoutTenant(packed: Bytes): Bytes {
+  const fields = decodeCbor(packed);
+  if (!Array.isArray(fields) || !Array.isArray(fields[2])) return packed;
+  const headers = fields[2] as [string, string][];
+  fields[2] = headers.filter(([name]) => name !== TENANT_HEADER);
+  return encodeCbor(fields);
 }
 
 export async function packResponse(response: Response | string): Promise<Bytes> {

@@ -19,6 +19,7 @@ export interface RouteInput {
 
 /** What other stores call an increment's `by`. */
 const NAMES_FOR_BY = ["amount", "delta", "increment", "step", "value"];
+const FLAGS: readonly unknown[] = [true, false, "true", "false"];
 const NUMBER = /^[-+]?\d+(\.\d+)?$/;
 
 /** Refuses a write whose condition the route can't check, since it would apply regardless. */
@@ -44,12 +45,14 @@ export async function urlWithBody(
   names: readonly ParameterName[],
 ): Promise<string> {
   const body = await readBody(request, LIMITS.edgeJsonBytesMax);
-  const fields = fieldsOf(textOf(body).trim());
+  const fields = fieldsOf(textOf(body).trim(), names);
   const url = new URL(request.url);
   const added = new URLSearchParams();
   for (const name of names) {
     const value = fields.get(name) ?? null;
     if (value === null || (name === "to" && !url.searchParams.has("from"))) continue;
+    // A delete may carry its record, whose `previous` is no flag.
+    if (name === "previous" && !FLAGS.includes(value)) continue;
     const text = parameterText(name, value);
     const inQuery = url.searchParams.get(name);
     if (inQuery === null) added.set(name, text);
@@ -63,12 +66,15 @@ export async function urlWithBody(
 }
 
 /** `curl --data` labels JSON as a form, so the text decides and not its content type. */
-function fieldsOf(text: string): ReadonlyMap<string, unknown> {
+function fieldsOf(text: string, names: readonly string[]): ReadonlyMap<string, unknown> {
   if (NUMBER.test(text)) return new Map([["by", text]]);
   if (!text.startsWith("{")) return new Map(new URLSearchParams(text));
   try {
     return new Map(Object.entries(JSON.parse(text) as object));
   } catch {
+    // An amount has many names, so any text may hold one.
+    const mayMatter = names.some((name) => name === "by" || new RegExp(`\\b${name}\\b`).test(text));
+    if (!mayMatter) return new Map();
     throw new HttpError(400, "the body is not valid JSON");
   }
 }

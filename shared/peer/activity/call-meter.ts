@@ -43,6 +43,7 @@ export interface MeterOptions {
   /** Returns the authenticated user, while authentication is enabled. */
   readonly userOf: (call: CallContext) => string | undefined;
   readonly slowMilliseconds: number;
+  readonly logsKeys: boolean;
   readonly billsRows: boolean;
 }
 
@@ -145,9 +146,12 @@ export class CallMeter {
     const starts = new Map(ranges.map((range) => [rangeName(range), keyName(range.key)]));
     // The keys of a transaction share its bytes and rows evenly.
     const share = { ...load, bytes: load.bytes / starts.size, rows: load.rows / starts.size };
-    for (const [name, start] of starts) {
-      keys.add(name, share);
-      for (const prefix of prefixesOf(start)) prefixes.add(prefix, share);
+    for (const name of starts.keys()) keys.add(name, share);
+    // However many of its keys have a prefix, it is one call of that prefix.
+    const further = { ...share, calls: 0, conflicts: 0, refusals: 0 };
+    const names = [...starts.values()].flatMap(prefixesOf);
+    for (const [position, name] of names.entries()) {
+      prefixes.add(name, names.indexOf(name) === position ? share : further);
     }
   }
 
@@ -156,11 +160,10 @@ export class CallMeter {
     const isSlow = milliseconds > (period.slowest[RANKS_MAX - 1]?.milliseconds ?? 0);
     const isLarge = bytes > (period.largest[RANKS_MAX - 1]?.bytes ?? 0);
     if (!isSlow && !isLarge) return;
-    const [first] = rangesOf(measured.target);
     const notable: NotableCall = {
       method: measured.method,
       caller: oneLine(this.#callerOf(measured.call)),
-      range: first === undefined ? "" : readable(rangeName(first)),
+      range: firstRangeOf(measured),
       milliseconds,
       bytes,
       time: this.#options.host.wallClock(),
@@ -169,7 +172,7 @@ export class CallMeter {
     if (isLarge) period.largest = leading([...period.largest, notable], "bytes");
   }
 
-  /** The line has no key, because keys can be secrets. */
+  /** The line has a key only on request, because keys can be secrets. */
   #log(measured: MeasuredCall, milliseconds: number): void {
     this.#second.lines += 1;
     if (this.#second.lines > LINES_PER_SECOND_MAX) {
@@ -181,6 +184,7 @@ export class CallMeter {
       method,
       seconds: milliseconds / 1000,
       caller: oneLine(this.#callerOf(call)),
+      ...(this.#options.logsKeys && { range: firstRangeOf(measured) }),
       requestBytes,
       responseBytes,
       ...(this.#omittedLines > 0 && { omitted: this.#omittedLines }),
@@ -199,6 +203,11 @@ export class CallMeter {
     if (tenant) return `tenant ${tenant}`;
     return call.from === undefined ? "unnamed" : `address ${call.from.replace(/:\d+$/, "")}`;
   }
+}
+
+function firstRangeOf({ target }: MeasuredCall): string {
+  const [first] = rangesOf(target);
+  return first === undefined ? "" : readable(rangeName(first));
 }
 
 function rangesOf(target: MeasuredCall["target"], found: Touched[] = []): Touched[] {

@@ -1,6 +1,7 @@
 /** The names under which keys are counted. They have one character for each byte until `readable` converts them. */
 import { equalBytes, fromBinaryString, prefixEnd, strictText } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { escapeControls } from "../../base/log-json.ts";
 
 /** Longer keys are counted by their beginnings, which bounds the memory. */
 export const NAME_BYTES_MAX = 128;
@@ -40,7 +41,7 @@ export function readable(name: string): string {
 }
 
 export function oneLine(text: string): string {
-  return text.replace(/[\p{Cc}\\]/gu, escaped);
+  return escapeControls(text.replace(/[\p{Cc}\\]/gu, escaped));
 }
 
 function escaped(character: string): string {

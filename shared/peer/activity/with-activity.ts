@@ -14,6 +14,7 @@ export function withActivity(services: Services, context: ServiceContext): Servi
     host,
     userOf: (call) => (access.isAuthEnabled ? (access.userNameOf(call) ?? "(unknown)") : undefined),
     slowMilliseconds: config.slowRequestMilliseconds ?? Infinity,
+    logsKeys: config.logsSlowKeys === true,
     billsRows: host.sleep !== undefined,
   });
   return {

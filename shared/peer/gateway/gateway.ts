@@ -17,6 +17,7 @@ import { textOf } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { shortened } from "../../base/shortened.ts";
+import { TENANT_HEADER, originOfHeader } from "../../wire/tenant-header.ts";
 import { presentedCredentials } from "../presented-credentials.ts";
 import { GATEWAY_PATHS, plainPath } from "../proto/gateway-paths.ts";
 import type { ResponseSink, ProtoMethod, StreamHandler } from "../proto/method.ts";
@@ -329,6 +330,7 @@ export function callOf<Request extends PushedRequest>(
   return {
     caller: presentedCredentials(presented),
     from: runtime.addressOf(request),
+    origin: originOfHeader(request.header(TENANT_HEADER)),
     connection: runtime.connectionOf?.(request),
     timeoutMilliseconds: undefined,
     requireLeader: request.header("grpc-metadata-hasleader") === "true",

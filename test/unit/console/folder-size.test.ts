@@ -10,18 +10,18 @@ useVirtualTime();
 const keysOf = (prefix: string, length: number, size: number) =>
   Array.from({ length }, (_, n) => [`${prefix}${1000 + n}`, new Uint8Array(size)] as const);
 
-test("a small folder is measured, and a large one is estimated once unless it has a quota", async () => {
+test("a small folder is measured, and a large one gets a lower bound unless it has a quota", async () => {
   await using cluster = await startTestCluster();
   const store = cluster.connect().as(bytes);
   await store.putMany([...keysOf("s/", 3, 4), ...keysOf("l/", 600, 94), ...keysOf("x/", 4, 2e5)]);
   expect(await readFolderSize(store, "s/", {})).toEqual({ count: 3, bytes: 30, accuracy: "exact" });
   expect(formatFolderSize(await readFolderSize(store, "x/", {}))).toMatch(/^> \d+ KiB$/);
   const large = await readFolderSize(store, "l/", {});
-  expect(large).toEqual({ count: 600, bytes: 60_000, accuracy: "estimate" });
+  expect(large).toEqual({ count: 600, bytes: 50_000, accuracy: "lowerBound" });
 
   await store.put("l/last", new Uint8Array(994));
   const list = vi.spyOn(store, "list");
-  expect(formatFolderSize(await readFolderSize(store, "l/", {}, large))).toBe("≈ 58.7 KiB");
+  expect(formatFolderSize(await readFolderSize(store, "l/", {}, large))).toBe("> 48.8 KiB");
   expect(list).not.toHaveBeenCalled();
   await new Quotas(store).set("l/", {});
   const exact = { count: 601, bytes: 61_000, accuracy: "exact" };

@@ -1,5 +1,5 @@
 /** The counting of calls: its sample, bounds, periods and log, and the names that callers get. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { leading, noLoad } from "../../../shared/api/activity.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import { CallMeter } from "../../../shared/peer/activity/call-meter.ts";
@@ -8,11 +8,14 @@ import { LoadTable } from "../../../shared/peer/activity/load-table.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { CallOrigin } from "../../../shared/wire/link.ts";
+import { TENANT_HEADER } from "../../../shared/wire/tenant-header.ts";
 import { withOrigin } from "../../../worker/auth/call-origin.ts";
+import { CallerCounts, CallerMeter } from "../../../worker/auth/caller-limits.ts";
 import { EVERYTHING } from "../../../worker/auth/grant.ts";
 import { mergeKeyOf } from "../../../worker/cluster/call-group.ts";
+import { packRequest } from "../../../worker/cluster/http-call.ts";
 
-function openMeter(user?: string) {
+function openMeter(user?: string, logsKeys = false) {
   const clock = { now: 0 };
   const lines: unknown[] = [];
   const meter = new CallMeter({
@@ -23,6 +26,7 @@ function openMeter(user?: string) {
     },
     userOf: () => user,
     slowMilliseconds: 300,
+    logsKeys,
     billsRows: false,
   });
   const count = (key: string, more: Partial<MeasuredCall> = {}): void =>
@@ -116,4 +120,49 @@ test("an origin travels beside a call's other items, and keeps no calls from bei
   expect(decodeCallBatch(batchOf("f", { tenant: `a${"😀".repeat(99)}` }))).toHaveLength(1);
   expect(keyOf("f", { tenant: "a" })).toBe(keyOf("f", { tenant: "b" }));
   expect(keyOf("f", { tenant: "a" })).not.toBe(keyOf("g", { tenant: "a" }));
+});
+
+test("the slow log has keys on request, and no key can reorder its line", () => {
+  const { lines, count } = openMeter(undefined, true);
+  count("a\u202eb", { startedAt: -300 });
+  expect(lines).toMatchObject([{ range: "a\\u202eb" }]);
+});
+
+test("a transaction is one call of the prefix that its keys share", () => {
+  const { meter, count } = openMeter();
+  const success = ["a/1", "a/2"].map(
+    (key) =>
+      ({ kind: "deleteRange", key: utf8(key), rangeEnd: utf8(""), previousKv: false }) as const,
+  );
+  count("", { target: { kind: "txn", compares: [], success, failure: [] }, outcome: "conflict" });
+  expect(meter.report().prefixes).toMatchObject([
+    { name: "a/", calls: 1, conflicts: 1, bytes: 10 },
+  ]);
+});
+
+test("the gateway's reads are merged across tenants, but not across credentials", () => {
+  const keyOf = (tenant: string, authorization: string) => {
+    const batch = packRequest("/v3/kv/range", {
+      headers: { [TENANT_HEADER]: tenant, authorization },
+    });
+    return mergeKeyOf({ batch, tenant: 0, http: "read" });
+  };
+  expect(keyOf("a", "edge")).toBe(keyOf("b", "edge"));
+  expect(keyOf("a", "edge")).not.toBe(keyOf("a", "root"));
+});
+
+test("the edge logs ten callers that it refuses each minute, once each", async () => {
+  using warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
+  using now = vi.spyOn(Date, "now").mockReturnValue(0);
+  const limits = new CallerCounts(1, {});
+  const flood = (caller: string) => {
+    const meter = new CallerMeter({ limits }, { ...EVERYTHING, caller });
+    return Promise.allSettled(Array.from({ length: 9 }, () => meter.request()));
+  };
+  for (let at = 0; at < 20; at += 1) await flood(`t${at}`);
+  expect(warn).toHaveBeenCalledTimes(10);
+  expect(warn.mock.lastCall?.[0]).toMatch(/"caller":"t9".*QUORATE_RATE_PER_SECOND/);
+  now.mockReturnValue(60_000);
+  await flood("t0");
+  expect(warn).toHaveBeenCalledTimes(11);
 });

@@ -1,6 +1,7 @@
 /** shared/transport/census: which cluster a list of members stands for. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Census, VOTE_MILLISECONDS } from "../../../shared/transport/census.ts";
+import { turnMilliseconds } from "../../../shared/transport/turn.ts";
 import { urlTag } from "../../../shared/wire/cluster-identity.ts";
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
 
@@ -55,4 +56,29 @@ test("a lone member is used only until the others contradict it", async () => {
   expect(await verdictOn([STRAY])).toBe("confirmed");
   expect(await verdictOn([STRAY, OURS, OURS], VOTE_MILLISECONDS)).toBe("refused");
   expect(await verdictOn([STRAY])).toBe("refused");
+});
+
+test("a recount doesn't hold a call for silent members, and their late votes count", async () => {
+  const verdictOn = newCensus();
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const late = Promise.withResolvers<LinkWelcome>();
+  await verdictOn([STRAY]);
+  const verdict = verdictOn([STRAY, late.promise, late.promise], VOTE_MILLISECONDS);
+  await vi.advanceTimersByTimeAsync(300);
+  late.resolve(OURS);
+  expect(await verdict).toBe("confirmed");
+  await vi.advanceTimersByTimeAsync(1);
+  expect(await verdictOn([STRAY])).toBe("refused");
+});
+
+test("a forced cluster is served within the shortest turn, but replaces none without a whole count", async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const running = newCensus();
+  await running([OURS]);
+  const verdicts = [newCensus(), running].map((verdictOn) => verdictOn([STRAY, SILENT, SILENT]));
+  await vi.advanceTimersByTimeAsync(turnMilliseconds(5000, 0) - 1);
+  const soFar = verdicts.map((verdict) => Promise.race([verdict, Promise.resolve("waits")]));
+  expect(await Promise.all(soFar)).toEqual(["confirmed", "waits"]);
 });

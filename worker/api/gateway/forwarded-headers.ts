@@ -6,7 +6,9 @@ import {
   QUIET_STREAMS,
   WAITING_CALLS,
 } from "../../../shared/peer/gateway/heartbeat.ts";
+import { TENANT_HEADER, encodeTenant } from "../../../shared/wire/tenant-header.ts";
 import { isOpen, isSecret } from "../../auth/access.ts";
+import { originName } from "../../auth/call-origin.ts";
 import type { Grant } from "../../auth/grant.ts";
 import { networkOf } from "../../auth/sign-in-limit.ts";
 import { ADDRESS_HEADER, USER_ONLY_HEADER } from "../../cluster/http-call.ts";
@@ -37,8 +39,10 @@ export function forwardedHeaders(call: Call, path: string): Record<string, strin
   const traceparent = request.headers.get("traceparent");
   // Calls as the edge's user have no address, so that relays can merge equal reads.
   const isCallersOwn = path === SIGN_IN_PATH || authorization !== edgeUser(config.settings);
+  const tenant = grant === undefined || isUser ? "" : originName(grant);
   return {
     ...metadataOf(request, grant),
+    ...(tenant !== "" && { [TENANT_HEADER]: encodeTenant(tenant) }),
     ...(isMonitored(path, config) && MONITORED),
     ...(authorization !== undefined && { authorization }),
     ...(isUser && { [USER_ONLY_HEADER]: "true" }),

@@ -4,8 +4,9 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { blameEdge } from "../../../shared/transport/unary-call.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
-import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
+import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
@@ -17,6 +18,15 @@ export function leaveIfUnavailable(members: Members, member: Member, batch: Byte
     const error = errorOf(frame.failure);
     if (isEndpointFailure(error)) return members.leave(member, error);
   }
+}
+
+/** Returns a batch in which no refusal of the edge's password looks like the caller's fault. */
+export function withEdgeBlamed(member: Member, batch: Bytes): Bytes {
+  if (member.refused === undefined) return batch;
+  const frames = knownFrames(batch);
+  const blamed = frames.map((frame) => blameEdge(member, frame));
+  const isSame = blamed.every((frame, position) => frame === frames[position]);
+  return isSame ? batch : joinFrames(blamed.map(encodeReplyFrame));
 }
 
 /** Decodes a member's batch. One that this version can't decode is left to the client. */

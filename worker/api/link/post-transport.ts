@@ -22,7 +22,7 @@ import type { Member } from "../../upstream/members/members.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";
 import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/path/call.ts";
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
-import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
+import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
 const REFUSAL_BYTES_MAX = 1024;
@@ -207,6 +207,8 @@ export class PostTransport extends UnaryTransport {
     }
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
       leaveIfUnavailable(this.#route.members, member, replies);
+      if (typeof this.#route.client.greeting.token !== "string")
+        replies = withEdgeBlamed(member, replies);
     }
     this.#replies ??= replies;
     return FORWARDED;

@@ -30,7 +30,7 @@ import {
 } from "../../../shared/wire/link.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
-import { knownFrames, leaveIfUnavailable } from "./member-failure.ts";
+import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
 import { WatchCredit } from "./watch-credit.ts";
@@ -212,8 +212,9 @@ export class UpstreamSocket {
   #deliver(member: Member, batch: Bytes): void {
     if (this.#isClosed) return;
     // Looking at the first frame lets most batches pass undecoded.
-    if (beginsWithFailure(batch)) leaveIfUnavailable(this.#members, member, batch);
-    this.#listener.batch(batch);
+    const hasFailure = beginsWithFailure(batch);
+    if (hasFailure) leaveIfUnavailable(this.#members, member, batch);
+    this.#listener.batch(hasFailure && !this.#isUser ? withEdgeBlamed(member, batch) : batch);
     this.#credit.received(batch.length);
   }
 

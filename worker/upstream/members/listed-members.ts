@@ -5,7 +5,7 @@
  * A member that refuses the edge, or belongs to another cluster, fails as `unavailable` without effect. So
  * every path moves on as from a member that is down, and the error names the setting to check.
  */
-import { RpcError } from "../../../shared/api/errors.ts";
+import { errorText, RpcError } from "../../../shared/api/errors.ts";
 import { isOutOfSubrequests } from "../../../shared/base/cloudflare-errors.ts";
 import { hidePasswords } from "../../../shared/base/hide-passwords.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -29,6 +29,7 @@ const ADVICE = {
   blocked:
     "check that QUORATE_PEERS has its client URL, its QUORATE_SECRET, and any proxy in front of it",
   credentials: "check the edge's QUORATE_SECRET, and its QUORATE_USER if the members have users",
+  password: "check the edge's QUORATE_USER and QUORATE_PASSWORD",
   foreign: "check QUORATE_PEERS, QUORATE_CLUSTER_ID and the member's --initial-cluster",
 } as const;
 
@@ -130,8 +131,15 @@ export class ListedMembers {
   }
 
   #refused(state: MemberState, error: RpcError): RpcError {
+    if (error.code === "authFailed") return this.#wrongPassword(state);
     if (error.status !== "unauthenticated") return error;
     return this.#fail(state, "credentials", `${state.direct.name} refuses the edge's credentials`);
+  }
+
+  /** All members have the same users, so neither another member nor a retry would help. */
+  #wrongPassword(state: MemberState): RpcError {
+    this.#fail(state, "password", `${state.direct.name} refuses the edge's user`);
+    return new RpcError("internal", `the members refuse the edge's user: ${ADVICE.password}`);
   }
 
   /** Returns a member's welcome. On behalf of a request, it waits as long as that does. */
@@ -169,6 +177,11 @@ export class ListedMembers {
       });
     }
     const response = await this.#sendToCluster(state, path, init);
+    if (response.status === 400 && isAsEdgeUser(init)) {
+      const text = await response.clone().text();
+      // Other errors may quote a caller's text, but not with these quotes unescaped.
+      if (text.includes(`"message":"${errorText("authFailed")}"`)) throw this.#wrongPassword(state);
+    }
     const suspected = isLink ? [] : suspectedIn(response, init);
     if (suspected.length === 0) return response;
     // A hello tells whether this refusal is about the request or about the edge.
@@ -266,6 +279,12 @@ function suspectedIn({ status, headers }: Response, init: MemberInit): FailureKi
   if (headers.get("content-type")?.includes("json") !== true) return ["blocked"];
   // A call with a caller's own credentials has that caller's address.
   return status === 401 && headerOf(init, ADDRESS_HEADER) === null ? ["credentials"] : [];
+}
+
+function isAsEdgeUser(init: MemberInit): boolean {
+  const headers = new Headers(init.headers);
+  const isCallersOwn = headers.has(ADDRESS_HEADER) || headers.has("grpc-metadata-token");
+  return headers.has("authorization") && !isCallersOwn;
 }
 
 function headerOf({ headers }: MemberInit, name: string): string | null {

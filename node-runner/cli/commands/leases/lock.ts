@@ -1,6 +1,7 @@
 /**
  * `lock` and `elect` acquire a lock or leadership, and hold it until a signal or while a program
- * runs. Both are the client's `Election`: a lock is one whose candidates propose nothing.
+ * runs. Both are the client's `Election`: a lock is one whose candidates propose nothing. With an
+ * owner's label it is a `Mutex`, which has the same keys.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,6 +10,7 @@ import { RpcError } from "../../../../shared/api/errors.ts";
 import { concatBytes, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { Election } from "../../../../shared/sdk/client/coordination/election.ts";
+import { Mutex } from "../../../../shared/sdk/client/coordination/mutex.ts";
 import { openSession } from "../../../../shared/sdk/client/coordination/session.ts";
 import type { HoldOptions } from "../../../../shared/sdk/client/coordination/session.ts";
 import { joinSignals } from "../../../../shared/transport/signals.ts";
@@ -56,7 +58,12 @@ async function electionOf(client: ClusterClient, name: string) {
 /** Waits until the session is first in the queue, and stays there while `body` runs. */
 async function whileFirst(
   client: ClusterClient,
-  queue: { readonly name: string; readonly value: string; readonly ttlSeconds: number },
+  queue: {
+    readonly name: string;
+    readonly value: string;
+    readonly ttlSeconds: number;
+    readonly owner?: string | undefined;
+  },
   body: (entry: QueueEntry, signals: { stop: AbortSignal; lost: AbortSignal }) => Promise<number>,
 ): Promise<number> {
   const stop = untilSignal();
@@ -69,7 +76,11 @@ async function whileFirst(
   const value = bytesOfArgument(queue.value) as unknown as string;
   let code: number;
   try {
-    const entry = await read((await election({ session }).campaign(value, { signal: stop })).key);
+    const { owner } = queue;
+    const { key } = owner
+      ? await new Mutex(store, "", { session, owner }).lock({ signal: stop })
+      : await election({ session }).campaign(value, { signal: stop });
+    const entry = await read(key);
     if (entry.held.kvs.length === 0) throw new CommandFailure(EXPIRED, EXIT.failed);
     code = await body(entry, { stop, lost });
   } catch (error) {
@@ -105,7 +116,8 @@ export const lock: Action = (parsed, output) =>
     const [name, program, ...args] = parsed.positionals;
     if (name === undefined) throw new CommandFailure("lock needs the lock's name");
     // The cluster raises a TTL to its minimum.
-    const queue = { name, value: "", ttlSeconds: Math.max(1, Number(parsed.integer("ttl"))) };
+    const ttlSeconds = Math.max(1, Number(parsed.integer("ttl")));
+    const queue = { name, value: "", ttlSeconds, owner: parsed.text("owner") };
     return whileFirst(client, queue, (entry, signals) => {
       if (program === undefined) return hold(parsed, output, entry, signals);
       // As with etcdctl, the program keeps running: only its user knows whether stopping it is

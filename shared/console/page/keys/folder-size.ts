@@ -1,7 +1,7 @@
 /**
  * The size of a folder: the bytes of its keys and values, without their history. The store counts
- * keys, but sums bytes only for a quota. So the page reads a small folder whole, and estimates a
- * large one from its first keys.
+ * keys, but sums bytes only for a quota. So the page reads a small folder whole. The first keys of a
+ * large one give only a lower bound, because any later value may outweigh them all.
  */
 import { Quotas } from "../../../sdk/client/index.ts";
 import type { ReadOptions } from "../../../sdk/client/store/store.ts";
@@ -17,8 +17,6 @@ export interface FolderSize {
 }
 
 const SAMPLE = { limit: 500, limitBytes: 256 * 1024 };
-/** The mean of fewer keys says too little about the others. */
-const SAMPLE_KEYS_MIN = 20;
 /** A folder up to this size is read again after every write. */
 const REREAD_BYTES_MAX = 16 * 1024;
 
@@ -26,7 +24,7 @@ export function bytesIn(entries: readonly Entry[]): number {
   return entries.reduce((sum, { keyBytes, bytes }) => sum + keyBytes.length + bytes.length, 0);
 }
 
-/** Reads values only if `last` is absent or small, or the folder has since doubled or halved. */
+/** Reads values only if `last` is absent or small, or the number of keys shows that it is outdated. */
 export async function readFolderSize(
   store: Store,
   prefix: KeyName,
@@ -45,11 +43,7 @@ export async function readFolderSize(
   const { entries, count } = await store.list(selectorOf(prefix), { ...how, ...SAMPLE });
   const bytes = bytesIn(entries);
   if (entries.length === count) return { count, bytes, accuracy: "exact" };
-  const sampled: FolderSize =
-    entries.length < SAMPLE_KEYS_MIN
-      ? { count, bytes, accuracy: "lowerBound" }
-      : { count, bytes: (bytes * count) / entries.length, accuracy: "estimate" };
-  return (await quotaSize(store, prefix, how)) ?? sampled;
+  return (await quotaSize(store, prefix, how)) ?? { count, bytes, accuracy: "lowerBound" };
 }
 
 /** Returns undefined if the prefix has no quota, or the store can't say. */
