@@ -3,7 +3,10 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { SignInLimit, StoreRefusedError } from "../../../../worker/auth/sign-in-limit.ts";
 
 vi.mock("../../../../shared/base/time/real-time.ts", () => ({
-  realTimer: (milliseconds: number, run: () => void) => setTimeout(run, milliseconds),
+  realTimer: (milliseconds: number, run: () => void) => {
+    const timer = setTimeout(run, milliseconds);
+    return () => clearTimeout(timer);
+  },
 }));
 
 const ATTEMPT = { address: "192.0.2.1", store: undefined, name: "app", password: "p" };

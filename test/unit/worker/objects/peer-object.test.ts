@@ -91,7 +91,7 @@ describe.each<[string, Platform, string]>([
     expect(alarms).toHaveLength(1);
     const answer = await object.fetch(LINK);
     expect([answer.status, await answer.text()]).toEqual([503, expect.stringContaining(reason)]);
-    expect(() => object.deliver("1", new Uint8Array())).toThrow(reason);
+    await expect(object.deliver("1", new Uint8Array())).rejects.toThrow(reason);
     expect(aborts).toEqual([]);
     await vi.advanceTimersByTimeAsync(30_000);
     expect(aborts).toEqual([expect.stringContaining(reason)]);
