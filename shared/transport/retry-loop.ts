@@ -172,6 +172,23 @@ export class Attempts {
   identity(signal: AbortSignal | undefined): WriteIdentity | undefined {
     this.check(signal);
     if (this.write && !this.#uncertain) this.#identity ??= this.#lanes.begin();
+    return this.#identity?.isFloorless ? this.#addFloor(this.#identity) : this.#identity;
+  }
+
+  /** Returns a key for one attempt before the first handshake, if the lanes have such keys. */
+  floorlessIdentity(): WriteIdentity | undefined {
+    // A function would run in vain at a store that refuses the key.
+    if (this.#identity || this.request.method === "run") return undefined;
+    this.#identity = this.#lanes.beginFloorless?.();
+    return this.#identity;
+  }
+
+  /** Gives the key the floor of a write that starts now. Returns undefined if there is none yet. */
+  #addFloor(floorless: WriteIdentity): WriteIdentity | undefined {
+    const lane = this.#lanes.begin();
+    if (!lane) return undefined;
+    this.#lanes.end(lane);
+    this.#identity = { ...floorless, floor: lane.floor, isFloorless: false };
     return this.#identity;
   }
 

@@ -2,7 +2,7 @@
  * The transport without a socket: each call travels in a POST, or in an RPC to a Durable Object. A failed call
  * is retried on the next endpoint. Reads and lease renewals are idempotent, and a write keeps its
  * idempotency key, so it is applied once. A handshake precedes the client's first write, to learn
- * the floor for that key.
+ * the floor for that key, unless its lanes can do without (`shared/peer/state/evicted-stamps.ts`).
  */
 import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
@@ -173,6 +173,16 @@ export class UnaryCaller implements Caller {
     const handshake = (timeoutMilliseconds: number): Promise<unknown> =>
       exchangeFrames(endpoint, [], { ...how, timeoutMilliseconds, write: false });
     let identity = attempts.identity(signal);
+    const floorless = write && !identity && attempts.floorlessIdentity();
+    if (floorless) {
+      try {
+        const call = { request, identity: floorless };
+        return (await unaryCall(endpoint, call, turn(), this.#exchange)) as LinkResponse;
+      } catch (error) {
+        if (!needsFloor(error)) throw error;
+      }
+      identity = attempts.identity(signal);
+    }
     if (write && !identity) {
       // The last endpoint of a round gets all the time that is left, since the network may be slow.
       const patience = turns > 1 ? LIMITS.clientConnectMilliseconds : Infinity;
@@ -195,4 +205,10 @@ export class UnaryCaller implements Caller {
       this.#exchange,
     ) as Promise<LinkResponse>;
   }
+}
+
+/** Whether a member has refused a floorless write as such. To one of 0.4.0, its frame is malformed. */
+function needsFloor(error: unknown): boolean {
+  if (error instanceof ResponseError) return error.httpStatus === 400;
+  return error instanceof RpcError && error.code === "notCapable";
 }

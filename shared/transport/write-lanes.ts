@@ -12,7 +12,10 @@ import { defaultPlatform } from "./platform.ts";
 /** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
 const LANES_MAX = 1024;
 
-export type Lanes = Pick<WriteLanes, "heard" | "begin" | "end">;
+export interface Lanes extends Pick<WriteLanes, "heard" | "begin" | "end"> {
+  /** Like `begin` before the first handshake, if the store may take a write without a floor. */
+  beginFloorless?(): WriteIdentity | undefined;
+}
 
 export class WriteLanes {
   readonly #randomBytes: (count: number) => Bytes;

@@ -31,7 +31,7 @@
  * Flags of a call: 1 requireLeader, 2 serializable (range, txn), linearizable (memberList),
  * physical (compact) or keys (leaseTimeToLive), 8 the operation is followed by the freshness that a
  * serializable range demands [revision, milliseconds|null], 4 the last item is an idempotency key
- * [client, sequence, floor, tenant?, isPooled?], 16 the last item, or the one before that key, is a
+ * [client, sequence, floor or null, tenant?, isPooled?], 16 the last item, or the one before that key, is a
  * `traceparent`, 32 the item before those two is `resultBytesMax`, 64 the item before those three is
  * the key's `after` [client, sequence], 128 the key's `isOrdered`, 256 the item before those four is the
  * request's origin [tenant|null, function|null].
@@ -288,7 +288,10 @@ function freshOf(value: unknown): Freshness {
 }
 
 /** Members before cluster version 7 ignore the items after the floor. */
-function identityItems({ client, sequence, floor, tenant, isPooled }: WriteIdentity): unknown[] {
+function identityItems(identity: WriteIdentity): unknown[] {
+  const { client, sequence, tenant, isPooled } = identity;
+  // A member of 0.4.0 must not apply a floorless write, and it can't decode a null here.
+  const floor = identity.isFloorless === true ? null : identity.floor;
   if (tenant === undefined) return [client, sequence, floor];
   return [client, sequence, floor, tenant, bitsOf(isPooled)];
 }
@@ -304,7 +307,8 @@ function writeNameOf(items: Fields): WriteName {
 function identityOf(fields: Fields, flags: number): WriteIdentity {
   const items = listOf(fields.at(-1), "identity");
   const { client, sequence } = writeNameOf(items);
-  const floor = countOf(items[2], "identity's floor");
+  const isFloorless = items[2] === null;
+  const floor = isFloorless ? 0 : countOf(items[2], "identity's floor");
   const identity: { -readonly [Field in keyof WriteIdentity]: WriteIdentity[Field] } = {
     client,
     sequence,
@@ -314,6 +318,7 @@ function identityOf(fields: Fields, flags: number): WriteIdentity {
     const laterItems = 1 + Number((flags & 16) !== 0) + Number((flags & 32) !== 0);
     identity.after = writeNameOf(listOf(fields.at(-1 - laterItems), "predecessor"));
   }
+  if (isFloorless) identity.isFloorless = true;
   if ((flags & 128) !== 0) identity.isOrdered = true;
   if (items[3] === undefined) return identity;
   const tenant = countOf(items[3], "identity's tenant");

@@ -55,6 +55,8 @@ export const SINCE = {
   checksums: 9,
   /** A recovery from the loss of quorum can advance the revision. */
   revisionBump: 9,
+  /** The deduplication table tracks the stamps that it evicts, so a first write needs no floor. */
+  stamps: 9,
 } as const;
 
 export type Feature = keyof typeof SINCE;

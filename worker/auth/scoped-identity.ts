@@ -25,13 +25,13 @@ export function scopedIdentity(grant: Grant, identity: WriteIdentity): WriteIden
 /** Returns the edge's own lanes as one caller's requests use them. */
 export function lanesFor(grant: Grant | undefined, lanes: Lanes): Lanes {
   if (grant === undefined || grant.admin) return lanes;
+  const pooled = (identity: WriteIdentity | undefined): WriteIdentity | undefined =>
+    identity && { ...identity, tenant: shareTag(grant), isPooled: true };
   return {
     heard: (index, clusterId) => lanes.heard(index, clusterId),
     end: (identity) => lanes.end(identity),
-    begin: () => {
-      const identity = lanes.begin();
-      return identity && { ...identity, tenant: shareTag(grant), isPooled: true };
-    },
+    begin: () => pooled(lanes.begin()),
+    beginFloorless: () => pooled(lanes.beginFloorless?.()),
   };
 }
 

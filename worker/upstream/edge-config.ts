@@ -27,6 +27,7 @@ import { Hedges } from "./members/hedge.ts";
 import { ListedRing } from "./members/listed-ring.ts";
 import { objectMember, urlMembers, type Member, type Members } from "./members/members.ts";
 import type { StoreAccess } from "./named-stores/store-access.ts";
+import { StampingLanes } from "./voters/stamping-lanes.ts";
 import { StoreObjects } from "./voters/store-objects.ts";
 import { VoterRing } from "./voters/voter-ring.ts";
 
@@ -70,12 +71,12 @@ export function configOf(env: EdgeEnv | undefined, cluster?: typeof DIRECTORY_CL
   const binding = env.PEER ?? env.MEMBER_NETWORK ?? NO_BINDING;
   const cached = known.get(binding)?.get(settings);
   if (cached !== undefined) return cached;
-  const config = createConfig(env, settings);
+  const config = createConfig(env, settings, cluster === undefined);
   known.set(binding, (known.get(binding) ?? new WeakMap()).set(settings, config));
   return config;
 }
 
-function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
+function createConfig(env: EdgeEnv, settings: Settings, isDefaultStore: boolean): EdgeConfig {
   checkBindings(env, settings);
   const platform = (sharedPlatform ??= defaultPlatform());
   const { secret, secretAlso, jwtKeys: keys, jwtIssuer: issuer, jwtAudience: audience } = settings;
@@ -85,9 +86,8 @@ function createConfig(env: EdgeEnv, settings: Settings): EdgeConfig {
   const { jwksUrl: keysUrl } = settings;
   const hasKeys = (keys ?? keysUrl) !== undefined;
   const isOpen = secret === undefined && !hasKeys;
-  const lanes = voters
-    ? new LastingLanes()
-    : new WriteLanes((count) => platform.randomBytes(count));
+  const VoterLanes = isDefaultStore ? StampingLanes : LastingLanes;
+  const lanes = voters ? new VoterLanes() : new WriteLanes((count) => platform.randomBytes(count));
   const listed =
     settings.peers.length === 0
       ? undefined

@@ -134,6 +134,9 @@ export class ServiceContext {
     call: CallContext,
     author?: Author,
   ): void {
+    if (call.identity?.isFloorless === true && !this.state.writes.tracksStamps) {
+      throw rpcError("notCapable");
+    }
     const user = this.state.userTag(author);
     const caller = user ?? call.identity?.tenant;
     const mayPut = requested.kind === "put" || requested.kind === "txn";

@@ -23,6 +23,9 @@
  * From cluster version 7 on, one caller's rows take at most a quarter of the table, counted in slots:
  * a row takes one for each `bytesMax / rowsMax` bytes. See `dedup-shares.ts`.
  *
+ * From cluster version 9 on, a client's first write may have a stamp in place of a floor. See
+ * `evicted-stamps.ts`.
+ *
  * Eviction depends only on the entries and on the bounds in `LIMITS`. Every member must use the same
  * bounds, so changing them needs a new cluster version. From version 8 on, the table's bound in bytes
  * counts rows as they are stored, which is what a backend measures.
@@ -54,9 +57,11 @@ import { RisingMap } from "../../base/rising-map.ts";
 import { checkStored } from "../../base/storage-damage.ts";
 import type { BackendReader, BatchWriter, TableSize } from "../../backend/backend.ts";
 import type { WriteIdentity, WriteName } from "../../wire/command.ts";
+import { stampOf } from "../../wire/stamped-id.ts";
 import type { ClusterVersion } from "../../wire/versions.ts";
 import { decodeHint, encodeHint, type HintedRow } from "./dedup-hint.ts";
 import { DedupShares, POOL } from "./dedup-shares.ts";
+import { coversStamp, readSpans, storeSpans, withStamp, type Span } from "./evicted-stamps.ts";
 
 /** A row's layout is 1 plus these bits. */
 const HAS_OWNER = 1;
@@ -184,6 +189,21 @@ export class DedupTable {
     return this.#clusterVersion?.supports("storedDedupBytes") === true;
   }
 
+  /** Whether a floorless write may be proposed. */
+  get tracksStamps(): boolean {
+    return this.#evictedStamps() !== undefined;
+  }
+
+  /** Returns undefined unless the table tracks stamps. */
+  #evictedStamps(): readonly Span[] | undefined {
+    if (this.#clusterVersion?.supports("stamps") !== true) return undefined;
+    return readSpans(this.#backend) ?? (this.#hasEvicted ? undefined : []);
+  }
+
+  get #hasEvicted(): boolean {
+    return this.#floor > 0 || this.shares.floorFor(undefined, 0) > 0;
+  }
+
   /** Scopes an idempotency key to its user, who then never gets another user's outcome. */
   scope(identity: WriteIdentity, user: string): ScopedIdentity {
     const owner = this.#tagOf(user);
@@ -215,14 +235,21 @@ export class DedupTable {
 
   recall(identity: ScopedIdentity): WriteMemory {
     const row = this.#find(identity.client);
-    if (row === undefined) {
-      const floor = Math.max(this.#floor, this.shares.floorFor(identity.share, identity.floor));
-      return { kind: identity.floor < floor ? "forgotten" : "new" };
-    }
+    if (row === undefined) return { kind: this.#mayBeEvicted(identity) ? "forgotten" : "new" };
     if (identity.sequence > row.sequence) return { kind: "new" };
     if (identity.sequence === row.sequence) return { kind: "known", outcome: row.outcome };
     // The client has moved on to a later write, so nobody waits for this one.
     return { kind: "forgotten" };
+  }
+
+  /** Whether a write that has no row may have had one. */
+  #mayBeEvicted({ client, sequence, share, floor }: ScopedIdentity): boolean {
+    const stamp = sequence === 1 ? stampOf(unscoped(client)) : undefined;
+    if (stamp !== undefined) {
+      const spans = this.#evictedStamps();
+      if (spans !== undefined) return coversStamp(spans, stamp);
+    }
+    return floor < Math.max(this.#floor, this.shares.floorFor(share, floor));
   }
 
   /** Stores the outcome of a new write. Must be called inside `Backend.apply`. */
@@ -320,7 +347,7 @@ export class DedupTable {
       freed += this.#slotsOf(row);
       ({ index } = row);
       this.#drop(toBinaryString(row.client));
-      to.delete("dedup", row.client);
+      this.#delete(row, to);
     }
     this.shares.charge(share, -freed, to, index);
   }
@@ -398,9 +425,20 @@ export class DedupTable {
 
   /** Deletes the table's oldest row. The caller stores the floor. */
   #forget(row: Row, to: BatchWriter): void {
+    this.#delete(row, to);
     this.#floor = row.index;
-    to.delete("dedup", row.client);
     this.shares.charge(row.share, -this.#slotsOf(row), to);
+  }
+
+  /** Deletes an evicted row and records its stamp. Must be called before a floor rises for it. */
+  #delete(row: Row, to: BatchWriter): void {
+    to.delete("dedup", row.client);
+    const stamp = stampOf(unscoped(row.client));
+    // The first eviction stores the spans even if there are none, which shows that none is missing.
+    if (stamp === undefined && this.#hasEvicted) return;
+    const spans = this.#evictedStamps();
+    if (spans === undefined) return;
+    storeSpans(stamp === undefined ? spans : withStamp(spans, stamp), to);
   }
 
   #storeFloor(to: BatchWriter): void {
@@ -417,6 +455,12 @@ export class DedupTable {
     this.#bytes -= sizeOf(row);
     this.#storedBytes -= row.storedBytes;
   }
+}
+
+/** Returns a client id as it was before `scope`. */
+function unscoped(client: Bytes): Bytes {
+  if (client.length <= LIMITS.dedupClientBytesMax) return client;
+  return client.subarray(1, 1 + (client[0] as number));
 }
 
 /** Returns the size of a row as shares and trims count it. */

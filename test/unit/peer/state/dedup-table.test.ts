@@ -12,6 +12,7 @@ import type { ApplyResult } from "../../../../shared/peer/state/state-machine.ts
 import type { DedupTableBounds } from "../../../../shared/peer/state/dedup-table.ts";
 import { encodeCommand } from "../../../../shared/wire/command-codec.ts";
 import type { Command, WriteIdentity } from "../../../../shared/wire/command.ts";
+import { stampedId } from "../../../../shared/wire/stamped-id.ts";
 import { SINCE } from "../../../../shared/wire/versions.ts";
 import { compare, deleteOp, putOp, rangeOp, txnOp } from "../driven-cluster.ts";
 
@@ -320,6 +321,59 @@ describe("a restart and a snapshot keep it whole", () => {
       expect(apply(again, putOp("k", "c"), identity("c", 1)).kind).toBe("applied");
       expect(versionOf(again, "k")).toBe(3);
       expect(again.writes.recall(identity("a", 1))).toEqual({ kind: "forgotten" });
+    }
+  });
+});
+
+describe("a write with a stamp", () => {
+  const stamped = (stamp: number, number: number): WriteIdentity => ({
+    client: stampedId(stamp, utf8(String(number).padStart(12))),
+    sequence: 1,
+    floor: 0,
+  });
+  const raise = (state: StateMachine, version: number): ApplyResult =>
+    apply(state, { kind: "clusterVersion", version: String(version) });
+
+  test.each([undefined, 7])(
+    "applies at most once with any clock and floor (tenant %s)",
+    (tenant) => {
+      const prng = new Prng(1);
+      const backend = new MemoryBackend();
+      const bounds = { ...ROOMY, rowsMax: 8 };
+      raise(open(backend, bounds), SINCE.stamps);
+      const stamps = Array.from({ length: 100 }, () => prng.below(10 ** prng.between(2, 9)));
+      for (let step = 0; step < 600; step += 1) {
+        const state = open(backend, bounds);
+        const number = prng.below(stamps.length);
+        const floor = prng.pick([0, state.appliedIndex]);
+        const id = { ...stamped(stamps[number] as number, number), floor };
+        apply(state, putOp(`k${number}`, ""), tenant === undefined ? id : { ...id, tenant });
+      }
+      const state = open(backend, bounds);
+      expect(Math.max(...stamps.map((_, number) => versionOf(state, `k${number}`)))).toBe(1);
+    },
+  );
+
+  test("is not refused because stamps from the future were evicted", () => {
+    const state = open(undefined, NARROW);
+    raise(state, SINCE.stamps);
+    for (let now = 0; now < 100; now += 1) {
+      apply(state, putOp("a", ""), stamped(now + 3_600_000, now));
+      apply(state, putOp("a", ""), stamped(now, now));
+    }
+    expect(versionOf(state, "a")).toBe(200);
+  });
+
+  test.each([
+    [2, true],
+    [3, false],
+  ])("after %i writes at version 8, a table of two rows takes it: %s", (writes, tracksStamps) => {
+    const state = open(undefined, NARROW);
+    raise(state, SINCE.stamps - 1);
+    for (let number = 0; number < 10; number += 1) {
+      if (number === writes) raise(state, SINCE.stamps);
+      apply(state, putOp("a", ""), identity(`c${number}`, 1, state.appliedIndex));
+      expect(state.writes.tracksStamps).toBe(number >= writes && tracksStamps);
     }
   });
 });
