@@ -29,7 +29,7 @@ const MIB = 1024 * 1024;
 const KEYS = 60;
 const ALL = { prefix: "m/" };
 const LINEARIZABLE = { serializable: false };
-const tooLarge = { status: "outOfRange", code: undefined, outcome: "none" };
+const tooLarge = { status: "outOfRange", code: "responseTooLarge", outcome: "none" };
 const keyOf = (number: number): string => `m/${String(number).padStart(2, "0")}`;
 
 const cleanups: (() => unknown)[] = [];
