@@ -36,6 +36,7 @@ import { markRequest } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { brokenError } from "./unary-call.ts";
+import { unreachableText } from "./unreachable.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly token: Token | PresentedToken;
@@ -419,7 +420,7 @@ export class LinkCaller implements Caller {
     }
     this.#failedDials += 1;
     this.#backoffUntil = platform.now() + backoff(this.#failedDials, platform.random());
-    const text = `no endpoint can be reached: ${reasons.join("; ")}`;
+    const text = unreachableText(reasons);
     this.#outage = new RpcError("unavailable", text);
     throw this.#outage;
   }

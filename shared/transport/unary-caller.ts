@@ -28,6 +28,7 @@ import { markRequest, type Endpoint } from "./platform.ts";
 import { turnMilliseconds, turnOf } from "./turn.ts";
 import type { Aborter } from "./aborter.ts";
 import { withToken, type Greeting } from "./token.ts";
+import { unreachableText } from "./unreachable.ts";
 
 /** A connection that serves one watch. */
 export interface WatchLink extends Pick<Caller, "watch" | "close"> {
@@ -84,7 +85,7 @@ export class UnaryCaller implements Caller {
         reasons = [...reasons, `${endpoint.name}: ${message}`].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.
         if (late ? attempts.uncertain || outcome === "unknown" : code !== undefined) throw error;
-        const text = `no endpoint can be reached: ${reasons.join("; ")}`;
+        const text = unreachableText(reasons);
         throw new RpcError("unavailable", text, { outcome, cause: error });
       }
     };

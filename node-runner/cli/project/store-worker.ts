@@ -7,7 +7,9 @@ import { addDeploySettings, checkSecrets } from "./deploy-settings.ts";
 import type { Draft } from "./draft.ts";
 import { appPort } from "./frameworks.ts";
 import type { Access } from "./frameworks.ts";
-import { addScript, dependencyOn } from "./manifest.ts";
+import { addScript, dependencyOn, versionOf } from "./manifest.ts";
+import { isOlder } from "./edge-runtime.ts";
+import { hasVitePlugin } from "./vite-config.ts";
 import { testedDate, workerName } from "./new-worker.ts";
 import type { PackageManager } from "./package-manager.ts";
 import { addSecrets, addVariable, ignore, isIgnored, variableFiles } from "./secrets.ts";
@@ -72,9 +74,29 @@ export function addStoreWorker(draft: Draft, options: StoreWorkerOptions): strin
     comment: "The URL of the store's Worker.",
     make: () => `http://localhost:${LOCAL_PORT}`,
   });
+  if (appConfig !== undefined) shareRegistry(draft);
   addScript(draft, "store:dev", `wrangler dev --config ${STORE_CONFIG}`);
   addScript(draft, "store:deploy", `wrangler deploy --config ${STORE_CONFIG}`);
   return STORE_CONFIG;
+}
+
+/**
+ * A local binding finds its Worker in a registry. Wrangler and Cloudflare's plugin for Vite have
+ * different ones by default, and both read this variable from `.env`.
+ */
+function shareRegistry(draft: Draft): void {
+  const name = "CLOUDFLARE_DEV_REGISTRY_PATH";
+  // From version 6 on, Astro's adapter contains the plugin.
+  const usesPlugin = hasVitePlugin(draft) || !isOlder(versionOf(draft, "astro") ?? "0", "6");
+  if (!usesPlugin || draft.read(".env")?.includes(name)) return;
+  const lines = [
+    "# The dev server finds the local store through this folder.",
+    `${name}=.wrangler/registry`,
+  ];
+  draft.append(".env", lines, name);
+  draft.notes.push(
+    `If the app is bound to other local Workers, set their ${name} to the same folder.`,
+  );
 }
 
 function createWorker(draft: Draft, appConfig: string | undefined): void {

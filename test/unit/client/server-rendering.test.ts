@@ -111,3 +111,18 @@ test("unstorage's driver takes Nitro's options, and closes the client of a named
   driver.dispose();
   expect(driver.getInstance().scope.client.closed).toBe(true);
 });
+
+test.for(["post", "socket"] as const)(
+  "a local store that is down gets advice (%s)",
+  async (transport) => {
+    const refuse = (url: string): Promise<never> => Promise.reject(new Error(`${url}: refused`));
+    const platform = { fetch: refuse, openSocket: refuse };
+    await using client = connect({
+      edge: "http://localhost:1",
+      transport,
+      platform,
+      timeoutMilliseconds: 300,
+    });
+    await expect(client.get("a")).rejects.toThrow("npm run store:dev");
+  },
+);

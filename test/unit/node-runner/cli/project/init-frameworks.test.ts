@@ -150,3 +150,14 @@ test("--entry says so if the main is a package's", async () => {
   write({ "wrangler.json": '{ "main": "@tanstack/react-start/server-entry" }' });
   expect(await init("--entry=src/index.ts")).toContain("Change it to src/index.ts");
 });
+
+test.each([
+  [{ "vite.config.ts": 'import { cloudflare } from "@cloudflare/vite-plugin";' }, true],
+  [{ "package.json": '{ "dependencies": { "astro": "^7.5.3" } }' }, true],
+  [uses("astro"), false],
+  [uses("nuxt"), false],
+])("with %j, the dev servers need a common registry: %s", async (files, isNeeded) => {
+  write({ ...files, "wrangler.json": '{ "main": "dist/worker.js" }' });
+  await init();
+  expect((snapshot()[".env"] ?? "").includes("CLOUDFLARE_DEV_REGISTRY_PATH=")).toBe(isNeeded);
+});

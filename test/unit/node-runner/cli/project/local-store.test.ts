@@ -1,49 +1,68 @@
 /** A command without a target reaches the local store of its project, and never a deployed one. */
 import { once } from "node:events";
-import { createServer } from "node:net";
+import { createServer } from "node:http";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { Command } from "../../../../../node-runner/cli/command.ts";
 import { flagsOf } from "../../../../../node-runner/cli/command-table.ts";
-import { calledBy } from "../../../../../node-runner/cli/commands.ts";
+import { calledBy, runCommand } from "../../../../../node-runner/cli/commands.ts";
 import { readArguments } from "../../../../../node-runner/cli/input/arguments.ts";
 import { findLocalStore } from "../../../../../node-runner/cli/project/local-store.ts";
-import { localTarget } from "../../../../../node-runner/cli/target/local-target.ts";
 import { freePorts } from "../../../../support/processes/ports.ts";
 import { TOML, folder, init, read, useProjectFolder, write } from "./project-folder.ts";
 
 useProjectFolder();
 
-async function listen(port: number | undefined): Promise<void> {
-  const server = createServer((socket) => socket.destroy()).listen(port, "127.0.0.1");
+/** Starts a server that refuses each request, and returns the credentials that it gets. */
+async function listen(port: number | undefined): Promise<unknown[]> {
+  const credentials: unknown[] = [];
+  const server = createServer((request, response) => {
+    credentials.push(request.headers.authorization);
+    response.writeHead(403, { connection: "close" }).end();
+  });
   onTestFinished(() => void server.close());
-  await once(server, "listening");
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  return credentials;
+}
+
+/** Moves the default address to a free port, since the machine may run a member at the real one. */
+function moveDefault(port: number | undefined): void {
+  const get = calledBy(["get"])?.commands[0] as Command;
+  const flag = flagsOf(get).find(({ name }) => name === "endpoints") as { default: string };
+  const before = { ...flag };
+  onTestFinished(() => void Object.assign(flag, before));
+  flag.default = `127.0.0.1:${port}`;
+  expect(readArguments(get, flagsOf(get), []).list("endpoints")).toEqual([flag.default]);
+}
+
+async function errorsOfGet(...flags: string[]): Promise<string> {
+  let errors = "";
+  const args = ["get", "a", "--dial-timeout=1s", "--command-timeout=2s", ...flags];
+  await runCommand(args, { out: () => undefined, err: (text) => void (errors += text) });
+  return errors;
 }
 
 test("the local store is chosen only if it runs, no member does, and no target is named", async () => {
   const [member, port] = await freePorts(2);
+  moveDefault(member);
   await init("--beside");
   write({
     "store-worker/wrangler.jsonc": read("store-worker/wrangler.jsonc").replace("8787", `${port}`),
-    "store-worker/.dev.vars": "QUORATE_SECRET=local\nQUORATE_URL=https://deployed.example",
+    "store-worker/.dev.vars": `QUORATE_SECRET=local\nQUORATE_URL=http://127.0.0.1:${member}`,
   });
-  const get = calledBy(["get"])?.commands[0] as Command;
-  const flags = flagsOf(get).map((flag) =>
-    flag.name === "endpoints" ? { ...flag, default: `127.0.0.1:${member}` } : flag,
-  );
-  const choose = (args: string[] = [], variables = {}) =>
-    localTarget(readArguments(get, flags, args, variables), join(folder, "src"));
+  const cwd = vi.spyOn(process, "cwd").mockReturnValue(join(folder, "src"));
+  onTestFinished(() => cwd.mockRestore());
+  vi.stubEnv("ETCDCTL_TOKEN", "deployed");
 
-  expect(await choose()).toBeUndefined();
-  await listen(port);
-  expect(await choose()).toEqual({
-    variables: { ETCDCTL_EDGE: `http://localhost:${port}`, ETCDCTL_TOKEN: "local" },
-    notice: expect.stringContaining(`local store at http://localhost:${port}`),
-  });
-  expect(await choose(["--user=root"])).toBeUndefined();
-  expect(await choose([], { ETCDCTL_ENDPOINTS: `127.0.0.1:${member}` })).toBeUndefined();
+  expect(await errorsOfGet()).toContain("start it with `npm run store:dev`");
+  const credentials = await listen(port);
+  expect(await errorsOfGet()).toContain(`local store at http://localhost:${port}`);
+  expect(await errorsOfGet(`--endpoints=127.0.0.1:${member}`)).toContain(
+    "Does a member run there?",
+  );
   await listen(member);
-  expect(await choose()).toBeUndefined();
+  expect(await errorsOfGet()).not.toContain("local store");
+  expect(credentials).toEqual(["Bearer local"]);
 });
 
 test("a new Worker's store is below its base path, unless the Worker calls members", async () => {
