@@ -6,8 +6,7 @@
  * @module-tag extended
  * @module-tag long
  */
-import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, globSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
@@ -20,7 +19,7 @@ import { KUBERNETES_TOOLS, followKubernetesPage } from "./kubernetes.ts";
 import { followProductionPage } from "./production.ts";
 import { followTutorial } from "./tutorial.ts";
 import { describeGeneratedProjects } from "./generated-projects.ts";
-import { UserProject, leaveCheckout } from "./user-project.ts";
+import { UserProject, copyWorkingTree, leaveCheckout, linkModules } from "./user-project.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const README = readFileSync(join(ROOT, "README.md"), "utf8");
@@ -45,14 +44,10 @@ let gitInstallLog: string;
 
 beforeAll(async () => {
   leaveCheckout();
-  // The repository is a copy of the working tree, so that uncommitted changes are tested too.
-  const listed = execFileSync("git", ["ls-files", "-coz", "--exclude-standard"], { cwd: ROOT });
-  for (const path of listed.toString().split("\0")) {
-    if (path !== "" && existsSync(join(ROOT, path))) cpSync(join(ROOT, path), clone.path(path));
-  }
+  copyWorkingTree(clone);
   const identity = "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false";
   await clone.run(`git init -q && git add -A && git ${identity} commit -qm copy`);
-  symlinkSync(join(ROOT, "node_modules"), clone.path("node_modules"));
+  linkModules(clone);
   for (const project of Object.values(projects)) await project.run(documented("npm init -y"));
   [gitInstallLog] = await Promise.all([
     projects.git.run(`npm install git+file://${clone.folder} --foreground-scripts 2>&1`),

@@ -1,6 +1,6 @@
 /** A user's project outside the checkout, whose commands run on the machine's own Node and npm. */
-import { execFile } from "node:child_process";
-import { mkdirSync, readFileSync } from "node:fs";
+import { execFile, execFileSync } from "node:child_process";
+import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { promisify } from "node:util";
 import { onTestFinished } from "vitest";
@@ -27,6 +27,20 @@ export function leaveCheckout(): void {
     CLOUDFLARE_CF_FETCH_ENABLED: "false",
     NO_COLOR: "1",
   });
+}
+
+const ROOT = join(import.meta.dirname, "..", "..");
+
+/** Copies the checkout's sources, so that uncommitted changes are tested too. */
+export function copyWorkingTree(copy: UserProject): void {
+  const listed = execFileSync("git", ["ls-files", "-coz", "--exclude-standard"], { cwd: ROOT });
+  for (const path of listed.toString().split("\0")) {
+    if (path !== "" && existsSync(join(ROOT, path))) cpSync(join(ROOT, path), copy.path(path));
+  }
+}
+
+export function linkModules(copy: UserProject): void {
+  symlinkSync(join(ROOT, "node_modules"), copy.path("node_modules"));
 }
 
 export class UserProject {
@@ -75,6 +89,11 @@ export class UserProject {
     };
     onTestFinished(ctrlC);
     await child.logged(readyText, 120_000);
-    return { log: child.log, ctrlC };
+    return {
+      get log() {
+        return child.log;
+      },
+      ctrlC,
+    };
   }
 }

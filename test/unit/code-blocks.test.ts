@@ -73,19 +73,25 @@ interface Block {
   readonly line: number;
   readonly language: string;
   readonly code: string;
+  /** The file of `test/package/apps` that a comment above the block names. Its framework checks it. */
+  readonly file?: string | undefined;
 }
 
-const blocks: readonly Block[] = ["README.md", ...globSync("docs/**/*.md", { cwd: root })].flatMap(
-  (path) => {
-    const text = readFileSync(join(root, path), "utf8");
-    return [...text.matchAll(/^ *```(\w*)\n([^]*?)^ *```$/gm)].map((found) => ({
-      path: path.replaceAll("\\", "/"),
-      line: text.slice(0, found.index).split("\n").length,
-      language: found[1] ?? "",
-      code: found[2] ?? "",
-    }));
-  },
-);
+const allBlocks: readonly Block[] = [
+  "README.md",
+  ...globSync("docs/**/*.md", { cwd: root }),
+].flatMap((path) => {
+  const text = readFileSync(join(root, path), "utf8");
+  return [...text.matchAll(/^ *```(\w*)\n([^]*?)^ *```$/gm)].map((found) => ({
+    path: path.replaceAll("\\", "/"),
+    line: text.slice(0, found.index).split("\n").length,
+    language: found[1] ?? "",
+    code: found[2] ?? "",
+    file: /<!-- file: (\S+) -->\n$/.exec(text.slice(0, found.index))?.[1],
+  }));
+});
+
+const blocks = allBlocks.filter(({ file }) => file === undefined);
 
 const example = (language: string, code: string): Block => ({ path: "x", line: 0, language, code });
 const isProgram = ({ language }: Block): boolean => ["ts", "tsx", "js"].includes(language);
@@ -176,6 +182,14 @@ test("the tutorial's programs are the files of examples/board", () => {
   expect(blocks.filter((block) => isProgram(block) && !standsAlone(block))).toHaveLength(
     files.filter((path) => !path.endsWith(".css")).length,
   );
+});
+
+test("the frameworks' examples are files of the tested apps", () => {
+  const shown = allBlocks.filter(({ file }) => file !== undefined);
+  expect(shown).not.toEqual([]);
+  for (const { file = "", code } of shown) {
+    expect(code).toBe(readFileSync(join(root, "test", "package", "apps", file), "utf8"));
+  }
 });
 
 /** One of the values that `$NAME` has in docs/edge/production.md. */
@@ -281,4 +295,10 @@ test.each<readonly [string, string, string]>([
   ["python", "print()", "no check"],
 ])("a mistake in a block of %s is found: %s", (language, code, text) => {
   expect(parseErrors(example(language, code))).toEqual([expect.stringContaining(text)]);
+});
+
+test("the free plan's configuration is wrangler.toml without its limits", () => {
+  const read = (name: string) => parseToml(readFileSync(join(root, name), "utf8"));
+  const { limits: _limits, ...others } = read("wrangler.toml");
+  expect({ ...read("wrangler.free.toml") }).toEqual(others);
 });

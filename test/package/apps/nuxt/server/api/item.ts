@@ -1,0 +1,1 @@
+export default defineEventHandler(() => useStorage("data").getItem("item"));

@@ -1,0 +1,15 @@
+/**
+ * The apps of the frameworks other than SvelteKit.
+ *
+ * @module-tag retry-registry
+ * @module-tag extended
+ * @module-tag long
+ */
+import { describeApps } from "./framework-app.ts";
+
+describeApps([
+  { name: "nuxt", storageRoute: "/api/item" },
+  { name: "tanstack-start", isReact: true },
+  { name: "astro" },
+  { name: "react-router", isReact: true, hasOwnWorker: true },
+]);
