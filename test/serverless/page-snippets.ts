@@ -34,7 +34,7 @@ export const SNIPPETS: Record<string, Snippet> = {
     fresh: true,
   },
   services: {
-    block: ["locks", 1],
+    block: ["locks", 2],
     use: `const { address } = services.pick(); return address === "10.0.0.7:8080";`,
     ...ENDS_WITH_REQUEST,
   },
