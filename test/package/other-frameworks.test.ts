@@ -9,6 +9,7 @@ import { describeApps } from "./framework-app.ts";
 
 describeApps([
   { name: "nuxt", storageRoute: "/api/item" },
+  { name: "next", isReact: true },
   { name: "tanstack-start", isReact: true },
   { name: "astro" },
   { name: "react-router", isReact: true, hasOwnWorker: true },
