@@ -1,4 +1,5 @@
 /** Decides when a hook shows the result that a server has rendered, in place of the store's. */
+import { createContext, useContext } from "react";
 import type { RangeState } from "./shared-range.ts";
 import { isEqual, useDerived } from "./stable.ts";
 
@@ -15,6 +16,12 @@ interface Offer {
   readonly name: string;
 }
 
+/**
+ * Whether a `StoreProvider` has gone on to another user or store. It mounts its children again, so
+ * their hooks can't tell that a server's result was the previous user's.
+ */
+export const HasSwitched = /* @__PURE__ */ createContext(false);
+
 export function initialIn(options: { readonly initial?: unknown }): Initial | undefined {
   return "initial" in options ? { value: options.initial } : undefined;
 }
@@ -24,6 +31,7 @@ export function initialIn(options: { readonly initial?: unknown }): Initial | un
  * with which it came, so it is never shown for others.
  */
 export function useInitial(offer: Offer, state: RangeState): Initial | undefined {
+  const hasSwitched = useContext(HasSwitched);
   const isRead = state.revision > 0 || state.entries.size > 0;
   const { initial, isOver } = useDerived<Offer & { readonly isOver: boolean }>((last) => {
     if (last === undefined || !isEqual(last.initial, offer.initial))
@@ -31,5 +39,5 @@ export function useInitial(offer: Offer, state: RangeState): Initial | undefined
     const isElsewhere = last.client !== offer.client || last.name !== offer.name;
     return { ...last, isOver: last.isOver || isRead || isElsewhere };
   });
-  return isOver ? undefined : initial;
+  return isOver || hasSwitched ? undefined : initial;
 }

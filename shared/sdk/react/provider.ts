@@ -15,7 +15,9 @@ import { invalid } from "../../api/arguments.ts";
 import { connect } from "../client/store/connect.ts";
 import type { ConnectOptions } from "../client/store/connect.ts";
 import type { Store } from "../client/store/store.ts";
+import { HasSwitched } from "./initial.ts";
 import { LINGER_MILLISECONDS } from "./shared-range.ts";
+import { useDerived } from "./stable.ts";
 
 /** The props of `StoreProvider`: these, and the options of `connect`. */
 export interface StoreProviderProps extends Omit<ConnectOptions, "signal"> {
@@ -49,7 +51,7 @@ const StoreContext = /* @__PURE__ */ createContext<Store<string> | undefined>(un
 export function StoreProvider(props: StoreProviderProps): Rendered {
   if (!("userId" in props)) throw invalid("StoreProvider needs userId: who is logged in, or null");
   const { userId, fallback = null, children, ...options } = props;
-  if (userId === undefined || userId === null) return fallback as Rendered;
+  const isLoggedIn = userId !== undefined && userId !== null;
   const { edge, endpoints, store, namespace, user, password, transport } = options;
   const key = JSON.stringify([
     [
@@ -66,7 +68,14 @@ export function StoreProvider(props: StoreProviderProps): Rendered {
     // Next to a user of the cluster, the token is a fixed secret.
     user === undefined ? null : [user, password, options.token],
   ]);
-  return createElement(Connected, { key, options }, children) as Rendered;
+  const history = useDerived<{ key: string; hasSwitched: boolean } | undefined>((last) => {
+    if (!isLoggedIn || last?.key === key) return last;
+    return { key, hasSwitched: last !== undefined };
+  });
+  if (!isLoggedIn) return fallback as Rendered;
+  const connected = createElement(Connected, { key, options }, children);
+  const value = history?.hasSwitched === true;
+  return createElement(HasSwitched.Provider, { value }, connected) as Rendered;
 }
 
 /**

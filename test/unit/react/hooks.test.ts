@@ -690,6 +690,30 @@ describe("initial", () => {
     await expect.poll(() => shown).toEqual(["none", 0, undefined]);
   });
 
+  test("a provider's next user doesn't see it, also after a logout", async () => {
+    const member = cluster.member(0);
+    const where = { endpoints: member.url, platform: { openSocket: () => member.openSocket() } };
+    const shown = new Set<string>();
+    const Name = ({ userId }: { userId: string | null }): string => {
+      const { value } = useLiveValue(useStore(), "name", "none", { initial: "Ann" });
+      if (value === "Ann") shown.add(`${userId}`);
+      return `${userId}`;
+    };
+    const page = window.document.createElement("div");
+    const root = createRoot(page);
+    unmounts.push(() => root.unmount());
+    for (const userId of [null, "ann", "bob", null, "eve"]) {
+      const app = createElement(
+        StoreProvider,
+        { ...where, userId },
+        createElement(Name, { userId }),
+      );
+      flushSync(() => root.render(app));
+      await expect.poll(() => page.textContent).toBe(userId ?? "");
+    }
+    expect([...shown]).toEqual(["ann"]);
+  });
+
   test("it isn't shown for another key, unless it changes too", () => {
     const { shown } = render(() => {
       const [{ key, initial }, go] = useState({ key: "a", initial: "of a" });
