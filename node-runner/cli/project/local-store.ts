@@ -8,7 +8,7 @@ import { valueAt } from "./config-format.ts";
 import { Draft, ProjectError } from "./draft.ts";
 import { scriptedPort } from "./frameworks.ts";
 import { readLocalSecrets } from "./local-secrets.ts";
-import { MANIFEST, dependencyOn } from "./manifest.ts";
+import { MANIFEST, dependencyOn, scriptOf } from "./manifest.ts";
 import { withoutComments } from "./source-text.ts";
 import { hasVitePlugin } from "./vite-config.ts";
 import { CONFIG_NAMES, STORE_CONFIG, entryPoints, isStoreBound } from "./wrangler-config.ts";
@@ -23,6 +23,9 @@ export interface LocalStore {
 
 const WRANGLER_PORT = 8787;
 const VITE_PORT = 5173;
+
+/** These give a dev server other settings than those that are read here, which may name a deployed store. */
+const OTHER_SETTINGS = /\s(--(remote|env|config|var)|-[rec])\b|\bCLOUDFLARE_ENV=/;
 
 /** Returns the store of the project that contains `folder`, if it has one. */
 export function findLocalStore(folder: string): LocalStore | undefined {
@@ -46,11 +49,14 @@ function storeOf(draft: Draft): LocalStore | undefined {
   const peers =
     variables["QUORATE_PEERS"] ?? valueAt(draft.data(config), ["vars", "QUORATE_PEERS"]);
   if (peers) return undefined;
+  const script = config === STORE_CONFIG ? "store:dev" : "dev";
+  const command = (scriptOf(draft, script) ?? "").replace(`--config ${config}`, "");
+  if (OTHER_SETTINGS.test(command)) return undefined;
   const path = basePathOf(draft, config);
   return {
     url: path === undefined ? undefined : `http://localhost:${portOf(draft, config)}${path}`,
     secret: variables["QUORATE_SECRET"],
-    script: config === STORE_CONFIG ? "store:dev" : "dev",
+    script,
   };
 }
 

@@ -82,3 +82,15 @@ test("a Worker without the HTTP API has no URL, and a broken project no store", 
   write({ "package.json": "{" });
   expect(findLocalStore(folder)).toBeUndefined();
 });
+
+test.each([
+  "--remote",
+  "--env staging",
+  "-e staging",
+  "--config other.jsonc",
+  "--var QUORATE_PEERS:x",
+])("a dev server with %s may lead to a deployed store, and isn't chosen", async (flags) => {
+  await init();
+  write({ "package.json": read("package.json").replace("wrangler dev", `wrangler dev ${flags}`) });
+  expect(findLocalStore(folder)).toBeUndefined();
+});
