@@ -4,10 +4,12 @@ import { z } from "zod";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import quorate from "../../../shared/sdk/adapters/unstorage.ts";
 import {
+  DeadLetter,
   Entry,
   LiveFunction,
   LiveRange,
   LiveValue,
+  Services,
   connect,
   defineFunction,
   defineFunctions,
@@ -16,6 +18,7 @@ import {
   schema,
 } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
+import { Outbox } from "../../../shared/sdk/replica/outbox/outbox.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { ResponseError } from "../../../shared/transport/unary-call.ts";
@@ -39,6 +42,16 @@ test("an entry works behind a proxy", async () => {
   expect(proxy.value).toBe("1");
   expect(JSON.stringify(proxy)).toBe(JSON.stringify(entry));
   expect(proxy instanceof Entry).toBe(true);
+});
+
+test("equal entries have equal symbols, which some test runners compare even if they are hidden", async () => {
+  const symbolsOf = (entry: object = {}): unknown[] =>
+    Object.getOwnPropertySymbols(entry).map((symbol): unknown => Reflect.get(entry, symbol));
+  expect(symbolsOf(await store.get("a"))).toEqual(symbolsOf(await store.get("a")));
+});
+
+test.for([Outbox, Services, DeadLetter])("Vue doesn't wrap an instance of %o", ({ prototype }) => {
+  expect(Reflect.get(prototype, "__v_skip")).toBe(true);
 });
 
 test("plain results survive JSON, also after a structured clone", async () => {

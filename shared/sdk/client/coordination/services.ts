@@ -13,6 +13,7 @@ import { LiveRange } from "../live/live.ts";
 import { stayPresent } from "./session.ts";
 import type { AnyStore, Session, SessionOptions } from "./session.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
+import { Opaque } from "../data/opaque.ts";
 
 /** How long a failed endpoint of a service is skipped. */
 const REST_MILLISECONDS = 5000;
@@ -85,7 +86,7 @@ export type Balance =
  * const response = await services.use(({ address }) => fetch(`http://${address}/`));
  * ```
  */
-export class Services implements AsyncIterable<readonly ServiceEndpoint[]> {
+export class Services extends Opaque implements AsyncIterable<readonly ServiceEndpoint[]> {
   /** Resolves once the endpoints have been read. */
   readonly ready: Promise<void>;
   readonly #live: LiveRange<StoredEndpoint>;
@@ -107,6 +108,7 @@ export class Services implements AsyncIterable<readonly ServiceEndpoint[]> {
       readonly restMilliseconds?: number | undefined;
     } = {},
   ) {
+    super();
     checkOptions(options, ["balance", "restMilliseconds"]);
     const { balance = "roundRobin", restMilliseconds, ...wait } = options;
     const store: Store<StoredEndpoint> = anyStore.as(json<StoredEndpoint>());

@@ -262,7 +262,10 @@ export class Entry<Value> extends MaybePlain {
 
   /** Makes `instanceof Entry` work without the prototype. */
   static override [Symbol.hasInstance](value: unknown): boolean {
-    return #codec in Object(value) || ORIGINAL in Object(value);
+    return (
+      #codec in Object(value) ||
+      (ORIGINAL in Object(value) && typeof (value as Proxied<unknown>)[ORIGINAL] === "function")
+    );
   }
 
   /**
@@ -298,9 +301,10 @@ export class Entry<Value> extends MaybePlain {
 
 /**
  * A reactive proxy, such as Vue's or Svelte's, has no private fields, so it asks for its entry. The
- * property is a function, because the proxy would wrap an object again.
+ * property is a function, because the proxy would wrap an object again. Its name is no symbol, because
+ * some test runners compare even hidden symbols, and would find equal entries different.
  */
-const ORIGINAL = Symbol("original");
+const ORIGINAL = "__quorateEntry";
 
 interface Proxied<Value> {
   [ORIGINAL](): Entry<Value>;

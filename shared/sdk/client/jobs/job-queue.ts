@@ -308,7 +308,7 @@ function checkPositive(value: number | undefined, name: string): void {
 }
 
 /** A job that has used up its attempts. */
-export class DeadLetter<Value> {
+export class DeadLetter<Value> extends Opaque {
   /** The job's ID. */
   readonly id: string;
   /** How often the job was attempted. */
@@ -319,6 +319,7 @@ export class DeadLetter<Value> {
   readonly #entry: Entry<Value>;
 
   constructor(jobs: Store<Value>, entry: Entry<Value>, error: Bytes) {
+    super();
     const { id, attempts } = parseJobName(entry.key);
     this.id = id;
     this.attempts = attempts;

@@ -90,6 +90,7 @@ import {
 import type { NewWrite, Verdict } from "./outbox-rules.ts";
 import type { OutboxStorage } from "./outbox-storage.ts";
 import { TXN_OPS, BATCH_WRITES, RETRY_MILLISECONDS_MAX } from "./outbox-limits.ts";
+import { Opaque } from "../../client/data/opaque.ts";
 
 export { memoryOutbox } from "./outbox-storage.ts";
 export type { OutboxChange, OutboxRows, OutboxStorage } from "./outbox-storage.ts";
@@ -220,7 +221,7 @@ export async function openOutbox<Value>(
 }
 
 /** A durable queue of writes, as `openOutbox` returns it. */
-export class Outbox<Value> implements AsyncDisposable {
+export class Outbox<Value> extends Opaque implements AsyncDisposable {
   readonly #store: Store<Value>;
   readonly #bytes: Store<Bytes>;
   readonly #storage: OutboxStorage;
@@ -252,6 +253,7 @@ export class Outbox<Value> implements AsyncDisposable {
 
   /** @internal Apps call `openOutbox`. */
   constructor(store: Store<Value>, storage: OutboxStorage, markers: string) {
+    super();
     this.#store = store;
     this.#bytes = store.as(bytes);
     this.#storage = storage;
