@@ -48,7 +48,8 @@ function isOtherApp(draft: Draft): boolean {
   const isVitePage = dependencyOn(draft, "vite") !== undefined && draft.has("index.html");
   if (isVitePage || draft.has("cloudflare.config.ts")) return false;
   const scripts = ["dev", "build", "start"].flatMap((name) => scriptOf(draft, name) ?? []);
-  return scripts.some((script) => !/^(wrangler|quorate)\b/.test(script));
+  // `tsc` alone makes no app, and a new TypeScript project often has that script.
+  return scripts.some((script) => !/^(wrangler\b|quorate\b|tsc\b[^&;|]*$)/.test(script));
 }
 
 /** Returns the port that the script `dev` names. */

@@ -97,12 +97,12 @@ test("the package `node` is added only where wrangler refuses the machine's", ()
 });
 
 test("a project that is no Worker keeps its files, scripts and tests", async () => {
-  const manifest = '{"scripts":{"lint":"eslint"},"devDependencies":{"jest":"29"}}';
+  const manifest = '{"scripts":{"build":"tsc"},"devDependencies":{"jest":"29"}}';
   write({ "package.json": manifest, "tsconfig.json": "{}" });
   expect(await init()).toContain("npx vitest run --config vitest.quorate.config.mts");
   expect(read("src/index.ts")).toBe(WORKER);
   expect(data("wrangler.jsonc")).toMatchObject({ main: "src/worker.ts" });
-  expect(data("package.json")).toMatchObject({ scripts: { lint: "eslint" } });
+  expect(data("package.json")).toMatchObject({ scripts: { build: "tsc" } });
   expect(read("vitest.quorate.config.mts")).toContain("test/quorate.workerd.ts");
 });
 
