@@ -18,6 +18,7 @@ jobs:
       matrix:
         options:
           - --seeds 3000
+          - --seeds 500 --badDisks 1
           - --seeds 500 --sleep 1
           - --seeds 500 --elections 1
           - --seeds 500 --shrink 1
