@@ -277,14 +277,17 @@ function suspectedIn({ status, headers }: Response, init: MemberInit): FailureKi
   if (!blocksEdge(status)) return [];
   // The gateway's own errors are JSON.
   if (headers.get("content-type")?.includes("json") !== true) return ["blocked"];
-  // A call with a caller's own credentials has that caller's address.
-  return status === 401 && headerOf(init, ADDRESS_HEADER) === null ? ["credentials"] : [];
+  return status === 401 && !hasCallersCredentials(init) ? ["credentials"] : [];
+}
+
+/** Such a call has its caller's address, or its token as gRPC metadata. */
+function hasCallersCredentials(init: MemberInit): boolean {
+  const headers = new Headers(init.headers);
+  return headers.has(ADDRESS_HEADER) || headers.has("grpc-metadata-token");
 }
 
 function isAsEdgeUser(init: MemberInit): boolean {
-  const headers = new Headers(init.headers);
-  const isCallersOwn = headers.has(ADDRESS_HEADER) || headers.has("grpc-metadata-token");
-  return headers.has("authorization") && !isCallersOwn;
+  return headerOf(init, "authorization") !== null && !hasCallersCredentials(init);
 }
 
 function headerOf({ headers }: MemberInit, name: string): string | null {
