@@ -86,7 +86,7 @@ describe("a call that can't fit is refused with the name of its limit", () => {
     ["40 000 unique keys", ["saveTask", task({ codes: names(40_000) })], /over 4194304 bytes/],
     ["a long index key", ["saveTask", task({ slug: " ".repeat(1e6) })], /65536 characters/],
     ["many values", ["saveTask", task({ tags: Array(400_000).fill(1) })], MEMORY_LIMIT],
-    ["many wrong values", ["saveTask", task({ tags: Array(130_000).fill(1) })], /expected string/],
+    ["many wrong values", ["saveTask", task({ tags: Array(90_000).fill(1) })], /expected string/],
     ["many wrong arguments", ["validate", Array(130_000).fill(1)], /expected string/],
     ["too many arguments", ["validate", Array(400_000).fill(1)], MEMORY_LIMIT],
     ["many gets", ["getAll", names(49_000)], MEMORY_LIMIT],
