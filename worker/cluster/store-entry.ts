@@ -3,6 +3,7 @@ import { RpcError } from "../../shared/api/errors.ts";
 import type { StatusName } from "../../shared/api/errors.ts";
 import type { ForkSource, StoreGeneration, StoreInfo } from "../../shared/api/stores.ts";
 import { within } from "../../shared/base/time/timers.ts";
+import type { Schedule } from "../../shared/base/time/timers.ts";
 import type { Roster } from "./roster.ts";
 import { stubNamed, type ObjectNamespace } from "./stubs.ts";
 
@@ -102,11 +103,12 @@ export async function callController<Kind extends ControllerKind>(
   name: string,
   call: ControllerCall<Kind> & { readonly kind: Kind },
   milliseconds = CALL_MILLISECONDS,
+  schedule?: Schedule,
 ): Promise<ControllerCalls[Kind]["response"]> {
   let reply: ControllerReply;
   try {
     const pending = controllerStub(env, name).manage(call as ControllerCall);
-    reply = await within(pending, { milliseconds });
+    reply = await within(pending, { milliseconds, schedule });
   } catch (cause) {
     const text = `the controller of the store "${name}" doesn't respond: ${String(cause)}`;
     throw new RpcError("unavailable", text, { cause });

@@ -1,5 +1,4 @@
 /** Connects a restore (`coordinator.ts`), and the export for a fork, to the Durable Object of a voter. */
-import { timer } from "../../../shared/base/time/timers.ts";
 import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
 import { routeOf } from "../../cluster/object-url.ts";
 import { addressOf } from "../../cluster/roster.ts";
@@ -16,7 +15,10 @@ import type { RestoreCall } from "./restore-calls.ts";
 /** Pending responses leave within this time. Their callers retry if they don't. */
 const RESTART_MILLISECONDS = 100;
 
-export interface ObjectRestoreOptions extends Pick<RestoreHost, "serving" | "isVoter" | "report"> {
+export interface ObjectRestoreOptions extends Pick<
+  RestoreHost,
+  "serving" | "isVoter" | "report" | "after"
+> {
   readonly context: VoterContext;
   readonly env: EdgeEnv;
   readonly depth: CallDepth;
@@ -26,7 +28,7 @@ export class ObjectRestore {
   readonly #coordinator: Coordinator;
   readonly #depth: CallDepth;
 
-  constructor({ context, env, depth, serving, isVoter, report }: ObjectRestoreOptions) {
+  constructor({ context, env, depth, serving, isVoter, report, after }: ObjectRestoreOptions) {
     this.#depth = depth;
     const address = addressOf(context.id.name ?? "");
     const abort = (): void => context.abort("the voter restarts after a restore");
@@ -36,9 +38,10 @@ export class ObjectRestore {
       serving,
       isVoter,
       report,
-      call: (...call) => callerOf(new StoreObjects(env, address?.cluster), depth.next)(...call),
-      after: timer,
-      restart: () => void context.storage.sync().then(() => timer(RESTART_MILLISECONDS, abort)),
+      call: (...call) =>
+        callerOf(new StoreObjects(env, address?.cluster, after), depth.next)(...call),
+      after,
+      restart: () => void context.storage.sync().then(() => after(RESTART_MILLISECONDS, abort)),
     });
   }
 

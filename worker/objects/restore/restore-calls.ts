@@ -54,6 +54,7 @@ export function callerOf(objects: StoreObjects, depth: number): CallVoter {
         path,
         { method: "POST", body: new Uint8Array(body) },
         CALL_MILLISECONDS,
+        objects.schedule,
       );
     } catch (error) {
       throw new HttpError(

@@ -6,6 +6,7 @@
  * message or its alarm starts it again.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import { scheduleOf } from "../../../shared/functions/timers.ts";
 import type { CallGroup, GroupPart, VoterNews } from "../../cluster/call-group.ts";
 import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { routeOf } from "../../cluster/object-url.ts";
@@ -55,8 +56,9 @@ export class VoterRole extends Role {
     this.#parts = parts;
     const { name, env, settings, sleep, report, onFatal } = parts;
     const context = namedContext(parts);
+    const after = scheduleOf(parts.room.timers);
     this.#depth = new CallDepth({
-      after: (milliseconds, run) => parts.room.timers.after(milliseconds, run),
+      after,
       requestAlarm: () => sleep.interrupt(),
       isDirectory: settings.cluster === DIRECTORY_CLUSTER,
     });
@@ -90,13 +92,16 @@ export class VoterRole extends Role {
       depth: this.#depth,
       context,
       env,
+      after,
       report,
       serving: () => this.serving(),
       // Only a voter can start with a restore in doubt.
       isVoter: () => this.#voter?.hasData ?? true,
     });
     const isInDoubt = this.#restore.resume();
-    this.#voter = isInDoubt ? undefined : new Voter({ context, env, report, onFatal, start });
+    this.#voter = isInDoubt
+      ? undefined
+      : new Voter({ context, env, after, report, onFatal, start });
   }
 
   override get resumedNode(): PeerNode | undefined {

@@ -10,6 +10,7 @@
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { DataLostError } from "../../../shared/peer/admission/admission.ts";
 import { MemberRemovedError } from "../../../shared/peer/consensus/membership-keeper.ts";
 import type { Host } from "../../../shared/peer/host.ts";
@@ -55,6 +56,7 @@ export interface VoterOptions {
   readonly context: VoterContext;
   readonly env: EdgeEnv;
   readonly report: Host["report"];
+  readonly after: Schedule;
   /** Restarts the object. */
   readonly onFatal: (error: Error) => void;
   /** Starts the member. It is called at most once: by the constructor, or when the object becomes a voter. */
@@ -108,7 +110,7 @@ export class Voter {
     }
     this.#options = options;
     this.#address = address;
-    this.#objects = new StoreObjects(env, address.cluster);
+    this.#objects = new StoreObjects(env, address.cluster, options.after);
     this.#record = readRecord(context.storage.sql, address.cluster);
     // The settings have moved on to another store: this one must not wake by itself again.
     if (!this.#isInUse) void context.storage.deleteAlarm();
@@ -450,7 +452,7 @@ export class Voter {
       await context.storage.sync();
       // The restart closes the clients' sockets and frees the member's memory.
       const restart = (): void => context.abort("the voter has left its store");
-      if (hasStarted) setTimeout(restart, RESTART_MILLISECONDS);
+      if (hasStarted) this.#options.after(RESTART_MILLISECONDS, restart);
     };
     this.#stopping ??= stop()
       .catch(this.#options.onFatal)

@@ -6,6 +6,7 @@ import {
 } from "../../../shared/api/stores.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { within } from "../../../shared/base/time/timers.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import {
   callController,
   type ControllerCalls,
@@ -40,10 +41,13 @@ export class StoreObjects {
   readonly settings: Settings;
   /** Undefined unless the cluster is a generation of a named store. */
   readonly named: StoreGeneration | undefined;
+  /** A voter's own timers for the deadlines of its calls, because the runtime's would hold its clock back. */
+  readonly schedule: Schedule | undefined;
   readonly #env: EdgeEnv;
 
   /** `cluster` defaults to `QUORATE_CLUSTER`. */
-  constructor(env: EdgeEnv, cluster?: string) {
+  constructor(env: EdgeEnv, cluster?: string, schedule?: Schedule) {
+    this.schedule = schedule;
     this.#env = env;
     this.settings = settingsOf(env, cluster);
     this.cluster = cluster ?? this.settings.cluster;
@@ -112,7 +116,8 @@ export class StoreObjects {
   ): Promise<ControlCalls[Kind]["response"]> {
     try {
       const response = this.stub(target).control(call as ControlCall);
-      return (await within(response, { milliseconds })) as ControlCalls[Kind]["response"];
+      const bounds = { milliseconds, schedule: this.schedule };
+      return (await within(response, bounds)) as ControlCalls[Kind]["response"];
     } catch (cause) {
       throw new Error(readableNames(`${this.nameOf(target)}: ${messageOf(cause)}`), { cause });
     }
@@ -126,7 +131,7 @@ export class StoreObjects {
     if (this.named === undefined) throw new TypeError(`${this.cluster} has no controller`);
     const { name, generation } = this.named;
     const call = { ...report, kind: "checkIn", generation } as const;
-    return callController(this.#env, name, call, milliseconds);
+    return callController(this.#env, name, call, milliseconds, this.schedule);
   }
 
   /**

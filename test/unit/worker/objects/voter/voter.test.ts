@@ -8,6 +8,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { afterEach, describe, expect, test, vi } from "vitest";
+import { timer } from "../../../../../shared/base/time/timers.ts";
 import { OWN_CALL, type ClusterService } from "../../../../../shared/peer/services.ts";
 import { SqlBackend } from "../../../../../worker/sql/sql-backend.ts";
 import { startPeerNode, type PeerNode } from "../../../../../worker/host/peer-node.ts";
@@ -84,6 +85,7 @@ class Platform {
     const voter = new Voter({
       context: { id: { name }, storage, abort: () => undefined },
       env,
+      after: timer,
       report: () => undefined,
       onFatal: (error) => expect.unreachable(error.message),
       start: (seat) => startPeerNode({ ...NODE_OPTIONS, ...seat, sql }),
