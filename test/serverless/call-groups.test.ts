@@ -1,6 +1,7 @@
 /** The calls that one request makes together share one call of the voter, on the strict platform. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { BEACON_PREFIX } from "../../worker/upstream/voters/own-region.ts";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../edge/edge.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
@@ -29,9 +30,10 @@ describe.each([
   async function run(route: string): Promise<[result: unknown, methods: string[]]> {
     await edge.platform.clear();
     const result = await jsonOf(await edge.fetch(`/crowd/${route}${query}`));
-    const methods = Object.entries((await edge.platform.report()).attempts).flatMap(
-      ([call, count]) => Array<string>(count).fill(call.replace(/.* /, "")),
-    );
+    const methods = Object.entries((await edge.platform.report()).attempts)
+      // While a function waits on timers of its own, the voter asks a beacon for the time.
+      .filter(([call]) => !call.includes(`${BEACON_PREFIX}clock:`))
+      .flatMap(([call, count]) => Array<string>(count).fill(call.replace(/.* /, "")));
     return [result, methods.filter((method) => /^link|^fetch/.test(method))];
   }
 
