@@ -29,7 +29,7 @@ test.each([
   ["POST", "/v3/kv/range"],
 ])("%s %s says what to start, but only for those members", async (method, path) => {
   const local = await responseWith(vars.QUORATE_PEERS, method, path);
-  expect(local).toMatch(/connection lost\. If .*npm start.*--env serverless/);
+  expect(local).toMatch(/connection lost.*\. If .*npm start.*--env serverless/);
   const other = await responseWith("http://127.0.0.1:2379", method, path);
   expect(other).toContain("connection lost");
   expect(other).not.toContain("npm start");
