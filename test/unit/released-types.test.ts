@@ -24,6 +24,9 @@ const FUNCTION_CLIENT = ["quorate/client functionsOf()", "quorate/client Functio
 /** It has become `any`, so that a binding with the DOM's types fits. Every program that compiled still does. */
 const FETCHER_BODY = "Fetcher.fetch(init).body";
 
+/** It has gained the optional `origin`. The comparison knows a generic intersection only by its text. */
+const CALL_REQUEST = "Caller.call(request)";
+
 /**
  * Types that were changed on purpose after a release. A query's bounds have got their index's types, and
  * `client/collections/bounds.test.ts` has the programs that must still compile.
@@ -37,10 +40,11 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
     "TxRecords.query(options)",
     ...FUNCTION_CLIENT,
     FETCHER_BODY,
+    CALL_REQUEST,
   ],
   // The type of its queries is compared as text, and has gained the record's type for indexes of fields.
-  c00d536: [...FUNCTION_CLIENT, "quorate/client collection()", FETCHER_BODY],
-  "3d876e5": ["quorate/client collection()", FETCHER_BODY],
+  c00d536: [...FUNCTION_CLIENT, "quorate/client collection()", FETCHER_BODY, CALL_REQUEST],
+  "3d876e5": ["quorate/client collection()", FETCHER_BODY, CALL_REQUEST],
 };
 
 describe("the package", () => {
