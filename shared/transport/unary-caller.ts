@@ -28,7 +28,7 @@ import { markRequest, type Endpoint } from "./platform.ts";
 import { turnMilliseconds, turnOf } from "./turn.ts";
 import type { Aborter } from "./aborter.ts";
 import { withToken, type Greeting } from "./token.ts";
-import { unreachableText } from "./unreachable.ts";
+import { reasonAt, unreachableText } from "./unreachable.ts";
 
 /** A connection that serves one watch. */
 export interface WatchLink extends Pick<Caller, "watch" | "close"> {
@@ -79,10 +79,10 @@ export class UnaryCaller implements Caller {
         // A proxy in front of one member may refuse what the others serve.
         const isBlocked = error instanceof ResponseError && [403, 404].includes(error.httpStatus);
         if (!isEndpointFailure(error) && !(isBlocked && attempt < count)) throw error;
-        const { status, message, outcome, code } = error as RpcError;
+        const { status, outcome, code } = error as RpcError;
         const late = status === "deadlineExceeded";
         endpoints.leave(endpoint, error);
-        reasons = [...reasons, `${endpoint.name}: ${message}`].slice(-count);
+        reasons = [...reasons, reasonAt(endpoint.name, error as RpcError)].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.
         if (late ? attempts.uncertain || outcome === "unknown" : code !== undefined) throw error;
         const text = unreachableText(reasons);

@@ -9,3 +9,8 @@ export function unreachableText(reasons: readonly string[]): string {
   if (!LOCAL_URL.test(text)) return text;
   return `${text}. Is the local store running? \`npm run store:dev\` starts one that is beside your app`;
 }
+
+/** Returns one of those reasons. Some errors' messages begin with their endpoint already. */
+export function reasonAt(endpoint: string, { message }: Error): string {
+  return message.startsWith(`${endpoint} `) ? message : `${endpoint}: ${message}`;
+}

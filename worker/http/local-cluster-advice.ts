@@ -10,6 +10,7 @@ const ADVICE =
 export function withLocalClusterAdvice(error: RpcError): RpcError {
   const { status, message, outcome } = error;
   if (status !== "unavailable") return error;
-  if (!LOCAL_PORTS.every((port) => message.includes(`http://127.0.0.1:${port}: `))) return error;
+  const words = message.split(/:? /);
+  if (!LOCAL_PORTS.every((port) => words.includes(`http://127.0.0.1:${port}`))) return error;
   return new RpcError(status, `${message.replace(/\.$/, "")}. ${ADVICE}`, { outcome });
 }

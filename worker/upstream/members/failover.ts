@@ -9,6 +9,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { brokenError } from "../../../shared/transport/unary-call.ts";
+import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { Member, Members } from "./members.ts";
 
@@ -58,7 +59,7 @@ export async function withMember<Result>(
         const text = `the connection to ${member.name} broke: ${error.message}`;
         throw new RpcError("unavailable", text, { outcome: "unknown", cause });
       }
-      reasons.push(`${member.name}: ${error.message}`);
+      reasons.push(reasonAt(member.name, error));
     }
   }
   throw new RpcError("unavailable", `no member can be reached: ${reasons.join("; ")}`);

@@ -32,5 +32,6 @@ test.each([
   expect(local).toMatch(/connection lost.*\. If .*npm start.*--env serverless/);
   const other = await responseWith("http://127.0.0.1:2379", method, path);
   expect(other).toContain("connection lost");
+  expect(other).not.toContain("2379: http://127.0.0.1:2379");
   expect(other).not.toContain("npm start");
 });
