@@ -111,10 +111,23 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     expect(await waiting).toBe("");
   });
 
+  test("a lock without a label has an empty value, and locks says what it can't know", async () => {
+    await using store = open(SECRET);
+    await using _mutex = await new Mutex(store, "bare/mutex", HOLD).lock();
+    await using _reader = await new ReadWriteLock(store, "bare/shared", HOLD).read();
+    await using _permit = await new Semaphore(store, "bare/pool", {
+      ...HOLD,
+      permits: 2,
+    }).acquire();
+    const { entries } = await store.list({ prefix: "bare/" });
+    expect(entries.map(({ value }) => value)).toEqual(["", "", ""]);
+    expect(await run("locks bare/pool")).toMatch(/holds.*may be a semaphore/);
+  });
+
   test("locks tells holders from waiters", async () => {
     await using store = open(SECRET);
     const catalog = (owner: string) => new ReadWriteLock(store, "catalog", { ...HOLD, owner });
-    const uploads = new Semaphore(store, "uploads", { ...HOLD, permits: 2 });
+    const uploads = new Semaphore(store, "uploads", { ...HOLD, permits: 2, owner: "dee" });
     const readers = [await catalog("ann").read(), await catalog("bob").read()];
     const permits = [await uploads.acquire(), await uploads.acquire()];
     const writer = catalog("cy").write();

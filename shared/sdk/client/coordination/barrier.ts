@@ -5,10 +5,10 @@ import { key as keyIs, put, remove } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import { cleanUp } from "../store/clean-up.ts";
 import { text } from "../data/values.ts";
-import type { AnyStore, HoldOptions } from "./session.ts";
+import type { AnyStore } from "./session.ts";
 import { joinSignals, throwIfAborted, boundedWait } from "../../../transport/signals.ts";
 import { WaitQueue, untilNoneBefore, untilChanged, untilDeleted } from "./wait-queue.ts";
-import type { Waiter } from "./wait-queue.ts";
+import type { LockOptions, Waiter } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 
 /**
@@ -93,7 +93,7 @@ export class DoubleBarrier {
   constructor(
     store: AnyStore,
     name: string,
-    options: HoldOptions & {
+    options: LockOptions & {
       /** The number of participants. */
       readonly count: number;
     },

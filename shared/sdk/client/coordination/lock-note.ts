@@ -1,4 +1,4 @@
-/** The value of a lock's key, which tells operators about it. Who gets the lock never depends on it. */
+/** The value of a labelled lock's key, which tells operators about it. Who gets the lock never depends on it. */
 
 const KINDS = ["mutex", "read", "write", "semaphore", "barrier"] as const;
 /** The last time that a `Date` can hold. */

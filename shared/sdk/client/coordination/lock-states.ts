@@ -17,7 +17,7 @@ export interface QueuedKey {
 interface QueueRule {
   readonly kind: LockKind["lock"] | "election";
   readonly permits: number;
-  /** No key of the queue names its kind, so it could also be an older client's semaphore. */
+  /** No key of the queue names its kind, so it could also be a semaphore without a label. */
   readonly isAssumed: boolean;
 }
 
@@ -76,16 +76,25 @@ export function lockStates<Key extends QueuedKey>(keys: readonly Key[]): (Key & 
 /** Describes a lock's kind for people. */
 export function lockKindText({ kind, permits, isAssumed }: LockState): string {
   const text = kind === "semaphore" ? `semaphore of ${permits}` : kind;
-  return isAssumed ? `${text} (assumed)` : text;
+  if (!isAssumed) return text;
+  return kind === "mutex" ? "mutex (assumed; may be a semaphore)" : `${text} (assumed)`;
 }
 
-/** All users of a name agree on its kind, so one note also explains the keys of older clients. */
+/** All users of a name agree on its kind, so one note also explains the keys without a label. */
 function ruleOf(keys: readonly (QueuedKey & Pick<LockState, "note">)[]): QueueRule {
   const note = keys.find((key) => key.note !== undefined)?.note;
   if (note !== undefined) return { kind: note.lock, permits: note.permits ?? 1, isAssumed: false };
-  const side = SIDE.exec(keys[0]?.queue ?? "")?.[1] as "read" | "write" | undefined;
   const hasValues = keys.some(({ value }) => value.length > 0);
-  return { kind: hasValues ? "election" : (side ?? "mutex"), permits: 1, isAssumed: true };
+  return {
+    kind: hasValues ? "election" : kindByName(keys[0]?.queue ?? ""),
+    permits: 1,
+    isAssumed: true,
+  };
+}
+
+function kindByName(queue: string): LockKind["lock"] {
+  if (queue.endsWith("/waiters")) return "barrier";
+  return (SIDE.exec(queue)?.[1] as "read" | "write" | undefined) ?? "mutex";
 }
 
 function isSide({ kind }: QueueRule): boolean {

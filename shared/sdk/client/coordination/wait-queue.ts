@@ -53,7 +53,10 @@ export interface Holding extends AsyncDisposable {
 
 /** The options of a mutex, a read-write lock or a semaphore. */
 export interface LockOptions extends HoldOptions {
-  /** A label, such as a host's name, that `quorate locks` and the console show. */
+  /**
+   * A label, such as a host's name, that `quorate locks` and the console show. It is stored with the
+   * lock's kind and the time as the value of the lock's key, which is otherwise empty.
+   */
   readonly owner?: string | undefined;
 }
 
@@ -90,13 +93,19 @@ export class WaitQueue {
     { signal, traceparent }: WaitOptions,
     how: Pick<WaiterOptions, "value" | "rivals" | "isTry"> = {},
   ): Promise<Waiter> {
-    const note = this.#kind && { ...this.#kind, owner: this.#hold.owner, since: Date.now() };
     return Waiter.take(this.store.withDefaults({ traceparent }), this.prefix, {
       ...this.#hold,
       ...how,
-      note: note && encodeLockNote(note),
+      note: this.#note(),
       signal,
     });
+  }
+
+  /** A lock without a label has an empty value, as etcd's has. */
+  #note(): string | undefined {
+    const { owner } = this.#hold;
+    if (this.#kind === undefined || owner === undefined) return undefined;
+    return encodeLockNote({ ...this.#kind, owner, since: Date.now() });
   }
 
   /** Joins the queue, and waits until no older key is left in `rivals`, by default this queue. */
