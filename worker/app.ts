@@ -11,6 +11,7 @@
  */
 import { Hono } from "hono";
 import type { Context } from "hono";
+import { getPathNoStrict } from "hono/utils/url";
 import { RpcError } from "../shared/api/errors.ts";
 import { STORES_PATH } from "../shared/api/stores.ts";
 import { grantOf, isListed, isPageAllowed } from "./auth/access.ts";
@@ -26,7 +27,13 @@ import type { Exchange } from "./api/exchange.ts";
 import { isKvConnectPath, kvConnectError } from "./api/deno-kv/kv-connect.ts";
 import { isProblem, withEtcdError } from "./api/gateway/etcd-errors.ts";
 import { ETCD_ROUTES, gatewayGrantOf } from "./api/gateway/sign-in.ts";
-import { getBasePath, parseBasePath, setBasePath, withoutBasePath } from "./http/base-path.ts";
+import {
+  parseBasePath,
+  routedUrl,
+  setBasePath,
+  setRoutedUrl,
+  withoutBasePath,
+} from "./http/base-path.ts";
 import { Params } from "./http/params.ts";
 import { CONSOLE_PATH } from "../shared/console/built-page.ts";
 import { leadsToConsole, serveConsole } from "./api/operate/console-route.ts";
@@ -129,7 +136,7 @@ function serve(
  */
 function parameterOf(context: EdgeContext, name: string): string | undefined {
   if (name !== "key") return context.req.param(name);
-  return /^[a-z]+:\/\/[^/]+\/kv\/([^?#]+)/.exec(context.req.url)?.[1];
+  return /^[a-z]+:\/\/[^/]+\/kv\/([^?#]+)/.exec(routedUrl(context.req.raw))?.[1];
 }
 
 /** Options of `createApp`. */
@@ -163,20 +170,7 @@ export function createApp(
 ): Hono<AppTypes> {
   const hooks = { permissions: options.permissions, fetchKeys: options.fetchKeys, waitUntil };
   checkFunctions(options.functions);
-  const basePath = parseBasePath(options.basePath);
-  // `strict: false` ignores a trailing slash. Keys keep theirs, since they come from the raw URL.
-  const app = new Hono<AppTypes>({ strict: false });
-  if (basePath !== "") {
-    // Below a base path such as "/kv", a path that a mounting app has stripped looks the same.
-    const mayStrip = !beginsRoute(basePath);
-    app.use(async ({ req: { raw }, env }, next) => {
-      const isOuter = mayStrip && getBasePath(raw) === "" && requestedStore(raw) === undefined;
-      const url = isOuter ? withoutBasePath(raw.url, basePath) : undefined;
-      const request = url === undefined ? raw : new Request(url, raw);
-      setBasePath(request, basePath);
-      return request === raw ? next() : app.fetch(request, env);
-    });
-  }
+  const app = routerBelow(parseBasePath(options.basePath));
   // A named store has the same routes, so its requests are dispatched again without their prefix.
   app.use(`${STORES_PATH}/*`, async ({ req, env }, next) => {
     const inner = withinStore(req.raw);
@@ -236,6 +230,31 @@ export function createApp(
     return problemResponse(new HttpError(404, `${text}: see ${routes}`));
   });
   app.onError(refusal);
+  return app;
+}
+
+/** Returns an app without routes, which ignores the base path and a trailing slash. */
+function routerBelow(basePath: string): Hono<AppTypes> {
+  // Below a base path such as "/kv", a path that a mounting app has stripped looks the same.
+  const mayStrip = basePath !== "" && !beginsRoute(basePath);
+  const stripped = (request: Request): string | undefined =>
+    mayStrip && requestedStore(request) === undefined
+      ? withoutBasePath(request.url, basePath)
+      : undefined;
+  const app = new Hono<AppTypes>({
+    // Keys keep their trailing slash, since they come from the URL.
+    getPath(request): string {
+      setRoutedUrl(request, stripped(request));
+      return getPathNoStrict({ url: routedUrl(request) } as Request);
+    },
+  });
+  if (basePath === "") return app;
+  app.use(async ({ req: { raw }, env }, next) => {
+    setBasePath(raw, basePath);
+    // An app that has taken these routes over, by `route`, matches them without this `getPath`.
+    const isUnstripped = routedUrl(raw) === raw.url && stripped(raw) !== undefined;
+    return isUnstripped ? app.fetch(raw, env) : next();
+  });
   return app;
 }
 

@@ -26,6 +26,7 @@ import type { LinkRequest, LinkResponse } from "../../shared/wire/link.ts";
 import { receiptIn } from "../../shared/wire/receipt.ts";
 import { authorize } from "../auth/grant.ts";
 import { scopedIdentity } from "../auth/scoped-identity.ts";
+import { routedPath } from "../http/base-path.ts";
 import { KeyReusedError, idempotencyKeyOf } from "../http/idempotency-key.ts";
 import type { Exchange } from "./exchange.ts";
 
@@ -137,7 +138,7 @@ function fingerprintOf({ request, params }: Exchange, body: unknown): Promise<By
   const query = params.sorted.filter(([name]) => name !== "timeout");
   const head = JSON.stringify([
     request.method,
-    new URL(request.url).pathname,
+    routedPath(request),
     query.map(([name, value]) => [name, hexOf(value)]),
     request.headers.get("if-match"),
     request.headers.get("if-none-match"),

@@ -10,6 +10,7 @@
  * WebSockets and simple POSTs are sent without a preflight. A loopback-only edge also accepts
  * loopback origins, such as a dev server.
  */
+import { routedPath } from "../http/base-path.ts";
 import { checkStore, EVERYTHING } from "./grant.ts";
 import type { Grant } from "./grant.ts";
 import type { KeySource } from "./jwks.ts";
@@ -58,14 +59,14 @@ export async function grantOf(request: Request, config: AccessConfig): Promise<G
   const ticketed = await config.tickets?.grantOf(request, Date.now());
   if (ticketed !== undefined) return ticketed;
   const token = presentedToken(request) || proxyToken(request, config.settings);
-  if (token === "" && NEEDS_NO_TOKEN.test(new URL(request.url).pathname)) return undefined;
+  if (token === "" && NEEDS_NO_TOKEN.test(routedPath(request))) return undefined;
   // The routes that manage stores check the token's stores themselves.
   const isManaging = config.store === undefined && managesStores(request);
   return isManaging ? identify(token, config) : grantOfToken(token, config);
 }
 
-function managesStores({ url }: Request): boolean {
-  return url.includes("/stores") && /^\/stores(\/|$)/.test(new URL(url).pathname);
+function managesStores(request: Request): boolean {
+  return request.url.includes("/stores") && /^\/stores(\/|$)/.test(routedPath(request));
 }
 
 /** Returns what a secret or token allows in the configuration's store, however it was presented. Throws 401 or 403. */

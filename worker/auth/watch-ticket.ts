@@ -15,6 +15,7 @@
  * URL. With it the watch can resume until the original token expires.
  */
 import { utf8 } from "../../shared/base/bytes.ts";
+import { routedPath } from "../http/base-path.ts";
 import { HttpError } from "../http/problem.ts";
 import { invalidToken } from "./grant.ts";
 import type { Grant } from "./grant.ts";
@@ -91,7 +92,7 @@ export class WatchTickets {
     // Only GET /watch over SSE takes tickets: the signed query fully describes it, and WebSockets
     // can send a token.
     if (!request.url.includes("&ticket=")) return undefined;
-    const isWatch = request.method === "GET" && /^\/watch\/?$/.test(new URL(request.url).pathname);
+    const isWatch = request.method === "GET" && /^\/watch\/?$/.test(routedPath(request));
     if (!isWatch || request.headers.has("upgrade")) return undefined;
     const verified = await this.#verifiedTicket(request);
     if (verified === undefined) return undefined;

@@ -1,6 +1,23 @@
-/** The path that the proxy or a mounting app has removed from a request. URLs in the response must begin with it. */
+/** The path below which the edge's routes are served. Routes ignore it, and URLs in responses begin with it. */
 
 const basePaths = new WeakMap<Request, string>();
+/** Copying a request is slow in workerd, so a request keeps its URL, and has this one beside it. */
+const routedUrls = new WeakMap<Request, string | undefined>();
+
+/** Sets the URL that `routedUrl` returns. Undefined stands for the request's own. */
+export function setRoutedUrl(request: Request, url: string | undefined): void {
+  routedUrls.set(request, url);
+}
+
+/** Returns the URL without the base path. Whatever depends on a request's path must read it from here. */
+export function routedUrl(request: Request): string {
+  return routedUrls.get(request) ?? request.url;
+}
+
+/** Returns the path of `routedUrl`, which is still percent-encoded. */
+export function routedPath(request: Request): string {
+  return new URL(routedUrl(request)).pathname;
+}
 
 export function setBasePath(request: Request, basePath: string): void {
   basePaths.set(request, basePath);

@@ -2,42 +2,53 @@
 import type { Hono } from "hono";
 import type { mount as Mount } from "hono/mount";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { RpcError } from "../../../shared/api/errors.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import { exchangeLink } from "../../../shared/peer/link/link-exchange.ts";
 import { joinBatches } from "../../../shared/wire/link-codec.ts";
 import { createApp } from "../../../worker/app.ts";
+import { ROUTES } from "../../../worker/routes.ts";
 import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 
 type HonoModule = { readonly Hono: typeof Hono };
 type App = Hono<{ Bindings: EdgeEnv }>;
-type Handler = ReturnType<typeof createApp>["fetch"];
+type Edge = ReturnType<typeof createApp>;
+type Handler = Edge["fetch"];
 
 /** Returns the edge on this Hono. npm gives it the app's, or version 4 on Node 20. */
-async function edgeOn(hono: string): Promise<Handler> {
+async function edgeOn(hono: string): Promise<Edge> {
   const module = (await import(hono)) as HonoModule;
   vi.resetModules();
   vi.doMock("hono", () => module);
   onTestFinished(() => vi.doUnmock("hono"));
   const edge = (await import("../../../worker/app.ts")).createApp({ basePath: "/store" });
   expect(edge).toBeInstanceOf(module.Hono);
-  return edge.fetch;
+  return edge;
 }
 
 /** Returns an app that has the edge at /store. Only Hono 4 has the method `mount`. */
-async function appOn(hono: string, how: string, edge: Handler): Promise<App> {
+async function appOn(hono: string, how: string, edge: Edge): Promise<App> {
   const app: App = new ((await import(hono)) as HonoModule).Hono();
+  if (how === "fetch") return app.all("/store/*", ({ req, env }) => edge.fetch(req.raw, env));
+  if (how === "app.route") return app.route("/store", edge);
   if (how === "app.mount") {
-    return (app as App & { mount(path: string, handler: Handler): App }).mount("/store", edge);
+    return (app as App & { mount(path: string, handler: Handler): App }).mount(
+      "/store",
+      edge.fetch,
+    );
   }
   const { mount } = (await import(`${hono}/mount`)) as { mount: typeof Mount };
-  return app.all("/store/*", mount(edge));
+  return app.all("/store/*", mount(edge.fetch));
 }
 
 test.each([
   { outer: "hono", how: "hono/mount", inner: "hono" },
   { outer: "hono-4", how: "hono/mount", inner: "hono-4" },
   { outer: "hono-4", how: "app.mount", inner: "hono" },
+  { outer: "hono", how: "fetch", inner: "hono" },
+  { outer: "hono-4", how: "fetch", inner: "hono-4" },
+  { outer: "hono-4", how: "app.route", inner: "hono-4" },
 ])(
   "an app on $outer serves the routes of an edge on $inner, by $how",
   async ({ outer, how, inner }) => {
@@ -77,4 +88,42 @@ test("an app that is given no settings says where they belong", async () => {
     400,
     expect.stringContaining("app.fetch(request, process.env)"),
   ]);
+});
+
+test("a request below the base path is dispatched once", async () => {
+  const edge = createApp({ basePath: "/store" });
+  const dispatch = vi.spyOn(edge, "fetch");
+  const env = { QUORATE_PEERS: "http://127.0.0.1:1" };
+  const response = await edge.fetch(new Request("http://localhost/store/openapi.json"), env);
+  expect([response.status, dispatch.mock.calls.length]).toEqual([200, 1]);
+});
+
+test("every route responds below the base path as it does without it", async () => {
+  const edge = createApp({ basePath: "/store" });
+  const getByName = (): never => {
+    throw new RpcError("failedPrecondition", "the request has reached an object");
+  };
+  const settings = {
+    QUORATE_VOTERS: "1",
+    QUORATE_SECRET: "the edge's secret",
+    QUORATE_TIMEOUT_MS: "100",
+  };
+  const env = { ...settings, PEER: { getByName } } as unknown as EdgeEnv;
+  const others = ["/v3/kv/range", "/v3beta/kv/put", "/deno-kv", "/link", "/stores/a/txn"];
+  for (const { method, path } of [
+    ...ROUTES,
+    ...others.map((each) => ({ method: "post", path: each })),
+  ]) {
+    for (const headers of [{}, { authorization: `Bearer ${settings.QUORATE_SECRET}` }]) {
+      const responseBelow = async (base: string): Promise<string> => {
+        const url = `http://localhost${base}${path.replace(/\{\w+\}/, "1")}`;
+        const response = await edge.fetch(
+          new Request(url, { method: method.toUpperCase(), headers }),
+          env,
+        );
+        return `${method} ${path}: ${response.status} ${await response.text()}`;
+      };
+      expect(await responseBelow("/store")).toBe(await responseBelow(""));
+    }
+  }
 });

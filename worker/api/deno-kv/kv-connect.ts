@@ -17,6 +17,7 @@ import { tooManyItems } from "../../../shared/api/request-items.ts";
 import { type Bytes, hexOf, utf8 } from "../../../shared/base/bytes.ts";
 import { errorJson } from "../../../shared/base/log-json.ts";
 import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import { routedPath } from "../../http/base-path.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody, readJson } from "../../http/body.ts";
 import { refuseIdempotencyKey } from "../../http/idempotency-key.ts";
@@ -45,7 +46,7 @@ export function isKvConnectPath(path: string): boolean {
 
 export async function serveKvConnect(exchange: Exchange): Promise<Response> {
   const { request, upstream } = exchange;
-  const [path, database, method, slash] = ROUTE.exec(new URL(request.url).pathname) ?? [];
+  const [path, database, method, slash] = ROUTE.exec(routedPath(request)) ?? [];
   try {
     if (path === undefined || request.method !== "POST") {
       throw new HttpError(

@@ -6,6 +6,7 @@
  */
 import { checkLoopback } from "../../auth/access.ts";
 import { sameSecret } from "../../auth/same-secret.ts";
+import { routedUrl } from "../../http/base-path.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { memberAt, objectNameOf } from "../../settings/hosted-members.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -39,7 +40,8 @@ export async function serveMember(request: Request, env: EdgeEnv): Promise<Respo
   if (settings.requiresPeerCerts && !hasValidCertificate(request)) {
     throw new HttpError(403, "present a client certificate that the Worker's zone trusts");
   }
-  return stubNamed(env.PEER, objectNameOf(member), { jurisdiction }).fetch(request);
+  const routed = new Request(routedUrl(request), request);
+  return stubNamed(env.PEER, objectNameOf(member), { jurisdiction }).fetch(routed);
 }
 
 /** Cloudflare's verdict on the client certificate, as text: `certRevoked` is "1" or "0". */

@@ -4,6 +4,7 @@ import { STORES_PATH } from "../../../shared/api/stores.ts";
 import { VOTERS_PATH } from "../../../shared/api/voters.ts";
 import { strictText } from "../../../shared/base/bytes.ts";
 import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
+import { routedUrl } from "../../http/base-path.ts";
 import type { Exchange } from "../exchange.ts";
 import { readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -22,7 +23,7 @@ const storeNames = new WeakMap<Request, string>();
 
 /** For a request below `/stores/<name>/`, returns it without that prefix. Otherwise undefined. */
 export function withinStore(request: Request): Request | undefined {
-  const [, origin, name, rest] = BELOW_STORE.exec(request.url) ?? [];
+  const [, origin, name, rest] = BELOW_STORE.exec(routedUrl(request)) ?? [];
   if (name === undefined || storeNames.has(request)) return undefined;
   const inner = new Request(`${origin}${rest}`, request);
   storeNames.set(inner, name);
@@ -46,7 +47,7 @@ export async function locateStore(
 }
 
 async function locateNamed(request: Request, store: StoreAccess): Promise<void> {
-  const { pathname, searchParams } = new URL(request.url);
+  const { pathname, searchParams } = new URL(routedUrl(request));
   // A link may present its token in its hello, and must cost no call before that is checked.
   if (/^\/link\/?$/.test(pathname)) return;
   // These routes call particular objects, and wouldn't notice that a cached generation is over.
