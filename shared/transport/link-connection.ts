@@ -76,7 +76,8 @@ export class LinkConnection {
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
   readonly #streams = new Map<number, WatchListener>();
-  #welcomed: (error?: RpcError) => void = () => undefined;
+  /** Settles `opened`; undefined afterwards. */
+  #welcomed: ((error?: RpcError) => void) | undefined;
   #nextNumber = 1;
   #batch: Bytes[] = [];
   #batchBytes = 0;
@@ -108,6 +109,7 @@ export class LinkConnection {
     });
     this.opened = new Promise((resolve, reject) => {
       this.#welcomed = (error) => {
+        this.#welcomed = undefined;
         off();
         if (error) reject(error);
         else resolve(this);
@@ -258,7 +260,7 @@ export class LinkConnection {
     switch (frame.kind) {
       case "welcome":
         this.welcome = frame;
-        this.#welcomed();
+        this.#welcomed?.();
         if (this.#state.kind === "connecting") this.#monitor(frame);
         return;
       case "result":
@@ -378,7 +380,7 @@ export class LinkConnection {
     this.#state = { kind: "closed", error };
     this.#stopListening();
     this.#detector?.stop();
-    this.#welcomed(error);
+    this.#welcomed?.(error);
     for (const [id, call] of this.#calls) {
       this.#settle(id);
       call.reject(withOutcome(error, call.write && call.sent ? "unknown" : "none"));

@@ -143,8 +143,9 @@ export class EventStream {
     }
     // Copy, so that a piece doesn't retain all of a large event.
     const piece = this.#rest.slice(0, EDGE_PIECE_BYTES);
-    this.#rest = this.#rest.subarray(piece.length);
-    this.#inEvent = this.#rest.length > 0;
+    this.#inEvent = this.#rest.length > piece.length;
+    // Even an empty view would retain the event for as long as the stream is idle.
+    this.#rest = this.#inEvent ? this.#rest.subarray(piece.length) : EMPTY;
     if (!this.#inEvent) this.#lastId = this.#restId;
     this.#parts?.outflow.reader.took(piece.length);
     controller.enqueue(piece);

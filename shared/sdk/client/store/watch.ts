@@ -152,11 +152,12 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   #wake: (() => void) | undefined;
   readonly #abort = (): void => this.close();
   #settleReady: (outcome: number | RpcError) => void = () => undefined;
-  #cancelTimeout = (): void => undefined;
+  /** Cancels the timeout of `ready`; undefined once a member has registered the watch. */
+  #cancelTimeout: (() => void) | undefined;
   /** Cancels the timer of `outageMillisecondsMax`; undefined while a member serves the watch. */
   #cancelOutage: (() => void) | undefined;
-  /** The latest reason why no member serves the watch. */
-  #lastError: RpcError = new ConnectTimeoutError();
+  /** The latest failure of this outage. An error's stack retains its callers, so a healthy watch keeps none. */
+  #lastError: RpcError | undefined;
 
   constructor(
     {
@@ -194,7 +195,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     }
     const milliseconds =
       options.timeoutMilliseconds ?? caller.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
-    this.#cancelTimeout = limit({ milliseconds }, () => this.#settleReady(this.#lastError));
+    this.#cancelTimeout = limit({ milliseconds }, () => this.#settleReady(this.#outageError()));
     signal?.addEventListener("abort", this.#abort, { once: true });
     void this.#open();
   }
@@ -287,7 +288,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     this.#state = opening;
     const { outageMillisecondsMax: milliseconds, traceparent } = this.#options;
     if (milliseconds)
-      this.#cancelOutage ??= limit({ milliseconds }, () => this.#end(this.#lastError));
+      this.#cancelOutage ??= limit({ milliseconds }, () => this.#end(this.#outageError()));
     const listener: WatchListener = {
       response: (response) => this.#take(response),
       end: (error) => this.#lost(error),
@@ -305,6 +306,10 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
         await pause(RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
       }
     }
+  }
+
+  #outageError(): RpcError {
+    return this.#lastError ?? new ConnectTimeoutError();
   }
 
   #create(): Parameters<Caller["watch"]>[0] {
@@ -351,9 +356,11 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       const first = this.#next;
       // Wait for the rest of the batch: a compacted start revision is reported right after this.
       queueMicrotask(() => this.#settleReady(first));
-      this.#cancelTimeout();
+      this.#cancelTimeout?.();
+      this.#cancelTimeout = undefined;
       this.#cancelOutage?.();
       this.#cancelOutage = undefined;
+      this.#lastError = undefined;
       return;
     }
     let { events } = response;
@@ -437,7 +444,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     if (state.kind === "ended") return;
     // Closing the client ends running loops quietly. Starting a watch afterwards is an error.
     this.#state = { kind: "ended", error: isClosed(error) && !this.#late ? undefined : error };
-    this.#cancelTimeout();
+    this.#cancelTimeout?.();
     this.#cancelOutage?.();
     this.#options.signal?.removeEventListener("abort", this.#abort);
     if (state.kind === "streaming") state.handle.close();
