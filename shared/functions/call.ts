@@ -458,6 +458,7 @@ export class Call {
 
   /** Serves a request of `atomically`. */
   async #call(request: LinkRequest): Promise<LinkResponse> {
+    if (request.method === "leaseTimeToLive") return this.#askTtl(request);
     assert(request.method === "range" || request.method === "txn", "a run reads and commits");
     if (request.method === "txn" && isLinkWrite(request)) {
       const corrected = this.#watch?.corrected();
@@ -470,6 +471,13 @@ export class Call {
     const send = (resultBytesMax: number) => this.#send({ ...request, resultBytesMax });
     const reading = this.#memory.read(send, rangeResultsIn);
     return this.#watch === undefined ? reading : reading.finally(this.#watch.beginWait());
+  }
+
+  /** A rate limiter asks for its key's TTL (`clock-skew.ts`). Without keys, the response is small. */
+  #askTtl(request: LinkRequestOf<"leaseTimeToLive">): Promise<LinkResponse> {
+    this.#countAccess();
+    const asking = this.#send({ ...request, keys: false });
+    return this.#watch === undefined ? asking : asking.finally(this.#watch.beginWait());
   }
 
   async #commit(op: TxnOp): Promise<LinkResponse> {

@@ -39,6 +39,11 @@ export class LivePort implements RunPort {
   }
 
   async call(request: LinkRequest, timeoutMilliseconds: number): Promise<LinkResponse> {
+    if (request.method === "leaseTimeToLive") {
+      // The TTL that a lease was granted never changes, so it is the same at the run's revision.
+      const ttl = await this.#port.call(request, timeoutMilliseconds);
+      return { ...ttl, header: { ...ttl.header, revision: this.#revision } };
+    }
     assert(request.method === "range" || request.method === "txn", "a live run only reads");
     const given = request.method === "range" ? [request.op] : request.op.success;
     const ops = given.map((op) => this.#pinned(op));

@@ -246,6 +246,23 @@ test.for([0, 1, 2, 3, 4, 5])("nor does a rate limiter (padding %i)", async (padd
   expect(seen).not.toHaveBeenCalled();
 });
 
+test.each([
+  { cause: "a longer window", windowMilliseconds: 86_400_000, ahead: 0, isAllowed: true },
+  { cause: "a clock that is ahead", windowMilliseconds: 60_000, ahead: 120_000, isAllowed: false },
+])(
+  "a function's rate limiter recognizes $cause",
+  async ({ windowMilliseconds, ahead, isAllowed }) => {
+    const { call, store } = await hostOf((tx) =>
+      new RateLimiter(tx, "api", { limit: 1, windowMilliseconds: 60_000 }).take("ada"),
+    );
+    const clock = vi.spyOn(Date, "now").mockReturnValueOnce(new Date().getTime() + ahead);
+    const taking = new RateLimiter(store, "api", { limit: 1, windowMilliseconds }).take("ada");
+    clock.mockRestore();
+    await taking;
+    expect(await call()).toMatchObject({ allowed: isAllowed });
+  },
+);
+
 test("a record of a mebibyte can be rewritten a dozen times", async () => {
   const { call } = await hostOf(async (tx) => {
     await repeat(12, () => blobs.in(tx).update("1", () => MEBIBYTE));

@@ -3,7 +3,7 @@ import type { PutOperation, Transaction } from "../data/operations.ts";
 
 /**
  * A caller's state ends at most one window from now, or this much later if another server's clock is ahead.
- * A state that ends even later was written under a longer window, and no longer counts.
+ * A state that ends even later is *late*. It counts only if clocks explain it, and no longer window (`clock-skew.ts`).
  */
 export const AHEAD_MILLISECONDS_MAX = 10_000;
 
@@ -27,6 +27,8 @@ export interface Request {
   readonly keys: readonly string[];
   readonly cost: number;
   readonly now: number;
+  /** Whether a late state counts. */
+  readonly isSkewed?: boolean | undefined;
 }
 
 /** The values of a caller's keys. */
@@ -41,6 +43,10 @@ export interface Verdict {
 export interface Algorithm {
   /** The ends of a caller's keys. Every allowed request writes the first. */
   readonly suffixes: readonly string[];
+  /** The TTL of those keys, which grows with the window. */
+  readonly ttl: number;
+  /** Whether `evaluate` ignores the state because it is late. */
+  isLate(request: Request, state: State): boolean;
   evaluate(request: Request, state: State): Verdict;
   /**
    * Returns a transaction that spends the cost without knowing the state. It writes only if `evaluate`

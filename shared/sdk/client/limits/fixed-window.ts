@@ -23,12 +23,16 @@ export function fixedWindow(limit: number, milliseconds: number, base = COUNT_BA
     put(hits, `${cost}`, { adds: true, ttl }),
   ];
   const horizonOf = ({ now }: Request): number => now + milliseconds + AHEAD_MILLISECONDS_MAX;
+  const isLate: Algorithm["isLate"] = (request, [, reset]) =>
+    request.isSkewed !== true && Number(reset) >= horizonOf(request);
   return {
     suffixes: ["/hits", "/reset"],
-    evaluate(request, [hits, reset]) {
+    ttl,
+    isLate,
+    evaluate(request, state) {
+      const [hits, reset] = state;
       const { cost, now } = request;
-      const isOpen =
-        hits !== undefined && Number(reset) > now && Number(reset) < horizonOf(request);
+      const isOpen = hits !== undefined && Number(reset) > now && !isLate(request, state);
       const spent = isOpen ? Number(hits) - base : 0;
       const resetAt = isOpen ? Number(reset) : now + milliseconds;
       const allowed = spent + cost <= limit;
@@ -43,9 +47,10 @@ export function fixedWindow(limit: number, milliseconds: number, base = COUNT_BA
       const full = `${base + limit - request.cost + 1}`;
       const hasRoom = base === 0 ? value.notEquals(full) : value.lessThan(full);
       const isOwnWindow = keyIs(reset).value.lessThan(sortable(horizonOf(request)));
+      const mayAdd = request.isSkewed === true ? [hasRoom] : [hasRoom, isOwnWindow];
       return {
         if: [keyIs(hits).exists(), keyIs(reset).value.greaterThan(sortable(request.now))],
-        do: [nested({ if: [hasRoom, isOwnWindow], do: add(request) })],
+        do: [nested({ if: mayAdd, do: add(request) })],
         else: begin(request),
       };
     },

@@ -7,6 +7,7 @@ import type { StmRun } from "../transactions/stm.ts";
 import { proceeds } from "../transactions/stm-work.ts";
 import type { AnyStore } from "../coordination/session.ts";
 import type { Algorithm, RateLimitResult } from "./algorithm.ts";
+import { isClockSkew } from "./clock-skew.ts";
 import { fixedWindow } from "./fixed-window.ts";
 import { OUTAGE_POLICIES, SharedLimit } from "./shared-limit.ts";
 import type { OutagePolicy } from "./shared-limit.ts";
@@ -104,16 +105,26 @@ function counterIn(run: StmRun<unknown>, prefix: string, algorithm: Algorithm): 
   const tx = run.in(run.store.as(text));
   const keysOf = (caller: string): string[] =>
     algorithm.suffixes.map((end) => prefix + caller + end);
+  const isSkewedAt = async ([key = ""]: readonly string[]): Promise<boolean> => {
+    const entry = await tx.entry(key);
+    if (entry === undefined) return false;
+    return isClockSkew(run.store.scope.client, algorithm, entry.lease, run.state.call);
+  };
   return {
     async take(caller, cost) {
       const keys = keysOf(caller);
-      await Promise.all(keys.map((key) => tx.get(key)));
+      const first = await Promise.all(keys.map((key) => tx.get(key)));
+      const isLate = algorithm.isLate({ keys, cost, now: Date.now() }, first);
+      const isSkewed = isLate && (await isSkewedAt(keys));
       // Another `take` of this transaction may write during a read, and must be seen.
       let state: (string | undefined)[] = [];
       const reread = (): void => void (state = keys.map((key) => tx.known(key)));
       // A read of a stopped run never settles.
       if (!proceeds(run.state.host.meter, reread)) return new Promise(() => undefined);
-      const { result, writes } = algorithm.evaluate({ keys, cost, now: Date.now() }, state);
+      const { result, writes } = algorithm.evaluate(
+        { keys, cost, now: Date.now(), isSkewed },
+        state,
+      );
       tx.do(...writes);
       return result;
     },

@@ -13,6 +13,7 @@ import type { Store } from "../store/store.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import { isUnserved } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
+import { isClockSkew } from "./clock-skew.ts";
 
 /** What a limiter does with a request while the store is unreachable or overloaded. */
 export type OutagePolicy = "allow" | "deny" | "throw";
@@ -26,7 +27,7 @@ const REMEMBERED_MILLISECONDS_MAX = 60_000;
 /** A second attempt is rare, and a later one needs another server to win a race each time. */
 const ATTEMPTS_MAX = 10;
 
-interface Remembered {
+interface Remembered extends Pick<Request, "isSkewed"> {
   readonly state: State;
   readonly readAt: number;
 }
@@ -96,7 +97,11 @@ export class SharedLimit {
     let request = first;
     let transaction = this.#algorithm.spend(request);
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
-      const { state, modRevision, isWritten } = await this.#commit(request, options, transaction);
+      const { state, modRevision, lease, isWritten } = await this.#commit(
+        request,
+        options,
+        transaction,
+      );
       const { result, writes } = this.#algorithm.evaluate(request, state);
       if (result.allowed && isWritten) {
         if (result.remaining === 0) this.#remember(request, stateAfter(request, state, writes));
@@ -104,6 +109,12 @@ export class SharedLimit {
       }
       // Later requests may have overtaken this one, whose own time then shows too little room.
       request = { ...request, now: Date.now() };
+      if (this.#algorithm.isLate(request, state)) {
+        const { scope, defaults } = this.#store;
+        const filled = { ...defaults, ...options };
+        const isSkewed = await isClockSkew(scope.client, this.#algorithm, lease, filled);
+        request = { ...request, isSkewed };
+      }
       const current = this.#algorithm.evaluate(request, state);
       if (!current.result.allowed) {
         this.#remember(request, state);
@@ -125,14 +136,15 @@ export class SharedLimit {
   }
 
   async #rememberedRefusal(
-    request: Request,
+    first: Request,
     options: CallOptions,
   ): Promise<RateLimitResult | undefined> {
+    const remembered = this.#slot(first)?.value;
+    const request = { ...first, isSkewed: remembered?.isSkewed };
     const refusalIn = (state: State): RateLimitResult | undefined => {
       const { result } = this.#algorithm.evaluate(request, state);
       return result.allowed ? undefined : result;
     };
-    const remembered = this.#slot(request)?.value;
     const refusal = remembered && refusalIn(remembered.state);
     if (!refusal || request.now - remembered.readAt < this.#rememberedMilliseconds) return refusal;
     try {
@@ -152,7 +164,7 @@ export class SharedLimit {
     { keys }: Request,
     options: CallOptions,
     transaction?: Transaction<string>,
-  ): Promise<{ state: State; modRevision: number; isWritten: boolean }> {
+  ): Promise<{ state: State; modRevision: number; lease: bigint; isWritten: boolean }> {
     const operations = [
       ...keys.map((key) => get(key)),
       ...(transaction ? [nested(transaction)] : []),
@@ -164,6 +176,7 @@ export class SharedLimit {
     return {
       state: entries.map((entry) => entry?.value),
       modRevision: entries[0]?.modRevision ?? 0,
+      lease: entries[0]?.lease ?? 0n,
       isWritten: hasPut(results),
     };
   }
@@ -174,7 +187,8 @@ export class SharedLimit {
   }
 
   #remember(request: Request, state: State): void {
-    this.#slot(request)?.store({ state, readAt: Date.now() }, 2 * state.join().length);
+    const { isSkewed } = request;
+    this.#slot(request)?.store({ state, isSkewed, readAt: Date.now() }, 2 * state.join().length);
   }
 }
 

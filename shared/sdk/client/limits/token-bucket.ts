@@ -34,12 +34,16 @@ export function tokenBucket(limit: number, milliseconds: number): Algorithm {
   const set = ({ keys: [key = ""] }: Request, full: bigint): PutOperation<string>[] => [
     put(key, `${full}`, { ttl }),
   ];
+  const isLate: Algorithm["isLate"] = (request, [stored]) =>
+    request.isSkewed !== true && BigInt(stored ?? 0) - timesOf(request).start >= horizon;
   return {
     suffixes: ["/full"],
+    ttl,
+    isLate,
     evaluate(request, [stored]) {
       const { start, step } = timesOf(request);
       const untilFull = BigInt(stored ?? 0) - start;
-      const before = untilFull > 0n && untilFull < horizon ? untilFull : 0n;
+      const before = untilFull > 0n && !isLate(request, [stored]) ? untilFull : 0n;
       const allowed = before + step <= depth;
       const used = allowed ? before + step : before;
       const result = {

@@ -207,3 +207,49 @@ test("a bucket stays exact if a round trip outlasts a token's interval", () =>
     calls.mockRejectedValue(new RpcError("resourceExhausted", "full", { code: "quotaExceeded" }));
     await expect(limiter.take("bob")).rejects.toThrow("full");
   }));
+
+describe.each(["fixedWindow", "tokenBucket"] as const)(
+  "with clocks two minutes apart: %s",
+  (algorithm) => {
+    const options = { algorithm, limit: 5, windowMilliseconds: 60_000 };
+    const take = (on: ConstructorParameters<typeof RateLimiter>[0]) =>
+      new RateLimiter(on, "api", options).take("ada");
+
+    test.each([false, true])("the limit holds (in a transaction: %s)", async (isInTx) => {
+      await using cluster = await startTestCluster();
+      const [ahead, behind] = [cluster.connect(), cluster.connect()];
+      const now = Date.now();
+      vi.useFakeTimers({ toFake: ["Date"], now });
+      onTestFinished(() => void vi.useRealTimers());
+      let allowed = 0;
+      for (let turn = 0; turn < 20; turn += 1) {
+        const store = turn % 2 === 0 ? ahead : behind;
+        vi.setSystemTime(store === ahead ? now : now - 120_000);
+        const result = isInTx ? (await atomically(store, take)).result : await take(store);
+        allowed += Number(result.allowed);
+      }
+      expect(allowed).toBe(5);
+    });
+  },
+);
+
+test.each(["fixedWindow", "tokenBucket"] as const)(
+  "what 0.4.0 has stored still counts: %s",
+  async (algorithm) => {
+    await simulate(CALM, async ({ store }) => {
+      // These are the keys of both algorithms after a caller has spent three of four.
+      const keys = store.namespace("rate-limits/api/ada/");
+      const now = Date.now();
+      await keys.put("hits", "1000000000000003", { ttl: 14_400 });
+      await keys.put("reset", `${now + 4 * HOUR}`.padStart(16, "0"), { ttl: 14_400 });
+      await keys.put("full", `${10 ** 12 + now + 3 * HOUR}000000`, { ttl: 57_660 });
+      const limiter = new RateLimiter(store, "api", {
+        algorithm,
+        limit: 4,
+        windowMilliseconds: 4 * HOUR,
+      });
+      expect(await limiter.take("ada")).toMatchObject({ allowed: true, remaining: 0 });
+      expect(await limiter.take("ada")).toMatchObject({ allowed: false });
+    });
+  },
+);
