@@ -13,6 +13,7 @@ import {
   probingTimer,
 } from "../../../shared/transport/unary-call.ts";
 import { turnMilliseconds, turnOf } from "../../../shared/transport/turn.ts";
+import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
@@ -77,8 +78,8 @@ export class PostTransport extends UnaryTransport {
     } catch (error) {
       if (!(error instanceof RpcError) || !isEndpointFailure(error)) throw error;
       members.leave(member, error);
-      const { status, code, outcome, message } = error;
-      throw new RpcError(status, `${member.name}: ${message}`, { code, outcome, cause: error });
+      const { status, code, outcome } = error;
+      throw new RpcError(status, reasonAt(member.name, error), { code, outcome, cause: error });
     } finally {
       isWaiting = false;
       cancelTimeout();

@@ -29,6 +29,8 @@ export interface PostedBatch {
   readonly refusals: readonly LinkReplyFrame[];
   /** Filters the member's response. Undefined if the caller may see all of it. */
   readonly review: ((batch: Bytes) => Bytes) | undefined;
+  /** Whether all frames are allowed, and their replies need no review. */
+  readonly isPlain: boolean;
   /** The batch's only frame after the hello, if that is an allowed call that needs no review. */
   readonly soleCall: CallFrame | undefined;
 }
@@ -76,5 +78,5 @@ async function authorizeBatch(
   // It is the member that refuses a hello of another version.
   const isPlain = hello.version === LINK_VERSION && refusals.length === 0 && review === undefined;
   const soleCall = isPlain && frames.length === 1 && first?.kind === "call" ? first : undefined;
-  return { grant, hello, frames, refusals, review, soleCall };
+  return { grant, hello, frames, refusals, review, isPlain, soleCall };
 }

@@ -4,11 +4,13 @@
  *
  * Any other batch, such as a handshake or calls that started together, goes to one member as a whole. So its writes
  * keep their order, and it costs one subrequest. Only its functions take the path, since a Node member can't run them.
+ * But if replicas cover all of a batch's gets, no member is called.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
+import { LIMITS } from "../../../shared/base/limits.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import {
   beginsWithFailure,
@@ -19,13 +21,18 @@ import {
 import { LINK_VERSION, isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";
 import { routeCall } from "../../upstream/path/call-path.ts";
+import type { Call } from "../../upstream/path/call.ts";
 import { CallRoute } from "../../upstream/path/call-route.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
 import { createStore } from "../../upstream/path/stages/create-store.ts";
+import { isReplicatedRange, readAtReplica } from "../../upstream/path/stages/read-at-replica.ts";
 import type { Exchange } from "../exchange.ts";
 import { deadlineOf, errorReply } from "./link-call.ts";
 import { PostTransport, type MemberReplies } from "./post-transport.ts";
 import { readPostedBatch, type PostedBatch } from "./posted-batch.ts";
+
+/** A client puts no more gets into one POST (`post-batcher.ts`). */
+const REPLICA_GETS_MAX = 128;
 
 export async function servePost(exchange: Exchange): Promise<Response> {
   const { config, upstream } = exchange;
@@ -85,6 +92,12 @@ async function serveWhole(route: CallRoute, batch: PostedBatch): Promise<MemberR
   const calls = frames.filter((frame) => frame.kind === "call");
   const firstCall = onward.find((frame) => frame.kind === "call");
   const deadline = deadlineOf(firstCall, route);
+  if (batch.isPlain && calls.length === frames.length) {
+    const served = await serveAtReplicas(
+      calls.map((frame) => ({ frame, deadline, route, transport })),
+    );
+    if (served !== undefined) return served;
+  }
   try {
     for (const frame of calls) {
       const creating = createStore({ frame, deadline, route, transport });
@@ -106,6 +119,35 @@ async function serveWhole(route: CallRoute, batch: PostedBatch): Promise<MemberR
   const runs = beginsWithFailure(replies) ? [] : calls.filter(isRun);
   const results = await Promise.all(runs.map((frame) => serveRun(route, transport, frame)));
   return joinBatches([review?.(replies) ?? replies, encodeReplies([...refusals, ...results])]);
+}
+
+/** Returns undefined unless all calls are gets that replicas serve, and one response holds their results. */
+async function serveAtReplicas(calls: readonly Call[]): Promise<Bytes | undefined> {
+  if (calls.length > REPLICA_GETS_MAX || !calls.every(isReplicatedGet)) return undefined;
+  const results: Bytes[] = [];
+  let bytes = 0;
+  let clusterId: bigint | undefined;
+  const read = async (call: Call): Promise<void> => {
+    const outcome = await readAtReplica(call);
+    if (outcome.kind !== "responded") return;
+    clusterId ??= outcome.clusterId;
+    const result = encodeReplyFrame({
+      kind: "result",
+      id: call.frame.id,
+      response: outcome.response,
+    });
+    bytes += result.length;
+    if (bytes <= LIMITS.frameBytesMax && outcome.clusterId === clusterId) results.push(result);
+  };
+  await Promise.all(calls.map(read));
+  const welcome = ownWelcome(clusterId);
+  if (welcome === undefined || results.length < calls.length) return undefined;
+  return joinFrames([encodeReplyFrame(welcome), ...results]);
+}
+
+function isReplicatedGet(call: Call): boolean {
+  const { request } = call.frame;
+  return request.method === "range" && request.op.rangeEnd.length === 0 && isReplicatedRange(call);
 }
 
 async function serveRun(

@@ -35,6 +35,14 @@ export const readAtReplica: Stage = (call) => {
     .then((region) => (region === undefined ? DECLINED : readIn(region)));
 };
 
+/** Whether the call is a range that a replica in its request's region may serve. */
+export function isReplicatedRange(call: Call): boolean {
+  const { request } = call.frame;
+  const { config, region } = call.route;
+  if (request.method !== "range" || config.followed === undefined) return false;
+  return replicaFor(request, region, config.followed, call) !== undefined;
+}
+
 /** Returns the replica of this region that may serve the read, unless it has failed lately. */
 function replicaFor(
   { op, serializable }: Read,

@@ -13,6 +13,8 @@ import { EVERYTHING } from "../../../../../worker/auth/grant.ts";
 import { Params } from "../../../../../worker/http/params.ts";
 import type { EdgeConfig } from "../../../../../worker/upstream/edge-config.ts";
 import { Hedges } from "../../../../../worker/upstream/members/hedge.ts";
+import { memberOver } from "../../../../../worker/upstream/members/members.ts";
+import { FollowedRanges } from "../../../../../worker/upstream/replicas/followed-ranges.ts";
 import { Upstream } from "../../../../../worker/upstream/upstream.ts";
 import { failureOf } from "../../../../support/failure-of.ts";
 import { configOver } from "../../../../support/peers/edge-config.ts";
@@ -130,3 +132,33 @@ test("a long response streams through the edge", async () => {
   await Promise.all([get(), get()]);
   expect(statuses).toEqual([200]);
 });
+
+test.each([
+  { keys: ["a/1", "a/2"], isUp: true, atReplica: 2, atMember: 0 },
+  { keys: ["a/1", "a/2"], isUp: false, atReplica: 2, atMember: 1 },
+  { keys: ["a/1", "b"], isUp: true, atReplica: 0, atMember: 1 },
+])(
+  "gets of $keys take $atMember calls of a member (the replica of a/ is up: $isUp)",
+  async (row) => {
+    const member = vi.fn<Serve>(async (_, ids) => noKeys(ids));
+    const replica = vi.fn(async () =>
+      row.isUp ? noKeys([1]) : new Response(null, { status: 503 }),
+    );
+    const followed = new FollowedRanges(["a/"], {
+      cluster: "c",
+      waitMilliseconds: 1000,
+      shard: 0,
+      stubOf: vi.fn(),
+    });
+    const covering = followed.replicaFor.bind(followed);
+    followed.replicaFor = (range) => covering(range) && memberOver("replica", replica);
+    const { store, statuses } = clientOf(member, { followed });
+    expect(await Promise.all(row.keys.map((key) => store.get(key)))).toEqual([
+      undefined,
+      undefined,
+    ]);
+    expect(replica).toHaveBeenCalledTimes(row.atReplica);
+    expect(member).toHaveBeenCalledTimes(row.atMember);
+    expect(statuses).toEqual([200]);
+  },
+);
