@@ -6,11 +6,20 @@ import { execFile } from "node:child_process";
 import { createServer } from "node:http";
 import { createConnection, createServer as createTcpServer, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { Command } from "../../node-runner/cli/command.ts";
+import { proxyConfigOf } from "../../node-runner/cli/commands/app/grpc-proxy.ts";
+import { readArguments } from "../../node-runner/cli/input/arguments.ts";
 import { startQuorate } from "../../node-runner/index.ts";
+import { startGrpcProxy } from "../../node-runner/proxy/grpc/grpc-proxy.ts";
 import { serveProxy } from "../../node-runner/proxy/index.ts";
+import { Logger } from "../../node-runner/system/logging/logger.ts";
+import { KV } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { textOf, utf8 } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { openStore } from "../../worker/api/binding/open-store.ts";
+import { GrpcChannel } from "../support/clients/rpc-channel.ts";
+import { commandNamed } from "../support/command-named.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { FakePeer } from "./fake-peer.ts";
@@ -61,7 +70,7 @@ beforeAll(async () => {
   const how = { token: SECRET, timeoutMilliseconds: PATIENT.timeout };
   ours = connect({ ...how, endpoints: urlAt(ports["b"]) });
   stray = connect({ ...how, endpoints: urlAt(ports["stray"]) });
-  await Promise.all([ours.put("plan", "paid"), stray.get("plan")]);
+  await Promise.all([ours.put("plan", "paid"), stray.put("plan", "free")]);
 });
 
 afterAll(async () => {
@@ -133,6 +142,49 @@ function through(open: (deployment: Deployment) => Store<string>): Use {
   };
 }
 
+/** The watch is the edge's first call, and replays the put of "plan". */
+const byWatch: Use = async ({ url, how }, key) => {
+  await using store = connect({ ...how, edge: url });
+  const headers = { authorization: `Bearer ${SECRET}` };
+  const response = await fetch(`${url}/watch?key=plan&revision=1`, { headers });
+  if (!response.ok) throw new Error(await response.text());
+  await store.put(key, "");
+  let events = "";
+  for await (const chunk of response.body ?? []) {
+    events += textOf(chunk);
+    const value = /"value":"(.*?)"/.exec(events)?.[1];
+    if (value !== undefined) return value;
+  }
+  throw new Error(events);
+};
+
+const byGrpcProxy: Use = async ({ url, how }, key) => {
+  const [port] = await freePorts(1);
+  const address = `127.0.0.1:${port}`;
+  const command = commandNamed("grpc-proxy") as Command;
+  const flags = [
+    `--edge=${url}`,
+    `--token=${SECRET}`,
+    `--listen-addr=${address}`,
+    `--command-timeout=${how.timeoutMilliseconds}ms`,
+  ];
+  const warnings: string[] = [];
+  const logger = new Logger("warn", (line) => void warnings.push(line));
+  const config = proxyConfigOf(readArguments(command, command.flags, flags, {}), {}, logger);
+  const proxy = await startGrpcProxy(config, logger);
+  const channel = new GrpcChannel(address);
+  try {
+    // In an outage a call waits for its own deadline, so it is the log that names the setting.
+    if (warnings.length > 0) throw new Error(warnings.join());
+    await channel.unary(KV.method.put, { key: utf8(key) });
+    const { kvs } = await channel.unary(KV.method.range, { key: utf8("plan") });
+    return kvs[0] && textOf(kvs[0].value);
+  } finally {
+    channel.close();
+    await proxy.stop();
+  }
+};
+
 const ENTRY_POINTS = Object.entries<Use>({
   HTTP: async (edge, key) => {
     await edge.send("PUT", `/kv/${key}`, "");
@@ -143,6 +195,8 @@ const ENTRY_POINTS = Object.entries<Use>({
     const text = await edge.send("POST", "/v3/kv/range", JSON.stringify({ key: btoa("plan") }));
     return atob(/"value":"(.*?)"/.exec(text)?.[1] ?? "");
   },
+  "a watch": byWatch,
+  "the gRPC proxy": byGrpcProxy,
   "a socket": through(({ url, how }) => connect({ ...how, edge: url, transport: "socket" })),
   POST: through(({ url, how }) => connect({ ...how, edge: url, transport: "post" })),
   openStore: through(({ env, how }) =>
@@ -263,3 +317,15 @@ test("a wrong password of the edge is named by every entry point, and logged", a
   const signIn = edge.send("POST", "/v3/auth/authenticate", '{"name":"root","password":"guess"}');
   await expect(signIn).rejects.toThrow("HTTP 400");
 });
+
+test.each(["/v3/kv/put", "/v3beta/kv/deleterange"])(
+  "%s refuses If-Match, and writes nothing",
+  async (path) => {
+    const { url } = await deploy(["a", "b", "c"]);
+    await ours.put(path, "kept");
+    const headers = { authorization: `Bearer ${SECRET}`, "if-match": '"1"' };
+    const init = { method: "POST", headers, body: JSON.stringify({ key: btoa(path) }) };
+    expect((await fetch(url + path, init)).status).toBe(400);
+    expect(await (await fetch(`${url}/v3/kv/range`, init)).text()).toContain(btoa("kept"));
+  },
+);

@@ -29,14 +29,25 @@ export function checkConditions({ headers }: Request, route: RouteInput): void {
   const match = headers.get("if-match");
   // `*` asks whether the target exists, which the status of a call on a lease or a store tells anyway.
   const isRefused =
-    tag === "kv" || tag === "functions"
-      ? match !== null || headers.get("if-none-match") === "*"
-      : match !== null && match !== "*";
+    tag === "kv" || tag === "functions" ? hasCondition(headers) : match !== null && match !== "*";
   if (!isRefused) return;
   throw new HttpError(
     400,
     'If-Match and If-None-Match apply to one key, which this route lacks: use the "if" of POST /txn',
   );
+}
+
+/** Does the same for the writes of keys in etcd's JSON gateway, whose calls share one route. */
+export function checkGatewayConditions({ headers }: Request, pathname: string): void {
+  if (!/^\/v3\/kv\/(put|deleterange|txn)$/.test(pathname) || !hasCondition(headers)) return;
+  throw new HttpError(
+    400,
+    `the gateway can't check If-Match or If-None-Match: use the "compare" of /v3/kv/txn`,
+  );
+}
+
+function hasCondition(headers: Request["headers"]): boolean {
+  return headers.has("if-match") || headers.get("if-none-match") === "*";
 }
 
 /** Returns the request's URL, with those of `names` that its body gives added to the query. */

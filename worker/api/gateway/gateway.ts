@@ -10,6 +10,7 @@ import type { Exchange } from "../exchange.ts";
 import { LIMIT_ADVICE, readBody } from "../../http/body.ts";
 import { IDEMPOTENCY_KEY, refuseIdempotencyKey } from "../../http/idempotency-key.ts";
 import { HttpError } from "../../http/problem.ts";
+import { checkGatewayConditions } from "../../http/route-input.ts";
 import { passOn, requestPeer } from "../../upstream/peer-request.ts";
 import { keyedWriteAt } from "./keyed-writes.ts";
 import { listsEdge, withEdgeUrl } from "./member-list.ts";
@@ -49,6 +50,7 @@ async function forward(exchange: Exchange, gate: Gate): Promise<Response> {
   const pathname = gatewayPath(request);
   const { jsonBytesMax, itemLimit } = exchange.config.settings;
   const received = await readBody(request, jsonBytesMax, LIMIT_ADVICE);
+  checkGatewayConditions(request, pathname);
   const write = !READS.test(pathname);
   if (write && request.headers.has(IDEMPOTENCY_KEY)) {
     // The link acts as the edge's user, whose permissions another of etcd's users must not get.

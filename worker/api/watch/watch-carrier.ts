@@ -2,6 +2,7 @@
  * The common setup of a watch's carriers: server-sent events, WebSocket, RPC and Deno's KV Connect. Each
  * gets a feed from the members, and the outflow to its reader.
  */
+import { RpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { Selector } from "../../../shared/sdk/client/data/keys.ts";
@@ -49,13 +50,17 @@ export async function carry<Carrier>(
     upstream.close();
   });
   try {
-    await feed.begin(timeoutMilliseconds ?? config.settings.timeoutMilliseconds);
+    const listed = options.grant?.admin === true ? config.listed : undefined;
+    const problems = (): string[] => listed?.problems ?? [];
+    await feed.begin(timeoutMilliseconds ?? config.settings.timeoutMilliseconds, problems);
     // There was no carrier yet that could tell the reader.
     if (reader.isOver) throw tooSlow();
     outflow.expireWith(options.grant);
     return make({ feed, outflow });
   } catch (error) {
     outflow.close();
-    throw error;
+    // The watch signs in as the edge's user, so a wrong password is not its reader's fault.
+    const isWrongPassword = error instanceof RpcError && error.code === "authFailed";
+    throw (isWrongPassword && config.members.current.refused?.(error)) || error;
   }
 }

@@ -101,11 +101,13 @@ export class WatchFeed {
 
   /**
    * Waits until a member has created the watch. A failure until then is an error response, not an
-   * event.
+   * event. `problems` returns what is known to be wrong with the members.
    */
-  async begin(timeoutMilliseconds: number): Promise<void> {
-    const late = (): Error =>
-      new RpcError("unavailable", "no member created the watch in time: try again");
+  async begin(timeoutMilliseconds: number, problems?: () => readonly string[]): Promise<void> {
+    const late = (): Error => {
+      const advice = problems?.().join("; ") || "try again";
+      return new RpcError("unavailable", `no member created the watch in time: ${advice}`);
+    };
     try {
       const revision = await within(this.#watch.ready, { milliseconds: timeoutMilliseconds }, late);
       if (this.#revision === 0) this.#revision = revision;
