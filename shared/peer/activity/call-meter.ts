@@ -132,7 +132,7 @@ export class CallMeter {
 
   #attribute(measured: MeasuredCall, bytes: number, weight: number): void {
     const { call, outcome } = measured;
-    const { callers, functions, keys, prefixes } = this.#current;
+    const { callers, functions } = this.#current;
     const load: Load = {
       calls: weight,
       bytes: weight * bytes,
@@ -143,8 +143,20 @@ export class CallMeter {
     callers.add(this.#callerOf(call), load);
     if (call.origin?.functionName !== undefined) functions.add(call.origin.functionName, load);
     const ranges = rangesOf(measured.target);
+    if (ranges.length > 1) this.#shareAmong(ranges, load);
+    else if (ranges[0] !== undefined) this.#chargeTo(ranges[0], load);
+  }
+
+  #chargeTo(range: Touched, load: Load): void {
+    const { keys, prefixes } = this.#current;
+    keys.add(rangeName(range), load);
+    for (const name of prefixesOf(keyName(range.key))) prefixes.add(name, load);
+  }
+
+  /** The keys of a transaction share its bytes and rows evenly. */
+  #shareAmong(ranges: readonly Touched[], load: Load): void {
+    const { keys, prefixes } = this.#current;
     const starts = new Map(ranges.map((range) => [rangeName(range), keyName(range.key)]));
-    // The keys of a transaction share its bytes and rows evenly.
     const share = { ...load, bytes: load.bytes / starts.size, rows: load.rows / starts.size };
     for (const name of starts.keys()) keys.add(name, share);
     // However many of its keys have a prefix, it is one call of that prefix.

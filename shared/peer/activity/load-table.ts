@@ -17,19 +17,35 @@ export class LoadTable {
   #rows = new Map<string, Row>();
 
   add(name: string, load: Load): void {
-    const row = this.#rows.get(name);
-    if (row === undefined) {
-      if (this.#rows.size >= NAMES_MAX) this.#prune();
-      this.#rows.set(name, { name, ...load, newCalls: load.calls, newBytes: load.bytes });
-      return;
-    }
-    for (const measure of MEASURES) row[measure] += load[measure];
+    const row = this.#rows.get(name) ?? this.#addRow(name);
+    // A loop over `MEASURES` would look each field up by its name, which costs more than the rest of the count.
+    row.calls += load.calls;
+    row.bytes += load.bytes;
+    row.conflicts += load.conflicts;
+    row.refusals += load.refusals;
+    row.rows += load.rows;
     row.newCalls += load.calls;
     row.newBytes += load.bytes;
   }
 
   list(show: (name: string) => string): NamedLoad[] {
     return [...this.#rows.values()].map((row) => ({ ...row, name: show(row.name) }));
+  }
+
+  #addRow(name: string): Row {
+    if (this.#rows.size >= NAMES_MAX) this.#prune();
+    const row = {
+      name,
+      calls: 0,
+      bytes: 0,
+      conflicts: 0,
+      refusals: 0,
+      rows: 0,
+      newCalls: 0,
+      newBytes: 0,
+    };
+    this.#rows.set(name, row);
+    return row;
   }
 
   #prune(): void {

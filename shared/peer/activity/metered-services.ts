@@ -80,7 +80,9 @@ class Measurement implements MeasuredCall {
 
   /** The member's own calls, such as its health checks, aren't counted. */
   end(): void {
-    if (this.call.caller !== "cluster") this.#meter.count(this);
+    // A connection's credentials are parsed when they are first read, which only authentication needs.
+    const isOwn = this.call.connection === undefined && this.call.caller === "cluster";
+    if (!isOwn) this.#meter.count(this);
   }
 
   add({ key, value }: KeyValue): void {
