@@ -243,8 +243,10 @@ export class Entry<Value> extends MaybePlain {
   constructor(kv: KeyValue, space: KeySpace, codec: Codec<Value>) {
     super(new.target === Entry && codec !== forwardedBytes);
     const isCopied = codec !== forwardedBytes;
-    this.keyBytes = isCopied ? ownBytes(space.decode(kv.key)) : space.decode(kv.key);
-    this.key = textOf(this.keyBytes);
+    const key = space.decode(kv.key);
+    this.keyBytes = isCopied ? ownBytes(key) : key;
+    // V8 keeps a short copy on its heap, and would have to move it out to decode it.
+    this.key = textOf(key);
     this.bytes = isCopied ? ownBytes(kv.value) : kv.value;
     this.createRevision = kv.createRevision;
     this.modRevision = kv.modRevision;
