@@ -2,37 +2,60 @@
  * Physical compaction: removes the rows that a compaction made obsolete, in bounded, resumable steps.
  *
  * Each key keeps only its newest row at the compacted revision X. A tombstone is kept only if its
- * revision is exactly X (etcd: key_index.go, `compact`). The removal walks the `revision` table from
- * the previous compaction P up to X. Every obsolete row was superseded by a row in that range, so
- * rows below P are found as older rows of the same key. The cost therefore depends on what changed
- * since P, not on the size of the store. The oldest rows are removed first.
+ * revision is exactly X (etcd: key_index.go, `compact`). Only a key that has changed since the previous
+ * compaction can have obsolete rows, so the cost depends on those changes, not on the size of the store.
  *
- * Progress is stored in the `meta` row `mvcc/compaction`: X, then the position (main, sub) of the
- * next change to examine, 8 bytes each. The last step deletes that row. Steps are idempotent, so a
- * crash between them is harmless. If a compaction to Y > X arrives during the removal for X, the
- * work done stays valid for Y, except that tombstones at exactly X are now obsolete too. So the walk
- * continues from its position or from the start of X, whichever is earlier.
+ * Neighbours in one table are scattered in the other. So the removal takes a window of changes at a
+ * time, and visits each table in its own order, which lets many removed rows share a page:
+ *
+ * 1. It reads the window from the table `revision`, and sorts its keys.
+ * 2. It looks those keys up in the table `key`, and collects their obsolete rows.
+ * 3. It deletes the superseded changes from `revision`.
+ * 4. It deletes them from `key`. An obsolete tombstone follows its key's older rows, which it hides,
+ *    and leaves both tables at once.
+ *
+ * Progress is stored in the `meta` row `mvcc/compaction`: X, then the position (main, sub) where the
+ * window begins, 8 bytes each. The last step deletes that row. Two rules hold after every step:
+ *
+ * - Every row of `revision` has its row in `key`. The reverse is not true of superseded rows.
+ * - If a key has obsolete rows, its newest change up to X is in `revision`, at or after the position.
+ *
+ * So after a crash or from a snapshot, a walk from the position finds all that is left. Release 0.4.0,
+ * which removes one change at a time, needs no more than these rules either.
  */
 import { assert } from "../base/assert.ts";
-import { type Bytes, eightBytes, equalBytes, readUint64 } from "../base/bytes.ts";
+import { type Bytes, eightBytes, EMPTY, readUint64 } from "../base/bytes.ts";
+import type { OrderedMapCursor } from "../base/ordered-map.ts";
 import { checkStored } from "../base/storage-damage.ts";
 import type { BackendReader, BatchWriter } from "../backend/backend.ts";
+import { Overlay } from "../backend/overlay.ts";
 import {
-  type ChangeId,
   changeOfRevisionRow,
   COMPACTION_ROW,
+  isDeletedBy,
   isTombstoneRow,
-  keyRow,
   keyRowsAtMost,
   mainOfKeyRow,
   pastRowsOf,
   revisionRow,
   subOfKeyRow,
 } from "./key-layout.ts";
-import type { StepBudget } from "./store.ts";
+import { type StepBudget, StepMeter, type Steps } from "./step-meter.ts";
 
-/** Changes are read in batches of this size before any is removed: nothing may be written during a scan. */
-const ROWS_AT_ONCE = 256;
+/** The memory of a removal, in bytes. The more rows it sorts at once, the more of them share a page. */
+export interface CompactionMemory {
+  /** A window ends when its keys take this much. */
+  readonly windowBytes: number;
+  /** The collected rows are deleted when they take this much, and the lookups then continue. */
+  readonly obsoleteBytes: number;
+}
+
+/** With keys of 30 bytes, a window has 100 000 changes. */
+const MEMORY: CompactionMemory = { windowBytes: 6 * 1024 * 1024, obsoleteBytes: 6 * 1024 * 1024 };
+/** What a sorted row takes in memory besides its own bytes. */
+const SORTED_ROW_BYTES = 32;
+/** A lookup or a deletion counts as one row of a step's budget, and a scanned row as this much. */
+const SCANNED_ROW_COST = 1 / 4;
 
 export interface OwedCompaction {
   readonly target: number;
@@ -55,138 +78,204 @@ export function writeOwedCompaction(writer: BatchWriter, owed: OwedCompaction | 
   writer.put("meta", COMPACTION_ROW, eightBytes(owed.target, owed.main, owed.sub));
 }
 
-/** Returns the pending removal after a compaction to `target`. `previous` is the last compacted revision, or -1. */
-export function oweCompaction(
-  before: OwedCompaction | undefined,
-  previous: number,
-  target: number,
-): OwedCompaction {
-  assert(target > previous, "the compacted revision must increase");
-  if (before === undefined || before.main >= before.target) {
-    return { target, main: Math.max(previous, 0), sub: 0 };
-  }
-  return { target, main: before.main, sub: before.sub };
+type Position = Pick<OwedCompaction, "main" | "sub">;
+
+/**
+ * Returns where a removal that is at `position` continues for a later target. Its work stays valid,
+ * except that the tombstones at exactly its own target are now obsolete too.
+ */
+function rewound({ main, sub }: Position, target: number): Position {
+  return main < target ? { main, sub } : { main: target, sub: 0 };
 }
 
-interface RevisionEntry extends ChangeId {
-  readonly key: Bytes;
-}
-
-/** One step of the removal. */
+/** The pending removal of one content of a backend. A snapshot's content needs a new instance. */
 export class BackendCompaction {
-  readonly #reader: BackendReader;
-  readonly #target: number;
-  #main: number;
-  #sub: number;
-  #rows = 0;
-  #bytes = 0;
-  /** The backend's `touchedBytes` when the step began. */
-  #touchedBefore = 0;
+  /** The number of versions that were removed so far. */
   removedRows = 0;
+  readonly #reader: BackendReader;
+  readonly #memory: CompactionMemory;
+  readonly #meter = new StepMeter();
+  /** Equals the stored row. */
+  #owed: OwedCompaction | undefined;
+  /** The removal in progress, which holds the window. */
+  #steps: Steps<void> | undefined;
+  /** The writer of the running step. */
+  #stepWriter: BatchWriter | undefined;
+  /** The backend's `touchedBytes` that are accounted for. */
+  #touched = 0;
 
-  constructor(reader: BackendReader, owed: OwedCompaction) {
+  constructor(reader: BackendReader, memory: CompactionMemory = MEMORY) {
     this.#reader = reader;
-    this.#target = owed.target;
-    this.#main = owed.main;
-    this.#sub = owed.sub;
+    this.#memory = memory;
+    this.#owed = readOwedCompaction(reader);
   }
 
-  /** Removes rows within the budget, and returns what is still pending. */
-  step(writer: BatchWriter, budget: StepBudget): OwedCompaction | undefined {
-    this.#rows = budget.rows;
-    this.#bytes = budget.bytes;
-    this.#touchedBefore = this.#reader.touchedBytes ?? 0;
-    let finished = false;
-    while (!finished && this.#hasBudget()) {
-      const entries = this.#readEntries(Math.min(ROWS_AT_ONCE, this.#rows));
-      this.#cleanAll(entries, writer);
-      finished = entries.length === 0;
+  get isPending(): boolean {
+    return this.#owed !== undefined;
+  }
+
+  /** Records a compaction to `target`. `previous` is the last compacted revision, or -1. */
+  owe(
+    { previous, target }: { readonly previous: number; readonly target: number },
+    writer: BatchWriter,
+  ): void {
+    assert(target > previous, "the compacted revision must increase");
+    const owed = this.#owed;
+    const position = owed ? rewound(owed, owed.target) : { main: Math.max(previous, 0), sub: 0 };
+    this.#store({ target, ...position }, writer);
+  }
+
+  /** Works within the budget, and makes progress with any. Returns true if nothing is pending. */
+  step(writer: BatchWriter, budget: StepBudget): boolean {
+    this.#meter.refill(budget);
+    this.#touched = this.#reader.touchedBytes ?? 0;
+    this.#stepWriter = writer;
+    this.#steps ??= this.#run();
+    if (this.#steps.next().done === true) this.#steps = undefined;
+    this.#stepWriter = undefined;
+    return !this.isPending;
+  }
+
+  get #writer(): BatchWriter {
+    assert(this.#stepWriter !== undefined, "a compaction writes only within a step");
+    return this.#stepWriter;
+  }
+
+  /** A window keeps its target, because frequent compactions would otherwise never let one finish. */
+  *#run(): Steps<void> {
+    while (this.#owed !== undefined) {
+      const { target } = this.#owed;
+      const keys = new SortedRows();
+      const end = yield* this.#readWindow(this.#owed, keys);
+      yield* this.#cleanKeys(keys, target);
+      const latest = this.#owed.target;
+      const next = latest > target ? rewound(end, target) : end;
+      this.#store(next.main > latest ? undefined : { target: latest, ...next }, this.#writer);
     }
-    const owed = { target: this.#target, main: this.#main, sub: this.#sub };
-    writeOwedCompaction(writer, finished ? undefined : owed);
-    return finished ? undefined : owed;
   }
 
-  #cleanAll(entries: readonly RevisionEntry[], writer: BatchWriter): void {
-    // The first entry is processed whatever reading it has cost, so that every step makes progress.
-    for (const entry of entries) {
-      if (!this.#clean(entry, writer)) return;
-      this.#main = entry.main;
-      this.#sub = entry.sub + 1;
-      if (!this.#hasBudget()) return;
+  /** Collects the keys of a window. Returns the position after it, which is past the target at the end. */
+  *#readWindow({ target, main, sub }: OwedCompaction, keys: SortedRows): Steps<Position> {
+    const end = revisionRow({ main: target + 1, sub: 0, tombstone: false });
+    const isFull = (): boolean => keys.bytes >= this.#memory.windowBytes;
+    let start: Bytes | undefined = revisionRow({ main, sub, tombstone: false });
+    while (start !== undefined && !isFull()) {
+      if (this.#meter.isSpent) yield;
+      start = this.#scan("revision", { start, end, isFull }, (_row, key) => keys.add("key", key));
     }
+    const next = changeOfRevisionRow(start ?? end);
+    return { main: next.main, sub: next.sub };
   }
 
-  #hasBudget(): boolean {
-    const touched = (this.#reader.touchedBytes ?? 0) - this.#touchedBefore;
-    return this.#rows > 0 && this.#bytes > touched;
-  }
-
-  #readEntries(count: number): RevisionEntry[] {
-    const entries: RevisionEntry[] = [];
-    const start = revisionRow({ main: this.#main, sub: this.#sub, tombstone: false });
-    const end = revisionRow({ main: this.#target + 1, sub: 0, tombstone: false });
-    let bytes = 0;
-    this.#reader.scan("revision", { start, end }, (row, key) => {
-      entries.push({ ...changeOfRevisionRow(row), key });
-      bytes += key.length;
-      return entries.length < count && bytes < this.#bytes;
-    });
-    return entries;
-  }
-
-  /** Removes the obsolete rows that `entry` leads to. Returns false if the budget ran out first. */
-  #clean(entry: RevisionEntry, writer: BatchWriter): boolean {
-    this.#rows -= 1;
-    this.#bytes -= entry.key.length;
-    const own = keyRow(entry.key, entry);
-    const start = keyRowsAtMost(entry.key, this.#target);
-    const older: Bytes[] = [];
-    let isNewest: boolean | undefined;
-    let whole = true;
-    const options = { start, end: pastRowsOf(own), keysOnly: true, lent: true };
-    this.#reader.scan("key", options, (row) => {
-      if (isNewest === undefined) {
-        isNewest = equalBytes(row, own);
-        return isNewest;
+  /** Removes all obsolete rows of these keys. */
+  *#cleanKeys(keys: SortedRows, target: number): Steps<void> {
+    let obsolete = new SortedRows();
+    const isFull = (): boolean => obsolete.bytes >= this.#memory.obsoleteBytes;
+    for (const cursor = keys.cursor("key"); cursor.next();) {
+      let start: Bytes | undefined = keyRowsAtMost(cursor.key, target);
+      const end = pastRowsOf(start);
+      let newest: Bytes | undefined;
+      const collect = (row: Bytes): void => {
+        if (newest === undefined) {
+          newest = row.slice();
+          return;
+        }
+        obsolete.add("revision", revisionRowOf(row));
+        obsolete.add("key", row);
+      };
+      while (start !== undefined) {
+        if (isFull()) {
+          yield* this.#remove(obsolete);
+          obsolete = new SortedRows();
+        }
+        if (this.#meter.isSpent) yield;
+        start = this.#scan("key", { start, end, isFull }, collect);
       }
-      whole = this.#hasBudget() || older.length === 0;
-      if (!whole) return false;
-      older.push(row.slice());
-      this.#rows -= 1;
-      this.#bytes -= row.length;
+      checkStored(newest !== undefined, "a change lacks its row in the table of keys");
+      // The tombstone is filed as the value of a bound, so that it comes after its key's older rows.
+      if (isDeletedBy(newest, target - 1)) obsolete.add("key", end, newest);
+    }
+    yield* this.#remove(obsolete);
+  }
+
+  *#remove(obsolete: SortedRows): Steps<void> {
+    for (const cursor = obsolete.cursor("revision"); cursor.next();) {
+      if (this.#meter.isSpent) yield;
+      this.#delete("revision", cursor.key);
+    }
+    for (const cursor = obsolete.cursor("key"); cursor.next();) {
+      if (this.#meter.isSpent) yield;
+      const isLastOfKey = cursor.value.length > 0;
+      const row = isLastOfKey ? cursor.value : cursor.key;
+      if (isLastOfKey) this.#delete("revision", revisionRowOf(row));
+      this.#delete("key", row);
+      this.removedRows += 1;
+    }
+  }
+
+  /** Lends at least one row, and more while budget and memory last. Returns the first row left over. */
+  #scan(
+    table: ChangeTable,
+    { start, end, isFull }: { start: Bytes; end: Bytes; isFull: () => boolean },
+    visit: (row: Bytes, value: Bytes) => void,
+  ): Bytes | undefined {
+    let rest: Bytes | undefined;
+    let isFirst = true;
+    const keysOnly = table === "key";
+    this.#reader.scan(table, { start, end, keysOnly, lent: true }, (row, value) => {
+      if (!isFirst && (this.#meter.isSpent || isFull())) {
+        rest = row.slice();
+        return false;
+      }
+      visit(row, value);
+      this.#spend(isFirst ? 1 : SCANNED_ROW_COST, keysOnly ? row.length : value.length);
+      isFirst = false;
       return true;
     });
-    checkStored(isNewest !== undefined, "a change lacks its row in the table of keys");
-    if (!isNewest) {
-      // The newest change up to the target comes later in the walk and removes the rows below P.
-      this.#remove(writer, own);
-      return true;
-    }
-    if (!this.#removeAll(older, writer)) return false;
-    if (!whole) return false;
-    if (entry.tombstone && entry.main < this.#target) this.#remove(writer, own);
-    return true;
+    return rest;
   }
 
-  /** Returns false if deleting large values used up the byte budget first. Removes at least one row. */
-  #removeAll(rows: readonly Bytes[], writer: BatchWriter): boolean {
-    const before = this.#reader.touchedBytes ?? 0;
-    for (const row of rows) {
-      if ((this.#reader.touchedBytes ?? 0) - before > Math.max(this.#bytes, 0)) return false;
-      this.#remove(writer, row);
-    }
-    return true;
+  #delete(table: ChangeTable, row: Bytes): void {
+    // A backend may keep the array, and a view would keep its whole block in memory.
+    this.#writer.delete(table, row.slice());
+    this.#spend(1, row.length);
   }
 
-  #remove(writer: BatchWriter, row: Bytes): void {
-    this.removedRows += 1;
-    const change = {
-      main: mainOfKeyRow(row),
-      sub: subOfKeyRow(row),
-      tombstone: isTombstoneRow(row),
-    };
-    writer.delete("key", row);
-    writer.delete("revision", revisionRow(change));
+  #spend(rows: number, bytes: number): void {
+    const touched = this.#reader.touchedBytes ?? 0;
+    this.#meter.spend(rows, bytes + touched - this.#touched);
+    this.#touched = touched;
   }
+
+  #store(owed: OwedCompaction | undefined, writer: BatchWriter): void {
+    this.#owed = owed;
+    writeOwedCompaction(writer, owed);
+  }
+}
+
+type ChangeTable = "key" | "revision";
+
+/** Copies of rows, packed in blocks and sorted as they arrive, so that no step has to sort them all. */
+class SortedRows {
+  /** The memory that the rows take. */
+  bytes = 0;
+  readonly #rows = new Overlay();
+
+  add(table: ChangeTable, key: Bytes, value: Bytes = EMPTY): void {
+    this.#rows.maps[table].set(key, value);
+    this.bytes += SORTED_ROW_BYTES + key.length + value.length;
+  }
+
+  cursor(table: ChangeTable): OrderedMapCursor<Bytes> {
+    return this.#rows.maps[table].cursor();
+  }
+}
+
+/** Returns the row of `revision` that belongs to a row of `key`. */
+function revisionRowOf(row: Bytes): Bytes {
+  return revisionRow({
+    main: mainOfKeyRow(row),
+    sub: subOfKeyRow(row),
+    tombstone: isTombstoneRow(row),
+  });
 }

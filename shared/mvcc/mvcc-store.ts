@@ -8,13 +8,7 @@ import { assert } from "../base/assert.ts";
 import { type Bytes, eightBytes, readUint64 } from "../base/bytes.ts";
 import { Slab } from "../base/slab.ts";
 import type { Backend, BackendReader, BatchWriter } from "../backend/backend.ts";
-import {
-  BackendCompaction,
-  oweCompaction,
-  type OwedCompaction,
-  readOwedCompaction,
-  writeOwedCompaction,
-} from "./backend-compaction.ts";
+import { BackendCompaction } from "./backend-compaction.ts";
 import { BackendTransaction, type TransactionOwner } from "./backend-transaction.ts";
 import { HashWork } from "./hash-work.ts";
 import {
@@ -75,7 +69,7 @@ class BackendStore implements MvccStore, TransactionOwner {
   readonly #pages = new PageCounts();
   #revision = FIRST_REVISION;
   #compactRevision = UNCOMPACTED;
-  #owed: OwedCompaction | undefined;
+  #removal: BackendCompaction;
   #keys = new KeyCounts(0);
   #live: LiveKeys;
   #filter: KeyFilter;
@@ -88,6 +82,7 @@ class BackendStore implements MvccStore, TransactionOwner {
 
   constructor(backend: Backend, watchStep: StepBudget | undefined) {
     this.#backend = backend;
+    this.#removal = new BackendCompaction(backend);
     this.#recent = new RecentKeys(backend.recentKeysBytesMax);
     this.#live = new LiveKeys(backend, this);
     this.#load();
@@ -213,10 +208,9 @@ class BackendStore implements MvccStore, TransactionOwner {
   compact(revision: number, writer: BatchWriter): MvccRefusal | undefined {
     if (revision <= this.#compactRevision) return { code: "compacted" };
     if (revision > this.#revision) return { code: "futureRev" };
-    this.#owed = oweCompaction(this.#owed, this.#compactRevision, revision);
+    this.#removal.owe({ previous: this.#compactRevision, target: revision }, writer);
     this.#compactRevision = revision;
     writer.put("meta", COMPACT_REVISION_ROW, eightBytes(revision));
-    writeOwedCompaction(writer, this.#owed);
     return undefined;
   }
 
@@ -229,18 +223,17 @@ class BackendStore implements MvccStore, TransactionOwner {
   }
 
   compaction(): Compaction | undefined {
-    if (this.#owed === undefined) return undefined;
+    if (!this.#removal.isPending) return undefined;
     let removedRows = 0;
     return {
       get removedRows() {
         return removedRows;
       },
       step: (writer, budget) => {
-        if (this.#owed === undefined) return true;
-        const removal = new BackendCompaction(this.#backend, this.#owed);
-        this.#owed = removal.step(writer, budget);
-        removedRows += removal.removedRows;
-        return this.#owed === undefined;
+        const before = this.#removal.removedRows;
+        const isDone = this.#removal.step(writer, budget);
+        removedRows += this.#removal.removedRows - before;
+        return isDone;
       },
     };
   }
@@ -283,6 +276,7 @@ class BackendStore implements MvccStore, TransactionOwner {
   }
 
   reload(): void {
+    this.#removal = new BackendCompaction(this.#backend);
     this.#inTransaction = false;
     this.#live.close();
     this.#live = new LiveKeys(this.#backend, this);
@@ -296,7 +290,6 @@ class BackendStore implements MvccStore, TransactionOwner {
   #load(): void {
     const compacted = this.#backend.get("meta", COMPACT_REVISION_ROW);
     this.#compactRevision = compacted === undefined ? UNCOMPACTED : readUint64(compacted, 0);
-    this.#owed = readOwedCompaction(this.#backend);
     const written = this.#lastChange()?.main ?? FIRST_REVISION;
     const unpublished = this.#backend.get("meta", UNPUBLISHED_ROW);
     this.#hasUnpublished = unpublished !== undefined;

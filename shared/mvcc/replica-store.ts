@@ -24,13 +24,7 @@ import { assert } from "../base/assert.ts";
 import { type Bytes, eightBytes, EMPTY, readUint64, utf8 } from "../base/bytes.ts";
 import { Slab } from "../base/slab.ts";
 import type { Backend, BackendReader, BatchWriter } from "../backend/backend.ts";
-import {
-  BackendCompaction,
-  oweCompaction,
-  type OwedCompaction,
-  readOwedCompaction,
-  writeOwedCompaction,
-} from "./backend-compaction.ts";
+import { BackendCompaction } from "./backend-compaction.ts";
 import {
   COMPACT_REVISION_ROW,
   decodeKeyValue,
@@ -83,7 +77,7 @@ export class ReplicaStore implements WatchSource {
   #base = 0;
   #revision = 0;
   #compactRevision = 0;
-  #owed: OwedCompaction | undefined;
+  #removal: BackendCompaction;
   /** The watermark at which `#eventsSinceMark` began to count. It is the next compaction's target. */
   #mark = 0;
   #eventsSinceMark = 0;
@@ -94,6 +88,7 @@ export class ReplicaStore implements WatchSource {
 
   constructor(backend: Backend, options: { readonly historyEvents?: number } = {}) {
     this.#backend = backend;
+    this.#removal = new BackendCompaction(backend);
     this.#historyEvents = options.historyEvents ?? HISTORY_EVENTS;
     this.#live = new LiveKeys(backend, this);
     this.#load();
@@ -207,16 +202,16 @@ export class ReplicaStore implements WatchSource {
 
   /** True while compacted rows remain for `compactStep` to remove. */
   get owesCompaction(): boolean {
-    return this.#owed !== undefined;
+    return this.#removal.isPending;
   }
 
   compactStep(writer: BatchWriter, budget: StepBudget): void {
-    if (this.#owed === undefined) return;
-    this.#owed = new BackendCompaction(this.#backend, this.#owed).step(writer, budget);
+    this.#removal.step(writer, budget);
   }
 
   /** Reloads the state after another copy has replaced this one. */
   reload(): void {
+    this.#removal = new BackendCompaction(this.#backend);
     this.#live.close();
     this.#live = new LiveKeys(this.#backend, this);
     this.#load();
@@ -235,15 +230,13 @@ export class ReplicaStore implements WatchSource {
     this.#eventsSinceMark = events ?? 0;
     const compacted = this.#backend.get("meta", COMPACT_REVISION_ROW);
     this.#compactRevision = compacted === undefined ? 0 : readUint64(compacted, 0);
-    this.#owed = readOwedCompaction(this.#backend);
     this.beginFeed();
   }
 
   #compact(revision: number, writer: BatchWriter): void {
-    this.#owed = oweCompaction(this.#owed, this.#compactRevision, revision);
+    this.#removal.owe({ previous: this.#compactRevision, target: revision }, writer);
     this.#compactRevision = revision;
     writer.put("meta", COMPACT_REVISION_ROW, eightBytes(revision));
-    writeOwedCompaction(writer, this.#owed);
   }
 
   get #countHelp(): RangeHelp {

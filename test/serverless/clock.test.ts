@@ -26,7 +26,7 @@ const ONE_ROW_A_STEP = [
     find: "rowsWorked + LIMITS.stepRowsMax",
     replace: "rowsWorked + 1",
   },
-  { file: "shared/peer/peer.ts", find: "LIMITS.compactionRowsPerStep", replace: "2" },
+  { file: "shared/peer/peer.ts", find: "LIMITS.compactionRowsPerStep", replace: "4" },
   {
     file: "shared/peer/peer.ts",
     find: "compactionPauseMilliseconds: 10",

@@ -124,7 +124,7 @@ test("a large store is cheap to load, to overwrite in batches, and to page throu
     }
     await compact();
   });
-  expect(overwrites.rowsWritten / (batches * batch)).toBeLessThanOrEqual(1.36);
+  expect(overwrites.rowsWritten / (batches * batch)).toBeLessThanOrEqual(0.75);
   const page = async (): Promise<void> => {
     expect((await store.list({ prefix: "k/" }, { limit: 10 })).count).toBe(MANY);
   };

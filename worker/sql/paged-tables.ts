@@ -87,6 +87,12 @@ const OVERLAY_RECORDS_MAX = 8;
  * compaction deletes no more rows than a step of a writeback writes.
  */
 const TOUCHED_BYTES_MIN = LIMITS.stepBytesMax / PAGE_LIMITS.stepRows;
+/**
+ * A writeback that shrinks the pages is mostly the work of a compaction, which requests should hardly
+ * notice. So in a large store, where a compaction lasts long, its steps take only this part of a turn's
+ * rows. A small store would gain little for the rows in which each step stores its progress.
+ */
+const SHRINKING_STEP_PART = 1 / 3;
 /** The most bytes of a change in a record, besides its key and cell. */
 const CHANGE_HEAD_BYTES = 9;
 const KEY_PLACE = TABLES.indexOf("key");
@@ -142,6 +148,8 @@ export class PagedTables implements TableSet {
   #writeback: Writeback | undefined;
   /** How much that writeback has yet to add to the pages. */
   #mergingBytes = 0;
+  /** Whether that writeback removes more from a large store than it adds. */
+  #isShrinking = false;
   /** The rows of large values that were written or deleted, and that no step has made room for yet. */
   #valueRows = 0;
 
@@ -294,6 +302,7 @@ export class PagedTables implements TableSet {
     const parts = { overlay: this.#overlay, trees: this.#trees, pages: this.#pages, isResumed };
     this.#writeback = new Writeback(parts);
     this.#mergingBytes = this.#pendingBytes;
+    this.#isShrinking = this.#mergingBytes < 0 && this.#scale === SCALE_MAX;
     this.#backlog = backlogFrom(this.#writtenBytes);
     return this.#writeback;
   }
@@ -308,7 +317,7 @@ export class PagedTables implements TableSet {
     budget.rows -= valueRows;
     if (budget.rows <= 0) return false;
     const bytesBefore = this.#sql.databaseSize;
-    const rows = writeback.step(budget.rows);
+    const rows = writeback.step(budget.rows * (this.#isShrinking ? SHRINKING_STEP_PART : 1));
     // An unfinished step takes the whole budget, because a tiny one would mostly rewrite branches.
     budget.rows = writeback.isDone ? budget.rows - rows : 0;
     this.#mergingBytes -= this.#sql.databaseSize - bytesBefore;

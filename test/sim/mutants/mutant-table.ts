@@ -507,8 +507,8 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "shared/mvcc/backend-compaction.ts",
-        find: "if (entry.tombstone && entry.main < this.#target) this.#remove(writer, own);",
-        replace: "if (entry.main < this.#target) this.#remove(writer, own);",
+        find: "if (isDeletedBy(newest, target - 1))",
+        replace: "if (mainOfKeyRow(newest) < target)",
       },
     ],
     seedsMax: 60,

@@ -32,6 +32,26 @@ vi.setConfig({ testTimeout: 180_000 });
 
 type Change = (store: MvccStore, writer: BatchWriter) => void;
 
+/**
+ * Runs a change once, on the oracle, and afterwards repeats its writes. A restarted store begins its
+ * compaction's window again, so its own steps would remove other rows than the oracle's.
+ */
+function replayed(change: Change): Change {
+  let recorded: ((writer: BatchWriter) => void)[] | undefined;
+  return (store, writer) => {
+    if (recorded !== undefined) return recorded.forEach((write) => write(writer));
+    recorded = [];
+    const record = (write: (to: BatchWriter) => void): void => {
+      recorded?.push(write);
+      write(writer);
+    };
+    change(store, {
+      put: (...row) => record((to) => to.put(...row)),
+      delete: (...row) => record((to) => to.delete(...row)),
+    });
+  };
+}
+
 /** A backend with its store, which a test can restart. */
 class Engine {
   readonly sql: TurnSql;
@@ -104,11 +124,15 @@ class History {
     const value = (): Bytes => new Uint8Array(prng.pick([0, 3, 3, 20, 60, 2500])).fill(this.index);
     if (prng.chance(0.02) && revision > compactRevision) {
       const target = Math.max(revision - prng.below(20), compactRevision + 1, 1);
-      return (store, writer) => void store.compact(target, writer);
+      const owe = replayed((store, writer) => void store.compact(target, writer));
+      return (store, writer) => {
+        if (store !== this.oracle.store) store.compact(target, writer);
+        owe(store, writer);
+      };
     }
     if (prng.chance(0.2)) {
-      const budget = { rows: prng.pick([3, 30, 300]), bytes: Infinity };
-      return (store, writer) => void store.compaction()?.step(writer, budget);
+      const budget = { rows: prng.pick([10, 100, 1000]), bytes: Infinity };
+      return replayed((store, writer) => void store.compaction()?.step(writer, budget));
     }
     if (prng.chance(0.15)) {
       const [table, key] = [prng.pick(["lease", "dedup", "auth"] as const), utf8(this.key())];

@@ -179,7 +179,7 @@ test("a newer layout is refused", () => {
   expect(() => new SqlBackend(sql)).toThrow("deploy a newer version");
 });
 
-test("a compaction step frees about its budget of bytes, oldest values first", () => {
+test("a compaction step frees about its budget of bytes", () => {
   const sql = new NodeSql();
   const backend = new SqlBackend(sql);
   const store = createStore(backend);

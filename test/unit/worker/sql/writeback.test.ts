@@ -176,6 +176,18 @@ test.for(Object.keys(SHAPES))("no turn writes many rows: %s", async (name, { ski
   expect(driven.totalRows).toBeLessThanOrEqual(released.totalRows);
 });
 
+test("the compaction of a large store writes a third of those rows in a turn", () => {
+  const driven = new Driven(CURRENT_CODE);
+  load(driven);
+  inBatches(driven, scattered(2000), 1000, 1400);
+  driven.settle();
+  driven.turns = [];
+  driven.compact();
+  driven.settle();
+  expect(driven.totalRows).toBeGreaterThan(TURN_ROWS_MAX);
+  expect(Math.max(...driven.turns)).toBeLessThanOrEqual(TURN_ROWS_MAX / 3);
+});
+
 test("under writes that leave no pause, the journal and a turn's rows stay bounded", () => {
   const driven = new Driven(CURRENT_CODE);
   load(driven);
