@@ -14,6 +14,7 @@ import {
   eightBytes,
   EMPTY,
   equalBytes,
+  ownBytes,
   prefixEnd,
   readUint64,
   utf8,
@@ -289,12 +290,19 @@ export class AuthTable {
   }
 
   #setUser(user: User, to: BatchWriter): void {
-    this.#users.set(user.name, user);
+    // A command's bytes are views, which would keep a whole message of the log in memory.
+    const passwordHash = user.passwordHash && ownBytes(user.passwordHash);
+    this.#users.set(user.name, { ...user, passwordHash });
     to.put("auth", rowOf(USER_PREFIX, user.name), encodeUser(user));
   }
 
   #setRole(role: Role, to: BatchWriter): void {
-    this.#roles.set(role.name, role);
+    const permissions = role.permissions.map(({ type, key, rangeEnd }) => ({
+      type,
+      key: ownBytes(key),
+      rangeEnd: ownBytes(rangeEnd),
+    }));
+    this.#roles.set(role.name, { ...role, permissions });
     to.put("auth", rowOf(ROLE_PREFIX, role.name), encodeRole(role));
   }
 }

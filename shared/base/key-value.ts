@@ -18,6 +18,11 @@ export interface KeyValue {
   readonly lease: bigint;
 }
 
+/** Returns a key-value that may be kept for long. A view would keep its whole message or slab in memory. */
+export function ownKeyValue(kv: KeyValue): KeyValue {
+  return { ...kv, key: new Uint8Array(kv.key), value: new Uint8Array(kv.value) };
+}
+
 export type SortTarget = "key" | "version" | "create" | "mod" | "value";
 export type SortOrder = "none" | "ascend" | "descend";
 

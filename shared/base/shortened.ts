@@ -10,5 +10,7 @@ export function shortened(text: string): string {
   const omitted = `[${text.length - CHARACTERS_MAX} characters omitted]`;
   // A cut must not leave half of a surrogate pair.
   const start = text.slice(0, half).replace(/[\ud800-\udbff]$/, "");
-  return `${start}${omitted}${text.slice(-half).replace(/^[\udc00-\udfff]/, "")}`;
+  const end = text.slice(-half).replace(/^[\udc00-\udfff]/, "");
+  // Joining copies the parts. A concatenation would refer to them, and so keep the long text in memory.
+  return [start, omitted, end].join("");
 }

@@ -4,6 +4,7 @@
  */
 import { type Bytes, toBinaryString } from "../base/bytes.ts";
 import { UNLIMITED, type Reserve } from "../base/fair-share.ts";
+import { ownKeyValue } from "../base/key-value.ts";
 import { decodeKeyValue, findRow, isTombstoneRow, mainOfKeyRow } from "../mvcc/key-layout.ts";
 import type { KeyValue } from "../mvcc/types.ts";
 import type { EventWindow } from "./event-window.ts";
@@ -38,7 +39,9 @@ export class HotKeys {
     const event = findRow(reader, key);
     let kv: KeyValue | undefined;
     if (event !== undefined && mainOfKeyRow(event.row) > (cached?.revision ?? 0)) {
-      kv = isTombstoneRow(event.row) ? undefined : copied(decodeKeyValue(event.row, event.value));
+      kv = isTombstoneRow(event.row)
+        ? undefined
+        : ownKeyValue(decodeKeyValue(event.row, event.value));
     } else if (cached !== undefined && cached.revision >= compactRevision) kv = cached.kv;
     else return undefined;
     return this.#keep(name, { kv, revision: Math.max(revision, cached?.revision ?? 0) });
@@ -48,7 +51,7 @@ export class HotKeys {
   set(key: Bytes, { kv, revision }: KeyAt): void {
     const name = toBinaryString(key);
     if (revision < (this.#entries.get(name)?.revision ?? 0)) return;
-    this.#keep(name, { kv: kv && copied(kv), revision });
+    this.#keep(name, { kv: kv && ownKeyValue(kv), revision });
   }
 
   /** Drops the least recently used keys, until the rest fit its limit and its share of the host's memory. */
@@ -78,9 +81,4 @@ export class HotKeys {
 
 function bytesOf(name: string, { kv }: KeyAt): number {
   return ENTRY_BYTES + 2 * name.length + (kv?.value.length ?? 0);
-}
-
-/** A view would keep its whole message or slab in memory. */
-function copied(kv: KeyValue): KeyValue {
-  return { ...kv, key: new Uint8Array(kv.key), value: new Uint8Array(kv.value) };
 }

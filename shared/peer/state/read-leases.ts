@@ -16,6 +16,7 @@ import { isWithinShare } from "../../base/fair-share.ts";
 import type { KeyRange } from "../../base/key-value.ts";
 import { EMPTY, compareBytes, equalBytes, hexOf, prefixEnd } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { ownKeyValue } from "../../base/key-value.ts";
 import type { Lessor } from "../../lease/lessor.ts";
 import type { MvccStore, WriteTransaction } from "../../mvcc/store.ts";
 import { wholeRange } from "../../mvcc/types.ts";
@@ -278,7 +279,8 @@ export class ReadLeases {
   }
 
   /** Without an `owner`, the key begins no read lease, whatever its value says. */
-  #note({ key: at, value, lease }: KeyValue, type: Event["type"], owner: string | undefined): void {
+  #note(kv: KeyValue, type: Event["type"], owner: string | undefined): void {
+    const { key: at, value, lease } = ownKeyValue(kv);
     const name = hexOf(at);
     const known = this.#held.get(name);
     const found = type === "put" && this.#isShort(lease) ? decodeReadLease(value) : undefined;

@@ -33,8 +33,10 @@ export class PushedChunks {
   }
 
   async #give(result: IteratorResult<Bytes, void>): Promise<void> {
+    // The callback lives until the snapshot is installed, so it must not refer to the chunk.
+    const { done } = result;
     const over = this.#installed.then(() => {
-      if (result.done !== true) throw new Error("the snapshot was installed before its end");
+      if (done !== true) throw new Error("the snapshot was installed before its end");
     });
     await Promise.race([this.#asked.promise, over]);
     const { resolve } = this.#next;

@@ -14,6 +14,7 @@
 import { rpcError, type RpcError } from "../../../api/errors.ts";
 import { EMPTY, concatBytes, hexOf, prefixEnd, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
+import { ownKeyValue } from "../../../base/key-value.ts";
 import { wholeRange } from "../../../mvcc/types.ts";
 import type { KeyValue, RangeQuery } from "../../../mvcc/types.ts";
 import type { Op, TxnOp } from "../../../wire/command.ts";
@@ -289,7 +290,7 @@ export class LeaderWatch {
 
   begin(header: Header, kvs: readonly KeyValue[]): void {
     this.#line.clear();
-    for (const kv of kvs) this.#line.set(hexOf(kv.key), kv);
+    for (const kv of kvs) this.#line.set(hexOf(kv.key), ownKeyValue(kv));
     this.#tell(header);
   }
 
@@ -297,7 +298,7 @@ export class LeaderWatch {
   handle({ header, events }: Pick<WatchResponse, "header" | "events">): boolean {
     let isRoom = true;
     for (const { type, kv } of events) {
-      if (type === "put") this.#line.set(hexOf(kv.key), kv);
+      if (type === "put") this.#line.set(hexOf(kv.key), ownKeyValue(kv));
       else this.#line.delete(hexOf(kv.key));
       isRoom = this.#tell({ ...header, revision: kv.modRevision }) && isRoom;
     }

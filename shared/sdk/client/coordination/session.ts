@@ -167,11 +167,12 @@ export async function stayPresent(
     throw error;
   });
   const staying = (async (): Promise<void> => {
-    const end = new Promise<void>((resolve) => {
-      stopped.signal.addEventListener("abort", () => resolve(), { once: true });
-    });
+    let wake = (): void => undefined;
+    stopped.signal.addEventListener("abort", () => wake(), { once: true });
     for (;;) {
-      await Promise.race([session.lost, end]);
+      // A pending promise keeps the result of every race that it was in, so each wait has its own.
+      const end = new Promise<void>((resolve) => (wake = resolve));
+      if (!stopped.signal.aborted) await Promise.race([session.lost, end]);
       if (isOver()) return stopListening();
       // A page that is leaving must not join again. Its timers stop until it is restored.
       const next = isHidden ? undefined : await begin(stopped.signal).catch(() => undefined);

@@ -25,20 +25,30 @@ type EventOf<Bound> = Bound extends { next(): PromiseLike<readonly (infer Event)
 export function watched<Bound extends BoundWatch<unknown>>(
   watch: PromiseLike<Bound>,
 ): AsyncGenerator<EventOf<Bound>, void, void> {
-  let leave = (): void => undefined;
-  const left = new Promise<readonly never[]>((resolve) => {
-    leave = () => resolve([]);
+  const reader: Reader = { hasLeft: false, wake: () => undefined };
+  return cancelable(eventsOf(watch, reader), () => {
+    reader.hasLeft = true;
+    reader.wake();
   });
-  return cancelable(eventsOf(watch, left), () => leave());
+}
+
+interface Reader {
+  hasLeft: boolean;
+  /** Ends the current wait for events. */
+  wake: () => void;
 }
 
 async function* eventsOf<Bound extends BoundWatch<unknown>>(
   watch: PromiseLike<Bound>,
-  left: Promise<readonly never[]>,
+  reader: Reader,
 ): AsyncGenerator<EventOf<Bound>, void, void> {
   const bound = await watch;
   try {
-    for (;;) {
+    while (!reader.hasLeft) {
+      // A pending promise keeps the result of every race that it was in, so each wait has its own.
+      const left = new Promise<readonly never[]>((resolve) => {
+        reader.wake = () => resolve([]);
+      });
       const events = await Promise.race([bound.next(), left]);
       if (events.length === 0) return;
       yield* events as readonly EventOf<Bound>[];

@@ -263,6 +263,9 @@ export class LeaseKeeper {
   }
 }
 
+/** An app may read `lost` in a loop, and each new promise would add a listener for the lease's life. */
+const lostBySignal = /* @__PURE__ */ new WeakMap<AbortSignal, Promise<RpcError>>();
+
 function expired(): RpcError {
   return new RpcError("notFound", "the lease was lost", { code: "leaseNotFound" });
 }
@@ -297,11 +300,15 @@ export class HeldLease extends Opaque implements Lease, Confirmable {
 
   get lost(): Promise<RpcError> {
     const { signal } = this;
-    return new Promise((resolve) => {
-      const settle = (): void => resolve(signal.reason as RpcError);
-      if (signal.aborted) settle();
-      else signal.addEventListener("abort", settle, { once: true });
-    });
+    const lost =
+      lostBySignal.get(signal) ??
+      new Promise<RpcError>((resolve) => {
+        const settle = (): void => resolve(signal.reason as RpcError);
+        if (signal.aborted) settle();
+        else signal.addEventListener("abort", settle, { once: true });
+      });
+    lostBySignal.set(signal, lost);
+    return lost;
   }
 
   /** When the keeper must next act: to renew the lease, or to expire it. */
