@@ -5,6 +5,7 @@ import type { RpcError } from "../../../shared/api/errors.ts";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { encodeWatchResponse } from "../../../shared/peer/proto/encode.ts";
+import { DEFAULT_UPKEEP } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { WatchCreate, WatchResponse, WatchSink } from "../../../shared/peer/services.ts";
 import type { InProcessMember } from "../../support/peers/in-process-cluster.ts";
@@ -368,6 +369,26 @@ test("progress at the shortest interval arrives at about that rate, though a tic
   expect(length).toBeGreaterThan(90);
   expect(length).toBeLessThanOrEqual(100);
 });
+
+test.each([
+  { resumable: true, notifications: 4 },
+  { resumable: false, notifications: 0 },
+])(
+  "a quiet watch (resumable: $resumable) gets $notifications notifications within a short retention",
+  async ({ resumable, notifications }) => {
+    const own = await startDriven({
+      config: {
+        upkeep: { ...DEFAULT_UPKEEP, autoCompaction: { mode: "periodic", milliseconds: 30_000 } },
+      },
+    });
+    const told = new RecordingSink();
+    const stream = own.cluster.member(0).peer.services.watch.open(told, OWN_CALL);
+    stream.create(request("a", "", { progressNotify: true, resumable }));
+    told.take();
+    await own.clock.advance(29_000);
+    expect(told.take()).toHaveLength(notifications);
+  },
+);
 
 describe("slow readers and ends", () => {
   test("a full sink applies backpressure to its watchers; all events arrive later, once and in order", async () => {

@@ -19,6 +19,7 @@ export interface WatchContext {
     | "progressNotifyMilliseconds"
     | "electionTicks"
     | "tickMilliseconds"
+    | "upkeep"
   >;
   readonly consensus: { leaderlessMilliseconds(now: number): number; wake?(): void };
   /** Authorizes watches. If absent, all are allowed. */

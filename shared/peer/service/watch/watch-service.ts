@@ -7,6 +7,7 @@ import type { RpcError } from "../../../api/errors.ts";
 import { Prng } from "../../../base/prng.ts";
 import { PROMPT_PROGRESS_ID } from "../../../wire/link.ts";
 import type { Duty } from "../../duty.ts";
+import type { AutoCompaction } from "../../peer.ts";
 import type {
   CallContext,
   OpenStream,
@@ -32,6 +33,20 @@ const PASS_MILLISECONDS = 100;
 const PROGRESS_MILLISECONDS_MIN = 100;
 /** The delay of `promptProgress` after a write. A voter is awake for longer than that anyway. */
 const PROMPT_PROGRESS_MILLISECONDS = 1000;
+/** A watch gets no notification in the round after an event, so its client is at most two intervals behind. */
+const NOTIFICATIONS_PER_RETENTION = 5;
+const RESUMABLE_PROGRESS_MILLISECONDS_MIN = 5000;
+
+/**
+ * Returns the longest interval of progress notifications for a client that resumes after the last one. If that
+ * revision were compacted, a quiet watch would fail at its next reconnect, although it has missed nothing.
+ */
+function resumableInterval(compaction: AutoCompaction | undefined): number {
+  let retention = Infinity;
+  if (compaction?.mode === "periodic") retention = compaction.milliseconds;
+  if (compaction?.mode === "managed") retention = compaction.retentionMilliseconds ?? Infinity;
+  return Math.max(retention / NOTIFICATIONS_PER_RETENTION, RESUMABLE_PROGRESS_MILLISECONDS_MIN);
+}
 
 export class WatchStreams implements WatchService, StreamOwner, Duty {
   readonly context: WatchContext;
@@ -98,6 +113,12 @@ export class WatchStreams implements WatchService, StreamOwner, Duty {
     this.promptStreams.delete(stream);
   }
 
+  becameResumable(stream: PeerWatchStream): void {
+    const interval = resumableInterval(this.context.config.upkeep?.autoCompaction);
+    stream.progressDue = Math.min(stream.progressDue, this.context.host.now() + interval);
+    this.#progressDue = Math.min(this.#progressDue, stream.progressDue);
+  }
+
   catchUpSoon(): void {
     if (this.#passPending || this.#stopped) return;
     this.#passPending = true;
@@ -155,7 +176,7 @@ export class WatchStreams implements WatchService, StreamOwner, Duty {
   #reportProgress(stream: PeerWatchStream, now: number): void {
     // Count from when it was due, not from this tick, or a short interval would drift by a tick
     // each time.
-    const interval = this.#progressInterval();
+    const interval = this.#progressInterval(stream);
     const next = stream.progressDue + interval;
     stream.progressDue = next > now ? next : now + interval;
     stream.reportProgress();
@@ -192,8 +213,11 @@ export class WatchStreams implements WatchService, StreamOwner, Duty {
   }
 
   /** Adds up to 10% of jitter, so that streams don't all report at once. */
-  #progressInterval(): number {
-    const wanted = this.context.config.progressNotifyMilliseconds;
+  #progressInterval(stream?: PeerWatchStream): number {
+    const { progressNotifyMilliseconds, upkeep } = this.context.config;
+    const longest =
+      stream?.isResumable === true ? resumableInterval(upkeep?.autoCompaction) : Infinity;
+    const wanted = Math.min(progressNotifyMilliseconds, longest);
     const interval = Math.max(wanted, PROGRESS_MILLISECONDS_MIN);
     return interval + this.#prng.below(Math.floor(interval / 10) + 1);
   }

@@ -60,6 +60,8 @@ export interface StreamOwner {
    * batch.
    */
   gathers(stream: PeerWatchStream): void;
+  /** The stream has got its first resumable watch. */
+  becameResumable(stream: PeerWatchStream): void;
   closed(stream: PeerWatchStream): void;
 }
 
@@ -131,6 +133,8 @@ export class PeerWatchStream implements WatchStream {
   readonly #watches = new Map<bigint, ActiveWatch>();
   /** When the next progress notifications are due. */
   progressDue: number;
+  /** Whether it has had a resumable watch. The watches of etcd's clients never are. */
+  isResumable = false;
   #nextId = 0n;
   /** The watch that was started last, until it ends. */
   #last: ActiveWatch | undefined;
@@ -241,6 +245,10 @@ export class PeerWatchStream implements WatchStream {
     this.#last = watch;
     watch.user = this.#userName();
     this.#watches.set(id, watch);
+    if (request.resumable === true && !this.isResumable) {
+      this.isResumable = true;
+      this.#owner.becameResumable(this);
+    }
     this.#owner.budget.take(this.#connection, request);
     this.#owner.context.callerLimits?.watchesChanged(watch.user, 1);
     this.#latestStart = Math.max(this.#latestStart, request.startRevision);
