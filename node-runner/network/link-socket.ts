@@ -8,8 +8,13 @@ import { WebSocket } from "ws";
 import { ResponseError } from "../../shared/transport/unary-call.ts";
 import type { SocketLike } from "../../shared/transport/platform.ts";
 
-/** The default close timeout would keep a program alive for 30 s after a member goes silent. */
-const SOCKET_OPTIONS = { closeTimeout: 1000 };
+const SOCKET_OPTIONS = {
+  // The default would keep a program alive for 30 s after a member goes silent.
+  closeTimeout: 1000,
+  // A Worker accepts compression. Only with this option does `ws` send small messages as they are, which saves
+  // each socket a compressor of 256 KiB, and each call a trip through the thread pool.
+  perMessageDeflate: { clientNoContextTakeover: true },
+};
 
 /** A refusal's explanation is far shorter, and arrives with its headers. */
 const REFUSAL_BYTES_MAX = 16 * 1024;

@@ -39,6 +39,22 @@ test.each([
   await once(server.close(), "close");
 });
 
+test.each([
+  { bytes: 500, isCompressed: false },
+  { bytes: 50_000, isCompressed: true },
+])("a message of $bytes bytes is compressed: $isCompressed", async ({ bytes, isCompressed }) => {
+  const server = new WebSocketServer({ host: "127.0.0.1", port: 0, perMessageDeflate: true });
+  await once(server, "listening");
+  const socket = openLinkSocket(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  socket.addEventListener("open", () => socket.send(new Uint8Array(bytes)));
+  const [link, request] = await once(server, "connection");
+  const before = request.socket.bytesRead;
+  await once(link, "message");
+  expect(request.socket.bytesRead - before < bytes).toBe(isCompressed);
+  socket.close();
+  await new Promise((closed) => server.close(closed));
+});
+
 test("a socket counts the bytes of a message that is still incomplete", async () => {
   const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
   await once(server, "listening");
