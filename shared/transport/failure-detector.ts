@@ -52,6 +52,8 @@ export interface MonitoredLink {
   readonly backoff: { addedPatienceMilliseconds: number };
   /** The endpoints that could take over. */
   others(): readonly Endpoint[];
+  /** Whether the member has lately talked to another socket, so that an idle one needn't ping it yet. */
+  isHeardElsewhere?(): boolean;
   /** Whether a call may be in flight. */
   hasCalls(): boolean;
   /** Whether one of those may be a large message, or get one, whose progress this runtime doesn't show. */
@@ -181,7 +183,8 @@ export class FailureDetector {
       const added = backoff.addedPatienceMilliseconds;
       if (this.#age > STABLE_MILLISECONDS + added) backoff.addedPatienceMilliseconds = 0;
       state.ticks += 1;
-      if (state.ticks === PING_AT_TICK) this.#ping(this.#pongMilliseconds, false);
+      if (state.ticks >= PING_AT_TICK && !this.#maySkipPing())
+        this.#ping(this.#pongMilliseconds, false);
     } else if (state.kind === "racing") {
       if (this.#silence >= this.#patience(state, LIMITS.clientTimeoutMilliseconds))
         this.#giveUp(state);
@@ -192,6 +195,12 @@ export class FailureDetector {
       if (state.kind === "held" && left <= 0) this.#giveUp(state);
       else if (this.#silence >= state.raceAt && isWorthRacing) void this.#race(state);
     }
+  }
+
+  /** Only a ping shows that this very socket lives, so one is sent well before the patience ends. */
+  #maySkipPing(): boolean {
+    const hasTime = this.#silence < BULK_PATIENCE_MILLISECONDS - PONG_MILLISECONDS_MAX;
+    return hasTime && !this.#link.hasCalls() && this.#link.isHeardElsewhere?.() === true;
   }
 
   /** The platform responds to a sleeping voter's pings, so they don't wake it. */

@@ -33,6 +33,7 @@ import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
+import { hasPulse, notePulse, patientTimer } from "../../upstream/members/member-pulse.ts";
 import { WatchCredit } from "./watch-credit.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
@@ -42,6 +43,8 @@ const TRY_AGAIN_LATER = 1013;
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
 const UNADMITTED_BATCHES_MAX = 4;
+/** A late pong starts no race if another socket has heard from the member within this time. */
+const RACE_PULSE_MILLISECONDS = 900;
 
 export interface UpstreamListener {
   batch(batch: Bytes): void;
@@ -73,6 +76,8 @@ export class UpstreamSocket {
   /** Responses pass undecoded, so a call counts as in flight until the next ping. */
   #hasCalledSincePing = false;
   #hasWatched = false;
+  /** Whether messages count as the member's pulse. A relay's must not hide a failed voter that has a substitute. */
+  #carriesPulse = false;
   #cancelDetourCheck = (): void => undefined;
 
   constructor(members: Members, listener: UpstreamListener, window: ClientWindow, isUser = false) {
@@ -139,7 +144,8 @@ export class UpstreamSocket {
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
     try {
-      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds });
+      const schedule = patientTimer(member.name);
+      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds, schedule });
     } catch (error) {
       socket.close();
       throw error;
@@ -159,6 +165,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     this.#detector?.received();
     if (data === LINK_PONG) {
+      if (this.#carriesPulse) notePulse(member.name);
       if (this.#ownPings > 0) this.#ownPings -= 1;
       else this.#listener.pong();
     }
@@ -166,6 +173,7 @@ export class UpstreamSocket {
     const batch = new Uint8Array(data);
     if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
+    if (this.#carriesPulse) notePulse(member.name);
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
     // A client waits for its welcome before it calls, so little can arrive meanwhile.
@@ -182,6 +190,7 @@ export class UpstreamSocket {
       if (isEndpointFailure(error)) this.#abandon(member, error);
     }
     if (first?.kind !== "welcome") return;
+    this.#carriesPulse = first.server === "member" || this.#members.count === 1;
     this.#monitor(member, first);
     const doubt = member.admit?.(first, "");
     if (doubt === undefined) return;
@@ -227,7 +236,11 @@ export class UpstreamSocket {
       socket: this.#socket as SocketLike,
       schedule: runtimeTimer,
       backoff: { addedPatienceMilliseconds: 0 },
-      others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
+      isHeardElsewhere: () => hasPulse(member.name, WATCH_TICK_MILLISECONDS),
+      others: () =>
+        hasPulse(member.name, RACE_PULSE_MILLISECONDS)
+          ? []
+          : endpointsOf(this.#members).filter(({ name }) => name !== member.name),
       hasCalls: () => this.#hasCalledSincePing,
       // Responses pass undecoded, so any of them may be large.
       hasBulk: () => true,

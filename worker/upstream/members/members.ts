@@ -23,6 +23,7 @@ import { DECLINED, type GroupedCall, type RpcResult } from "../../cluster/call-g
 import { headWithin } from "../../cluster/head-within.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
 import type { MemberNetwork } from "../bindings.ts";
+import { patientTimer } from "./member-pulse.ts";
 
 /** An `Endpoint` has the link, by a call or by a socket. */
 export interface Member extends Endpoint {
@@ -71,7 +72,7 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
       const init = { headers: { upgrade: "websocket" } };
       // A member that hangs must not block callers that could fail over.
       const response = await (signal === undefined
-        ? headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds)
+        ? headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds, patientTimer(name))
         : fetch("/link", { ...init, signal }));
       return acceptedSocket(name, response);
     },

@@ -1,0 +1,127 @@
+/** The sockets of one isolate share what they hear from a member, so that many of them don't overload it. */
+import { randomUUID } from "node:crypto";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { FixedRing } from "../../../../../shared/transport/endpoints.ts";
+import type { SocketLike } from "../../../../../shared/transport/platform.ts";
+import { encodeReplyFrame, joinFrames } from "../../../../../shared/wire/link-codec.ts";
+import {
+  LINK_PING,
+  LINK_PONG,
+  LINK_VERSION,
+  type LinkCallFrame,
+} from "../../../../../shared/wire/link.ts";
+import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
+import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
+import type { Member } from "../../../../../worker/upstream/members/members.ts";
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+const WELCOME = encodeReplyFrame({
+  kind: "welcome",
+  version: LINK_VERSION,
+  clusterId: 1n,
+  server: "member",
+  memberId: 1n,
+  appliedIndex: 1,
+  respondsToPings: true,
+});
+const WATCH: LinkCallFrame = {
+  kind: "watchCreate",
+  stream: 1,
+  create: {
+    key: Uint8Array.of(1),
+    rangeEnd: new Uint8Array(),
+    startRevision: 0,
+    progressNotify: false,
+    noPut: false,
+    noDelete: false,
+    previousKv: false,
+    watchId: 0n,
+    fragment: false,
+  },
+};
+
+function fakeMember() {
+  const member = {
+    name: randomUUID(),
+    isSilent: false,
+    openMilliseconds: 1,
+    pings: 0,
+    sockets: [] as { isDead: boolean }[],
+    dial(): SocketLike {
+      const emit = (event: Event, delay: number): void =>
+        void setTimeout(
+          () => member.isSilent || socket.isDead || socket.dispatchEvent(event),
+          delay,
+        );
+      const socket = Object.assign(new EventTarget(), {
+        isDead: false,
+        close: () => undefined,
+        send(data: unknown): void {
+          if (data !== LINK_PING) return;
+          member.pings += 1;
+          emit(new MessageEvent("message", { data: LINK_PONG }), 1);
+        },
+      });
+      const data = Uint8Array.from(joinFrames([WELCOME])).buffer;
+      emit(new Event("open"), member.openMilliseconds);
+      emit(new MessageEvent("message", { data }), member.openMilliseconds + 1);
+      member.sockets.push(socket);
+      return socket as unknown as SocketLike;
+    },
+  };
+  return member;
+}
+
+async function edgeWith(watchers: number) {
+  const near = fakeMember();
+  const other = fakeMember();
+  const ring = new FixedRing([near, other] as unknown as Member[]);
+  const end = vi.fn();
+  const open = (): UpstreamSocket => {
+    const socket = new UpstreamSocket(ring, { batch() {}, pong() {}, end }, new ClientWindow());
+    socket.send([WATCH]);
+    void socket.open();
+    return socket;
+  };
+  const sockets: UpstreamSocket[] = [];
+  while (sockets.length < watchers) {
+    sockets.push(open());
+    await vi.advanceTimersByTimeAsync(70);
+  }
+  const keepFirstBusy = (): void => void setInterval(() => sockets[0]?.ping(), 100);
+  return { near, other, end, open, keepFirstBusy };
+}
+
+test("idle watchers ping rarely, and all leave a silent member within ten seconds", async () => {
+  const { near, end } = await edgeWith(100);
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect(near.pings).toBeLessThan(250);
+  expect(end).not.toHaveBeenCalled();
+  near.isSilent = true;
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(end).toHaveBeenCalledTimes(100);
+});
+
+test("one silent socket of a talking member starts no early race, and ends within 45 seconds", async () => {
+  const { near, end, keepFirstBusy } = await edgeWith(2);
+  keepFirstBusy();
+  Object.assign(near.sockets[1] ?? {}, { isDead: true });
+  await vi.advanceTimersByTimeAsync(40_000);
+  expect(near.sockets).toHaveLength(2);
+  await vi.advanceTimersByTimeAsync(5000);
+  expect(end).toHaveBeenCalledTimes(1);
+});
+
+test.each([false, true])(
+  "a slow dial moves on only from a silent member (silent: %s)",
+  async (isSilent) => {
+    const { near, other, open, keepFirstBusy } = await edgeWith(1);
+    keepFirstBusy();
+    Object.assign(near, { isSilent, openMilliseconds: 5000 });
+    const socket = open();
+    await vi.advanceTimersByTimeAsync(isSilent ? 2100 : 5100);
+    expect(socket.member).toBe(isSilent ? other : near);
+  },
+);
