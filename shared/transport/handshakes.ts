@@ -2,15 +2,21 @@
  * The WebSocket handshakes in flight. A dial moves on to the next endpoint after two seconds, since
  * this one may be down. But the network may only be slow, so the handshake continues, and the first
  * one that completes is used (as in RFC 8305, "Happy Eyeballs").
+ *
+ * An endpoint may also be slow because all its clients connect at once, as after a deploy. If each of them
+ * added a socket every two seconds, the endpoint would never catch up. So a dial may just wait on.
  */
 import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
+import type { Endpoint } from "./platform.ts";
 
 export class Handshakes {
   /** Between two dials, it has at most one for each endpoint: the oldest. */
   readonly #pending = new Set<LinkConnection>();
+  /** When the latest socket was opened to the endpoint of each of those. */
+  readonly #dialedAt = new WeakMap<LinkConnection, number>();
 
   get isPending(): boolean {
     return this.#pending.size > 0;
@@ -22,11 +28,27 @@ export class Handshakes {
     return connection && this.#choose(connection);
   }
 
+  /** Waits for the handshakes in flight, if the endpoint has one and was dialled after `time`. */
+  waitIfDialedSince(endpoint: Endpoint, time: number): Promise<LinkConnection> | undefined {
+    const oldest = this.#pendingAt(endpoint);
+    const isRecent = oldest && (this.#dialedAt.get(oldest) ?? time) > time;
+    return isRecent ? this.#first(endpoint) : undefined;
+  }
+
   /** Resolves to the first connection that opens, which may be an earlier one. */
-  async race(latest: LinkConnection): Promise<LinkConnection> {
-    const { endpoint } = latest;
-    const isSecond = [...this.#pending].some((each) => each.endpoint === endpoint);
+  race(latest: LinkConnection, now: number): Promise<LinkConnection> {
+    const oldest = this.#pendingAt(latest.endpoint);
+    this.#dialedAt.set(oldest ?? latest, now);
     this.#pending.add(latest);
+    return this.#first(latest.endpoint, oldest && latest);
+  }
+
+  #pendingAt(endpoint: Endpoint): LinkConnection | undefined {
+    return [...this.#pending].find((each) => each.endpoint === endpoint);
+  }
+
+  /** `spare` is a second socket to the endpoint, which lasts only for this wait. */
+  async #first(endpoint: Endpoint, spare?: LinkConnection): Promise<LinkConnection> {
     const late = (): RpcError =>
       new RpcError("unavailable", `${endpoint.name} did not respond in time`);
     const first = Promise.race([...this.#pending].map((each) => each.opened));
@@ -36,7 +58,7 @@ export class Handshakes {
     } catch (error) {
       // A rejected token would be rejected by the others too.
       if ((error as RpcError).status !== "unavailable") this.close();
-      if (isSecond) latest.close();
+      spare?.close();
       for (const each of this.#pending) if (each.closed) this.#pending.delete(each);
       throw error;
     }

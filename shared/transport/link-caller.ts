@@ -91,6 +91,12 @@ interface Placed {
 
 /** The dials that fit into a default timeout. */
 const WATCH_DIALS_MAX = 5;
+/** A call adds a socket to a slow handshake after this share of its remaining time: by default at each dial. */
+const SPARE_DIAL_SHARE = 1 / 6;
+/** A watch that has lost its socket has no deadline, and adds one after this time. */
+const SPARE_DIAL_MILLISECONDS_MAX = 30_000;
+/** An edge that has served a socket is asked whether it has any only after this many failed dials in a row. */
+const DIALS_BEFORE_PROBE = 10;
 
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
 const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
@@ -135,6 +141,7 @@ export class LinkCaller implements Caller {
   #failedDials = 0;
   #outage: RpcError | undefined;
   #backoffUntil = 0;
+  #hasConnected = false;
   readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
     this.#retry(EMPTY_WRITE, { identity });
   readonly #writes = new WriteSender(this.#sendEmpty);
@@ -296,7 +303,7 @@ export class LinkCaller implements Caller {
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined));
+      : this.#connect(this.timeoutMilliseconds, undefined, this.#hasConnected));
     return connection.watch(
       create,
       {
@@ -362,10 +369,14 @@ export class LinkCaller implements Caller {
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
   }
 
-  #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
+  #connect(
+    milliseconds: number,
+    signal: AbortSignal | undefined,
+    isPatient = false,
+  ): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
-    this.#connection ??= this.#dial().catch((error: unknown) => {
+    this.#connection ??= this.#dial(isPatient ? Infinity : milliseconds).catch((error: unknown) => {
       this.#connection = undefined;
       throw error;
     });
@@ -375,25 +386,34 @@ export class LinkCaller implements Caller {
     return within(this.#connection, { milliseconds, signal }, connectTimeout);
   }
 
+  /** A probe after each failed dial would double the load of an edge to which all clients reconnect. */
+  #mayLackSockets(): boolean {
+    if (!this.#hasConnected) return true;
+    return this.#failedDials >= DIALS_BEFORE_PROBE && !this.#handshakes.isPending;
+  }
+
   /** Tries each endpoint once, starting with the current one. */
-  async #dial(): Promise<LinkConnection> {
+  async #dial(millisecondsLeft: number): Promise<LinkConnection> {
     const { endpoints, platform, role, token, schedule, fallback } = this.#options;
     const { ring } = endpoints;
     const reasons: string[] = [];
+    const spareAfter = Math.min(millisecondsLeft * SPARE_DIAL_SHARE, SPARE_DIAL_MILLISECONDS_MAX);
     const locating = ring.locate?.(this.timeoutMilliseconds);
     if (locating) await locating;
     for (let attempt = 0; attempt < ring.count; attempt += 1) {
       const endpoint = ring.current;
       try {
         const connection = await withToken(token, this.timeoutMilliseconds, async (presented) => {
-          const completed = this.#handshakes.completed();
-          if (completed) return completed;
+          const earlier =
+            this.#handshakes.completed() ??
+            this.#handshakes.waitIfDialedSince(endpoint, platform.now() - spareAfter);
+          if (earlier) return earlier;
           const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
           this.presented = presented;
           const greeting = { role, token: presented, asksForOrder: true } as const;
           const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule });
           if (this.closed) latest.close();
-          return this.#handshakes.race(latest);
+          return this.#handshakes.race(latest, platform.now());
         });
         const welcome = connection.welcome as LinkWelcome;
         const doubt = connection.endpoint.admit?.(welcome, this.presented ?? "");
@@ -402,6 +422,7 @@ export class LinkCaller implements Caller {
         if (this.closed) connection.close();
         else this.#open = connection;
         this.#failedDials = 0;
+        this.#hasConnected = true;
         heard(this.#options, welcome);
         return connection;
       } catch (cause) {
@@ -411,7 +432,9 @@ export class LinkCaller implements Caller {
         if (isOverloaded(error)) throw brokenError(error, false);
         reasons.push(messageOf(error));
         const probed =
-          fallback?.suspects(messageOf(error)) && fallback.probe(platform, endpoint.name);
+          this.#mayLackSockets() &&
+          fallback?.suspects(messageOf(error)) &&
+          fallback.probe(platform, endpoint.name);
         // A handshake that is still in flight may complete first.
         if (!this.#handshakes.isPending) await probed;
         if (fallback?.isOn) break;

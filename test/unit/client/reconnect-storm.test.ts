@@ -1,0 +1,68 @@
+/** What a client adds to the load of an edge that is too busy to respond, as when all clients reconnect. */
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { connect } from "../../../shared/sdk/client/index.ts";
+import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
+import { MemoryServices } from "../../support/peers/memory-services.ts";
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] }));
+afterEach(() => void vi.useRealTimers());
+
+async function pass(seconds: number): Promise<void> {
+  for (let step = 0; step < seconds * 5; step += 1) {
+    for (let turn = 0; turn < 6; turn += 1) await new Promise((done) => setImmediate(done));
+    await vi.advanceTimersByTimeAsync(200);
+  }
+}
+
+/** Returns a watching client whose socket was just cut. The spies count from then on. */
+async function cutOff(state: Endpoint["state"]) {
+  const edge = new Endpoint(new MemoryServices());
+  const platform = memoryPlatform({ "http://a": edge });
+  const sockets = vi.spyOn(platform, "openSocket");
+  const posts = vi.spyOn(platform, "fetch");
+  const store = connect({ edge: "http://a", platform });
+  onTestFinished(() => store.close());
+  await store.watch("k").ready;
+  sockets.mockClear();
+  edge.state = state;
+  for (const socket of edge.sockets) socket.cut();
+  return { edge, store, sockets, posts };
+}
+
+test("a watch waits for its handshake, and gets past one that hangs", async () => {
+  const { edge, store, sockets, posts } = await cutOff("silent");
+  await pass(25);
+  expect(sockets).toHaveBeenCalledTimes(1);
+  expect(posts).not.toHaveBeenCalled();
+  edge.state = "up";
+  await pass(12);
+  expect(store.connection.state).toBe("connected");
+});
+
+test("a call with much time, such as a long lease's renewal, adds few sockets", async () => {
+  const { store, sockets } = await cutOff("silent");
+  store.get("k", { timeoutMilliseconds: 100_000 }).catch(() => undefined);
+  await pass(25);
+  expect(sockets.mock.calls.length).toBeLessThanOrEqual(2);
+});
+
+test.each([5, 11, 12, 13])(
+  "a call after %i seconds doesn't wait for the watch's handshake",
+  async (seconds) => {
+    const { edge, store } = await cutOff("silent");
+    await pass(seconds);
+    edge.state = "up";
+    const written = store.put("k", "v");
+    await pass(3);
+    expect(store.connection.state).toBe("connected");
+    await written;
+  },
+);
+
+test("an edge that had sockets is asked whether it has any only after many refusals", async () => {
+  const { posts } = await cutOff("down");
+  await pass(4);
+  expect(posts).not.toHaveBeenCalled();
+  await pass(20);
+  expect(posts).toHaveBeenCalled();
+});
