@@ -18,7 +18,9 @@ export function notePulse(member: string): void {
 }
 
 export function hasPulse(member: string, withinMilliseconds: number): boolean {
-  return Date.now() - (heardAt.get(member) ?? -Infinity) < withinMilliseconds;
+  const age = Date.now() - (heardAt.get(member) ?? -Infinity);
+  // A clock that was set back must not keep a silent member alive.
+  return age >= 0 && age < withinMilliseconds;
 }
 
 /** Returns a timer for a timeout, which starts again if the member was heard meanwhile. */
