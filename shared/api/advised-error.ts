@@ -3,14 +3,14 @@
  * advice travels beside it: in a trailer of gRPC, and in the details of the JSON gateway.
  */
 import { RpcError, errorText, rpcError } from "./errors.ts";
-import type { ErrorCode } from "./errors.ts";
+import type { TableCode } from "./errors.ts";
 
 export const ADVICE_TRAILER = "quorate-advice";
 
 export class AdvisedError extends RpcError {
   readonly detail: string;
 
-  constructor(code: ErrorCode, detail: string) {
+  constructor(code: TableCode, detail: string) {
     super(rpcError(code).status, errorText(code), { code });
     this.detail = detail;
   }

@@ -9,7 +9,7 @@ import { utf8 } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 
 export function invalid(text: string): RpcError {
-  return new RpcError("invalidArgument", text);
+  return new RpcError("invalidArgument", text, { code: "invalidArgument" });
 }
 
 /** An error whose message quotes the rejected value. */
@@ -19,7 +19,9 @@ export class ArgumentError extends RpcError {}
 export function refuse(name: string, takes: string, value: unknown): never {
   const plain = typeof value === "string" ? JSON.stringify(value) : String(value);
   const given = Object(value) === value ? kindOf(value) : plain;
-  throw new ArgumentError("invalidArgument", `${name} must be ${takes}, not ${given}`);
+  throw new ArgumentError("invalidArgument", `${name} must be ${takes}, not ${given}`, {
+    code: "invalidArgument",
+  });
 }
 
 /**

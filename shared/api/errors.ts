@@ -1,8 +1,10 @@
 /**
- * The error table: every error with its gRPC status and exact text. Clients compare these texts, so
+ * The error table: the errors that have a fixed gRPC status and text. Clients compare these texts, so
  * they are part of the API, and no other file contains one. The source is etcd's api/v3rpc/rpctypes
  * (names without the `ErrGRPC` prefix), followed by texts that etcd defines elsewhere.
  */
+import { CAUSE_CODES } from "../wire/cause-codes.ts";
+import type { CauseCode } from "../wire/cause-codes.ts";
 
 /** gRPC status codes (grpc/grpc, doc/statuscodes.md), by name. */
 export const STATUS = {
@@ -181,7 +183,17 @@ const TABLE = {
  * The name of an error in the table. The replicated logic uses it as the discriminant of its
  * refusals.
  */
-export type ErrorCode = keyof typeof TABLE;
+export type TableCode = keyof typeof TABLE;
+
+/** What went wrong, such as `lockLost`. The manual's page "Error codes" says what to do about each. */
+export type ErrorCode = TableCode | CauseCode;
+
+/** Every error code of this release. A newer store may send others. */
+export const ERROR_CODES: readonly ErrorCode[] = /* @__PURE__ */ allCodes();
+
+function allCodes(): ErrorCode[] {
+  return [...(Object.keys(TABLE) as TableCode[]), ...CAUSE_CODES];
+}
 
 /** Whether a failed call had an effect: `none`, or `unknown`. */
 export type Outcome = "none" | "unknown";
@@ -190,7 +202,7 @@ export type Outcome = "none" | "unknown";
 export class RpcError extends Error {
   override readonly name = "RpcError";
   readonly status: StatusName;
-  /** Set if the error is in the table. */
+  /** What went wrong. It can be missing in an app's own error, and in one from a release before 0.5.0. */
   readonly code: ErrorCode | undefined;
   readonly outcome: Outcome;
 
@@ -219,13 +231,13 @@ export class RpcError extends Error {
   }
 }
 
-export function isErrorCode(name: string): name is ErrorCode {
-  return Object.hasOwn(TABLE, name);
+export function isTableCode(name: string | undefined): name is TableCode {
+  return name !== undefined && Object.hasOwn(TABLE, name);
 }
 
 /** Returns the table's error for this code. */
 export function rpcError(
-  code: ErrorCode,
+  code: TableCode,
   options: { outcome?: Outcome; cause?: unknown } = {},
 ): RpcError {
   const [status, text] = TABLE[code];
@@ -239,17 +251,17 @@ export function sumError(code: "notANumber" | "sumTooLarge"): RpcError {
 }
 
 /** Returns a code's exact text, for responses that embed it, such as a watch's cancel reason. */
-export function errorText(code: ErrorCode): string {
+export function errorText(code: TableCode): string {
   return TABLE[code][1];
 }
 
-let codesByText: ReadonlyMap<string, ErrorCode> | undefined;
+let codesByText: ReadonlyMap<string, TableCode> | undefined;
 
 /** Returns the code with this text. Clients use it to turn a received status into a typed error. */
-export function errorCodeOf(text: string): ErrorCode | undefined {
+export function errorCodeOf(text: string): TableCode | undefined {
   // The map is built on demand, so that bundles without this function omit the table.
   codesByText ??= new Map(
-    (Object.keys(TABLE) as ErrorCode[]).map((code) => [TABLE[code][1], code]),
+    (Object.keys(TABLE) as TableCode[]).map((code) => [TABLE[code][1], code]),
   );
   return text.startsWith(`${errorText("responseTooLarge")}: `)
     ? "responseTooLarge"

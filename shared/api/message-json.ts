@@ -39,7 +39,10 @@ export function requestFromJson<Schema extends DescMessage>(
   try {
     return messageFromJson(schema, text);
   } catch (cause) {
-    throw new RpcError("invalidArgument", `malformed request: ${messageOf(cause)}`, { cause });
+    throw new RpcError("invalidArgument", `malformed request: ${messageOf(cause)}`, {
+      code: "invalidArgument",
+      cause,
+    });
   }
 }
 

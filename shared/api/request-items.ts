@@ -34,7 +34,9 @@ export function tooManyTxnItems({ itemsMax, setting }: ItemLimit): LimitError {
 }
 
 export function tooManyItems(itemsMax: number): RpcError {
-  return new RpcError("invalidArgument", `${tooManyItemsText(itemsMax)}: send less per request`);
+  return new RpcError("invalidArgument", `${tooManyItemsText(itemsMax)}: send less per request`, {
+    code: "limitExceeded",
+  });
 }
 
 function tooManyItemsText(itemsMax: number): string {

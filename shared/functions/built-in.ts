@@ -78,7 +78,9 @@ function forAdmins<Args extends unknown[], Result>(
     isBuiltIn: true,
     run(tx, ...args: unknown[]) {
       if (tx.caller === undefined || tx.caller.isAdmin) return run(tx, ...(args as Args));
-      throw new RpcError("permissionDenied", "this needs the edge's secret, or an admin's token");
+      throw new RpcError("permissionDenied", "this needs the edge's secret, or an admin's token", {
+        code: "forbidden",
+      });
     },
   };
 }
@@ -92,7 +94,7 @@ function collectionAt(
     if (collection.places.includes(place)) return { ...collection, name };
   }
   const text = `no collection is declared at ${JSON.stringify(place)}: add it to defineFunctions`;
-  throw new RpcError("notFound", text);
+  throw new RpcError("notFound", text, { code: "notDeclared" });
 }
 
 function infoOf([name, { declared, places }]: [string, CollectionDefinition]): CollectionInfo {

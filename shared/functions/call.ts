@@ -253,7 +253,7 @@ export class Call {
     const definition = this.#definition;
     if (definition === undefined) {
       const text = `the function ${JSON.stringify(this.#request.name)} is not declared: check its name, and that its release is deployed`;
-      throw new RpcError("unimplemented", text);
+      throw new RpcError("unimplemented", text, { code: "notDeclared" });
     }
     if (this.#request.liveAt !== undefined && definition.readOnly !== true) {
       const remedy = "declare it with defineFunction({ readOnly: true, run })";
@@ -338,7 +338,7 @@ export class Call {
     );
     return within(running, { milliseconds, schedule: scheduleOf(this.#options.timers) }, () => {
       const text = `the function ${this.#request.name} timed out after ${milliseconds} ms: leave slow work to a job`;
-      const error = new RpcError("deadlineExceeded", text);
+      const error = new RpcError("deadlineExceeded", text, { code: "functionTimedOut" });
       timeout.abort(error);
       // As a live function's outcome, a timeout would stay until the data changes.
       if (this.#request.liveAt !== undefined) this.#outage = error;
@@ -522,7 +522,7 @@ export class Call {
 
 function misusedShare(): RpcError {
   const text = "the result of tx.share can only be returned: write return tx.share(run, ...args)";
-  return new RpcError("failedPrecondition", text);
+  return new RpcError("failedPrecondition", text, { code: "invalidState" });
 }
 
 /** Whether the caller's token is no administrator's. It gets an unexpected exception's id in place of the message. */

@@ -302,10 +302,12 @@ export function limitError(
   limit: string,
   remedy = "split its work, or leave it to a job",
 ): RpcError {
-  return new RpcError("outOfRange", `a run of ${name} may take at most ${limit}: ${remedy}`);
+  return new RpcError("outOfRange", `a run of ${name} may take at most ${limit}: ${remedy}`, {
+    code: "runTooLarge",
+  });
 }
 
 export function callIsOver(): RpcError {
   const text = "the function's call is over: it has timed out, or didn't await all that it does";
-  return new RpcError("failedPrecondition", text);
+  return new RpcError("failedPrecondition", text, { code: "notAwaited" });
 }

@@ -78,5 +78,7 @@ export class Compactions {
 }
 
 function unavailable(reason: string): RpcError {
-  return new RpcError("unavailable", `the relay can't start the watch: ${reason}`);
+  return new RpcError("unavailable", `the relay can't start the watch: ${reason}`, {
+    code: "watchInterrupted",
+  });
 }

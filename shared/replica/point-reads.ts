@@ -42,5 +42,5 @@ export function pointReadsBy(range: KvService["range"]): KvService["txn"] {
 
 function forMembers(): RpcError {
   const text = "a replica serves only small transactions of gets: send this to a member";
-  return new RpcError("unimplemented", text);
+  return new RpcError("unimplemented", text, { code: "unsupported" });
 }

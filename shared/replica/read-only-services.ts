@@ -4,7 +4,7 @@ import type { KvService, Services, StreamService, WatchService } from "../peer/s
 
 function refuseAtReplica(): never {
   const text = "a replica serves only ranges and watches: send this to a member";
-  throw new RpcError("unimplemented", text);
+  throw new RpcError("unimplemented", text, { code: "unsupported" });
 }
 
 export function readOnlyServices(

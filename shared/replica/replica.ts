@@ -224,5 +224,7 @@ export class ReplicaCore extends Follower<ReplicaStore> {
 
 /** A non-retryable error that sends the caller to the members. */
 function notHere(text: string): RpcError {
-  return new RpcError("failedPrecondition", `the replica can't serve this request: ${text}`);
+  return new RpcError("failedPrecondition", `the replica can't serve this request: ${text}`, {
+    code: "unsupported",
+  });
 }

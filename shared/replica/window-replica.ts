@@ -193,7 +193,8 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
     if (!this.#viewersSince.has(link)) this.#viewersSince.set(link, this.#feedEnds);
     await this.whenFollowing();
     const { source } = this.feed;
-    if (source === undefined) throw new RpcError("unavailable", "the store can't be reached");
+    if (source === undefined)
+      throw new RpcError("unavailable", "the store can't be reached", { code: "unreachable" });
     if (source === this.#sourceOfViewers) return this.#options.forward(request, call);
     const { timeoutMilliseconds, traceparent } = call;
     try {
@@ -286,10 +287,13 @@ export class WindowReplica extends Follower<WatchContext["state"]["store"]> {
   }
 }
 
-const OUTDATED = new RpcError("unavailable", "the store may have new code for its live functions");
+const OUTDATED = new RpcError("unavailable", "the store may have new code for its live functions", {
+  code: "watchInterrupted",
+});
 const TOO_MANY = new RpcError(
   "resourceExhausted",
   `over ${WAITING_MAX} requests of this watch stream are in flight: wait for their responses`,
+  { code: "limitExceeded" },
 );
 
 /** Whether this is a plain get that may be stale. */

@@ -121,7 +121,7 @@ export function decodeReplies(
     return decodeReplyBatch(batch);
   } catch (cause) {
     const text = `${endpoint} does not speak the link protocol`;
-    throw new RpcError("unavailable", text, { outcome, cause });
+    throw new RpcError("unavailable", text, { code: "unreachable", outcome, cause });
   }
 }
 
@@ -155,6 +155,25 @@ export function isEndpointFailure(error: unknown): boolean {
   const { status, code } = Object(error) as Partial<RpcError>;
   if (code === "leaderChanged" || code === "timeoutDueToLeaderFail") return false;
   return (status === "unavailable" || status === "deadlineExceeded") && !isOverloaded(error);
+}
+
+/** The codes with which a member that was reached says that it can't serve a call now. */
+const MEMBER_OUTAGES: readonly (ErrorCode | undefined)[] = [
+  "noLeader",
+  "leaderChanged",
+  "stopped",
+  "unhealthy",
+  "notCapable",
+  "authOldRevision",
+  "timeout",
+  "timeoutDueToLeaderFail",
+  "timeoutDueToConnectionLost",
+  "timeoutWaitAppliedIndex",
+];
+
+/** Whether an `unavailable` error is a member's own report, and not a failure on the way to it. */
+export function isReportedByMember(error: unknown): boolean {
+  return MEMBER_OUTAGES.includes((error as RpcError).code);
 }
 
 /** Returns a copy of the error with a different outcome. */

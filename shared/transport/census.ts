@@ -77,7 +77,7 @@ export class Census {
     const chosen = choose();
     if (chosen === welcome.clusterId) return;
     const text = `${name} belongs to the cluster ${welcome.clusterId.toString(16)}, and other listed members to ${chosen.toString(16)}`;
-    throw new RpcError("unavailable", text);
+    throw new RpcError("unavailable", text, { code: "wrongCluster" });
   }
 
   #waitForVotes({ clusterId }: LinkWelcome, voted: Promise<unknown>): Promise<unknown> {

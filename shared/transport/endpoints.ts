@@ -115,7 +115,7 @@ export function openSocket(
   if (!("then" in opening)) return opening;
   return within(opening, { milliseconds: clientTimeoutMilliseconds }, () => {
     opening.then((late) => late.close()).catch(() => undefined);
-    return new RpcError("unavailable", `${url} did not respond in time`);
+    return new RpcError("unavailable", `${url} did not respond in time`, { code: "unreachable" });
   });
 }
 

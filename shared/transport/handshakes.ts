@@ -50,7 +50,9 @@ export class Handshakes {
   /** `spare` is a second socket to the endpoint, which lasts only for this wait. */
   async #first(endpoint: Endpoint, spare?: LinkConnection): Promise<LinkConnection> {
     const late = (): RpcError =>
-      new RpcError("unavailable", `${endpoint.name} did not respond in time`);
+      new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
+        code: "unreachable",
+      });
     const first = Promise.race([...this.#pending].map((each) => each.opened));
     try {
       const bounds = { milliseconds: LIMITS.clientConnectMilliseconds };

@@ -348,7 +348,9 @@ export class LinkCaller implements Caller {
     const connection = this.#open;
     if (connection === undefined) return;
     this.#retire(connection);
-    connection.endWatches(new RpcError("unavailable", "the token was renewed"));
+    connection.endWatches(
+      new RpcError("unavailable", "the token was renewed", { code: "unreachable" }),
+    );
   }
 
   /** Retires a connection that failed, so that the next call tries another endpoint. */
@@ -444,7 +446,7 @@ export class LinkCaller implements Caller {
     this.#failedDials += 1;
     this.#backoffUntil = platform.now() + backoff(this.#failedDials, platform.random());
     const text = unreachableText(reasons);
-    this.#outage = new RpcError("unavailable", text);
+    this.#outage = new RpcError("unavailable", text, { code: "unreachable" });
     throw this.#outage;
   }
 }

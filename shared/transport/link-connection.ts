@@ -105,7 +105,11 @@ export class LinkConnection {
     this.#greeting = greeting;
     this.#options = options;
     const off = limit({ milliseconds: LIMITS.clientHandshakeMilliseconds }, () => {
-      this.#fail(new RpcError("unavailable", `${endpoint.name} did not respond in time`));
+      this.#fail(
+        new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
+          code: "unreachable",
+        }),
+      );
     });
     this.opened = new Promise((resolve, reject) => {
       this.#welcomed = (error) => {
@@ -231,13 +235,19 @@ export class LinkConnection {
     socket.addEventListener("message", ({ data }) => this.#receive(data));
     socket.addEventListener("error", (event) => {
       const detail = event.message || "no connection";
-      this.#fail(new RpcError("unavailable", `${this.endpoint.name}: ${detail}`));
+      this.#fail(
+        new RpcError("unavailable", `${this.endpoint.name}: ${detail}`, { code: "unreachable" }),
+      );
     });
     socket.addEventListener("close", ({ code, reason }) => {
       const text = reason || `code ${code ?? 1006}`;
       // Older edges reject a token with close code 1008 instead of a `bye` frame.
       const status = code === 1008 ? "unauthenticated" : "unavailable";
-      this.#refused(new RpcError(status, `${this.endpoint.name} closed the connection: ${text}`));
+      this.#refused(
+        new RpcError(status, `${this.endpoint.name} closed the connection: ${text}`, {
+          code: status === "unavailable" ? "unreachable" : "tokenRefused",
+        }),
+      );
     });
   }
 
@@ -294,7 +304,9 @@ export class LinkConnection {
    */
   #refused(error: RpcError): void {
     const expired = this.welcome && error.status === "unauthenticated";
-    this.#fail(expired ? new RpcError("unavailable", error.message) : error);
+    this.#fail(
+      expired ? new RpcError("unavailable", error.message, { code: "unreachable" }) : error,
+    );
   }
 
   #monitor({ server, respondsToPings }: LinkWelcome): void {
@@ -321,7 +333,12 @@ export class LinkConnection {
         else this.#requestStatus();
       },
       probe: (socket) => this.#probe(socket),
-      failed: () => this.#fail(new RpcError("unavailable", `${endpoint.name} stopped responding`)),
+      failed: () =>
+        this.#fail(
+          new RpcError("unavailable", `${endpoint.name} stopped responding`, {
+            code: "unreachable",
+          }),
+        ),
     });
     this.#state = { kind: "open" };
     this.#detector = detector;

@@ -128,7 +128,10 @@ export class EventLink {
     const error =
       cause instanceof RpcError
         ? cause
-        : new RpcError("unavailable", `${endpoint.name}: ${messageOf(cause)}`, { cause });
+        : new RpcError("unavailable", `${endpoint.name}: ${messageOf(cause)}`, {
+            code: "unreachable",
+            cause,
+          });
     if (error.status === "unavailable") this.#options.endpoints.leave(endpoint);
     return error;
   }

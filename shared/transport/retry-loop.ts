@@ -50,7 +50,7 @@ export type Attempt = (
 /** A connect has hit the deadline. The previous attempt's error, if any, is reported instead. */
 export class ConnectTimeoutError extends RpcError {
   constructor() {
-    super("unavailable", "timed out while connecting to an endpoint");
+    super("unavailable", "timed out while connecting to an endpoint", { code: "unreachable" });
   }
 }
 

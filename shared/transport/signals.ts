@@ -34,8 +34,12 @@ export async function boundedWait<Result>(
     if (!timeout.signal.aborted || !(cause instanceof RpcError) || cause.code !== "canceled") {
       throw cause;
     }
-    const how = { code: "deadlineExceeded", outcome: cause.outcome, cause } as const;
-    throw new RpcError("deadlineExceeded", `the wait timed out: ${milliseconds} ms`, how);
+    const text = `the wait timed out: ${milliseconds} ms`;
+    throw new RpcError("deadlineExceeded", text, {
+      code: "deadlineExceeded",
+      outcome: cause.outcome,
+      cause,
+    });
   } finally {
     cancel();
     off();

@@ -50,7 +50,10 @@ export async function withToken<Result>(
       return await within(asked, { milliseconds }, () => new Error("it timed out"));
     } catch (cause) {
       if (cause instanceof RpcError) throw cause;
-      throw new RpcError("unavailable", `token() failed: ${String(cause)}`, { cause });
+      throw new RpcError("unavailable", `token() failed: ${String(cause)}`, {
+        code: "tokenUnavailable",
+        cause,
+      });
     }
   };
   const presented = await ask();
@@ -85,7 +88,9 @@ export function tokenFrom(url: string): () => Promise<string> {
     const token = textOf(new Uint8Array(await response.arrayBuffer())).trim();
     const { status } = response;
     if (status === 401 || status === 403) {
-      throw new RpcError("unauthenticated", `GET ${url} refused a token with ${status}`);
+      throw new RpcError("unauthenticated", `GET ${url} refused a token with ${status}`, {
+        code: "tokenRefused",
+      });
     }
     if (status !== 200) throw new Error(`GET ${url} responded with ${status}`);
     if (/^[\w.~+/=-]+$/.test(token)) return token;

@@ -3,7 +3,7 @@
  * whether the request arrived, and then the outcome of a write is unknown.
  */
 import { RpcError } from "../api/errors.ts";
-import type { Outcome, StatusName } from "../api/errors.ts";
+import type { Outcome, StatusName, ErrorCode } from "../api/errors.ts";
 import { textOf } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { isOriginUnreached, isRefusedAsOverloaded } from "../base/cloudflare-errors.ts";
@@ -111,7 +111,7 @@ export async function fetchWelcome(
   const how = { greeting, timeoutMilliseconds, signal, write: false, heard: () => undefined };
   const [first] = await exchangeFrames(endpoint, [], how);
   if (first?.kind === "welcome") return first;
-  throw new RpcError("unavailable", `${endpoint.name} sent no response`);
+  throw new RpcError("unavailable", `${endpoint.name} sent no response`, { code: "unreachable" });
 }
 
 /** Sends a single call and returns its response, or throws its error. */
@@ -133,7 +133,10 @@ export async function unaryCall<Method extends LinkMethod>(
     if (reply.kind === "error") throw errorOf(reply.failure);
   }
   const outcome = options.write ? "unknown" : "none";
-  throw new RpcError("unavailable", `${endpoint.name} sent no response`, { outcome });
+  throw new RpcError("unavailable", `${endpoint.name} sent no response`, {
+    code: "unreachable",
+    outcome,
+  });
 }
 
 /**
@@ -165,14 +168,22 @@ const HTTP_STATUSES: Readonly<Record<number, StatusName>> = {
   429: "resourceExhausted",
 };
 
+const HTTP_CODES: Readonly<Record<number, ErrorCode>> = {
+  401: "tokenRefused",
+  403: "forbidden",
+  413: "limitExceeded",
+  429: "rateLimited",
+};
+
 /** The error of a response whose status is neither 200 nor 101. */
 export class ResponseError extends RpcError {
   readonly httpStatus: number;
 
   constructor(endpoint: string, status: number, body: Bytes, outcome: Outcome = "none") {
     const other = status >= 500 ? "unavailable" : "failedPrecondition";
+    const otherCode = status >= 500 ? "unreachable" : "unexpectedResponse";
     const text = `${endpoint} responded with HTTP ${status}${reasonOf(body)}`;
-    super(HTTP_STATUSES[status] ?? other, text, { outcome });
+    super(HTTP_STATUSES[status] ?? other, text, { code: HTTP_CODES[status] ?? otherCode, outcome });
     this.httpStatus = status;
   }
 }
@@ -231,7 +242,7 @@ export function brokenError(cause: unknown, write: boolean): RpcError {
     return write || cause.outcome === "none" ? cause : withOutcome(cause, "none");
   }
   const outcome = write && !neverSent(cause) ? "unknown" : "none";
-  return new RpcError("unavailable", messageOf(cause), { outcome, cause });
+  return new RpcError("unavailable", messageOf(cause), { code: "unreachable", outcome, cause });
 }
 
 /** Returns the outcome of a write whose POST got this status. A 4xx rejects it before any of its calls runs. */

@@ -17,7 +17,7 @@ import type {
 } from "../wire/link.ts";
 import { callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
-import { closedError, isEndpointFailure } from "./caller.ts";
+import { closedError, isEndpointFailure, isReportedByMember } from "./caller.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
@@ -84,9 +84,14 @@ export class UnaryCaller implements Caller {
         endpoints.leave(endpoint, error);
         reasons = [...reasons, reasonAt(endpoint.name, error as RpcError)].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.
-        if (late ? attempts.uncertain || outcome === "unknown" : code !== undefined) throw error;
+        if (late ? attempts.uncertain || outcome === "unknown" : isReportedByMember(error))
+          throw error;
         const text = unreachableText(reasons);
-        throw new RpcError("unavailable", text, { outcome, cause: error });
+        throw new RpcError("unavailable", text, {
+          code: late ? "unreachable" : (code ?? "unreachable"),
+          outcome,
+          cause: error,
+        });
       }
     };
   }

@@ -85,7 +85,7 @@ export class WriteSender {
       case "overtaken":
         throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
       case "unsettled":
-        throw new RpcError("aborted", UNSETTLED, { outcome: "unknown" });
+        throw new RpcError("aborted", UNSETTLED, { code: "writeUnsettled", outcome: "unknown" });
     }
   }
 

@@ -40,6 +40,7 @@ import type { Fields } from "./cbor-fields.ts";
 import type { Compare, Op, RangeOp, TxnOp } from "./command.ts";
 import type { KeyValue, RangeResult } from "../base/key-value.ts";
 import type { WatchedEvent, LinkFailure, OpResult } from "./link.ts";
+import { isCauseCode } from "./cause-codes.ts";
 
 const SORT_ORDERS = ["none", "ascend", "descend"] as const;
 export const SORT_TARGETS = ["key", "version", "create", "mod", "value"] as const;
@@ -293,6 +294,7 @@ export function eventOf(value: unknown): WatchedEvent {
 
 export function encodeFailure(failure: LinkFailure): unknown[] {
   const { status, message, code, outcome, retryable } = failure;
+  if (isCauseCode(code)) return [status, message, null, outcome === "unknown", retryable, code];
   const sentCode = code === "responseTooLarge" ? undefined : code;
   return [status, message, sentCode ?? null, outcome === "unknown", retryable];
 }
@@ -304,7 +306,7 @@ export function failureOf(value: unknown): LinkFailure {
   return {
     status,
     message: textOfField(fields[1]),
-    code: optional(textOfField)(fields[2]) ?? impliedCode,
+    code: optional(textOfField)(fields[2] ?? fields[5]) ?? impliedCode,
     outcome: fields[3] === true ? "unknown" : "none",
     retryable: fields[4] === true,
   };

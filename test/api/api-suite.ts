@@ -4,7 +4,7 @@
  * `test/known-differences.txt` lists must fail.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { errorCodeOf, rpcError, type ErrorCode } from "../../shared/api/errors.ts";
+import { errorCodeOf, rpcError, type TableCode } from "../../shared/api/errors.ts";
 import type { ResponseHeader } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { prefixEnd, textOf, utf8, type Bytes } from "../../shared/base/bytes.ts";
 import {
@@ -150,7 +150,7 @@ export function first<Item>(items: readonly Item[]): Item {
 }
 
 /** Asserts that the call is refused with this entry of the error table: its status and its text. */
-export async function expectRefused(call: Promise<unknown>, code: ErrorCode): Promise<void> {
+export async function expectRefused(call: Promise<unknown>, code: TableCode): Promise<void> {
   const error = await failureOf(call);
   expect(errorCodeOf(error.message) ?? error.message).toBe(code);
   expect(error.status).toBe(rpcError(code).status);

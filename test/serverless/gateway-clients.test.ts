@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { request, type IncomingMessage } from "node:http";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { errorText, type ErrorCode } from "../../shared/api/errors.ts";
+import { errorText, type TableCode } from "../../shared/api/errors.ts";
 import { ETCD_VERSIONS } from "../../shared/api/versions.ts";
 import { PATIENT, jsonOf, startServerless, type StrictEdge } from "../edge/edge.ts";
 import { makeKey, secondsFromNow } from "../support/clients/tokens.ts";
@@ -42,7 +42,7 @@ async function signIn(name: string, password: string, base = "", headers = {}): 
   return (await jsonOf<{ token: string }>(response)).token;
 }
 
-async function expectError(sent: Promise<Response>, code: ErrorCode): Promise<void> {
+async function expectError(sent: Promise<Response>, code: TableCode): Promise<void> {
   const text = errorText(code);
   expect(await (await sent).json()).toMatchObject({
     error: text,

@@ -158,5 +158,5 @@ export function arrivalOf(
 /** A 429: the request had no effect, and may succeed a second later. */
 function tooManyRequests(setting: string): RpcError {
   const text = `too many requests: wait a second and try again, or raise ${setting}`;
-  return new RpcError("resourceExhausted", text);
+  return new RpcError("resourceExhausted", text, { code: "rateLimited" });
 }

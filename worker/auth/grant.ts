@@ -79,7 +79,9 @@ export function mayWriteAny(grant: Grant): boolean {
 export function checkStore({ stores = DEFAULT_STORE_ONLY }: Grant, name: string | undefined): void {
   if (matchesStore(stores, name)) return;
   const store = name === undefined ? "the default store" : `the store "${name}"`;
-  throw new RpcError("permissionDenied", `the caller's "stores" don't include ${store}`);
+  throw new RpcError("permissionDenied", `the caller's "stores" don't include ${store}`, {
+    code: "forbidden",
+  });
 }
 
 /** Throws 401 if the grant has expired. Long-running requests call this repeatedly. */
@@ -174,7 +176,7 @@ export function authorizeRun(grant: Grant, request: LinkRequestOf<"run">): LinkR
   const { admin: isAdmin, subject, tenant, functions = [] } = grant;
   if (!isAdmin && !functions.includes(request.name)) {
     const text = `the caller's "functions" don't include ${JSON.stringify(request.name.slice(0, 200))}`;
-    throw new RpcError("permissionDenied", text);
+    throw new RpcError("permissionDenied", text, { code: "forbidden" });
   }
   const isSecret = isAdmin && grant.caller === "";
   const caller = isSecret ? undefined : { subject, tenant: tenant?.name, isAdmin };

@@ -68,7 +68,9 @@ export class RemoteKeys {
     const current = this.#usableKeys(now);
     if (current !== cached) yield* current;
     if (failure === undefined) return;
-    throw new RpcError("unavailable", `the keys at QUORATE_JWKS_URL can't be read: ${failure}`);
+    throw new RpcError("unavailable", `the keys at QUORATE_JWKS_URL can't be read: ${failure}`, {
+      code: "tokenUnavailable",
+    });
   }
 
   #usableKeys(now: number): readonly VerifyingKey[] {

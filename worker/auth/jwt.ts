@@ -170,9 +170,14 @@ async function askHook(hook: PermissionsHook, claims: JWTPayload): Promise<objec
     permissions = await hook(claims);
   } catch (error) {
     console.error(errorJson("error", "the hook permissions failed", error));
-    throw new RpcError("unavailable", "the app's hook permissions failed: see the edge's log");
+    throw new RpcError("unavailable", "the app's hook permissions failed: see the edge's log", {
+      code: "tokenUnavailable",
+    });
   }
-  if (!permissions) throw new RpcError("permissionDenied", "the app gives this token no access");
+  if (!permissions)
+    throw new RpcError("permissionDenied", "the app gives this token no access", {
+      code: "forbidden",
+    });
   try {
     return claimOf(permissions);
   } catch (error) {

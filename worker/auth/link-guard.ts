@@ -192,5 +192,13 @@ export function byeOf(error: unknown): LinkReplyFrame & { readonly kind: "bye" }
   if (error instanceof RpcError) return { kind: "bye", failure: linkFailure(error, false) };
   const isForbidden = error instanceof HttpError && error.status === 403;
   const status = isForbidden ? "permissionDenied" : "invalidArgument";
-  return { kind: "bye", failure: linkFailure(new RpcError(status, messageOf(error)), false) };
+  return {
+    kind: "bye",
+    failure: linkFailure(
+      new RpcError(status, messageOf(error), {
+        code: isForbidden ? "forbidden" : "invalidArgument",
+      }),
+      false,
+    ),
+  };
 }

@@ -88,7 +88,9 @@ class Holdings {
     if (!fits()) this.#removeExpired(now);
     if (!fits()) {
       const text = `presence allows a caller ${items} keys and leases, with ${totalBytes} bytes`;
-      throw new RpcError("resourceExhausted", `${text}: leave rooms, or give each user a subject`);
+      throw new RpcError("resourceExhausted", `${text}: leave rooms, or give each user a subject`, {
+        code: "limitExceeded",
+      });
     }
     this.items += growth.items;
     this.bytes += growth.bytes;

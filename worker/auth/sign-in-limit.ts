@@ -76,7 +76,9 @@ export class SignInLimit {
       const payment = this.#budget.pay(guess, Date.now());
       if (payment !== undefined) return this.#fly(digest, payment, check);
       if (hasWaited) {
-        throw new RpcError("resourceExhausted", "too many sign-ins have failed: try again later");
+        throw new RpcError("resourceExhausted", "too many sign-ins have failed: try again later", {
+          code: "rateLimited",
+        });
       }
       await pause(PATIENCE_MILLISECONDS, undefined, realTimer);
       hasWaited = true;

@@ -1,6 +1,6 @@
 /** What is recorded about a named store, and the calls of its controller (`controller.ts`). */
 import { RpcError } from "../../shared/api/errors.ts";
-import type { StatusName } from "../../shared/api/errors.ts";
+import type { StatusName, ErrorCode } from "../../shared/api/errors.ts";
 import type { ForkSource, StoreGeneration, StoreInfo } from "../../shared/api/stores.ts";
 import { within } from "../../shared/base/time/timers.ts";
 import type { Schedule } from "../../shared/base/time/timers.ts";
@@ -111,9 +111,9 @@ export async function callController<Kind extends ControllerKind>(
     reply = await within(pending, { milliseconds, schedule });
   } catch (cause) {
     const text = `the controller of the store "${name}" doesn't respond: ${String(cause)}`;
-    throw new RpcError("unavailable", text, { cause });
+    throw new RpcError("unavailable", text, { code: "unreachable", cause });
   }
-  if ("status" in reply) throw new RpcError(reply.status, reply.message);
+  if ("status" in reply) throw controllerError(reply);
   return reply.value as ControllerCalls[Kind]["response"];
 }
 
@@ -125,11 +125,14 @@ export function exists({ state }: StoreEntry): boolean {
 export function notReadyError({ name, state }: Pick<StoreEntry, "name" | "state">): RpcError {
   const store = `the store "${name}"`;
   if (state === "creating" || state === "ready") {
-    return new RpcError("unavailable", `${store} is being created: try again`);
+    return new RpcError("unavailable", `${store} is being created: try again`, {
+      code: "storeNotReady",
+    });
   }
-  if (state === "missing") return new RpcError("notFound", `${store} doesn't exist`);
+  if (state === "missing")
+    return new RpcError("notFound", `${store} doesn't exist`, { code: "storeNotFound" });
   const remedy = `to use the name again, create it with PUT /stores/${name}`;
-  return new RpcError("notFound", `${store} was deleted: ${remedy}`);
+  return new RpcError("notFound", `${store} was deleted: ${remedy}`, { code: "storeNotFound" });
 }
 
 /** Describes a store that exists, without its usage. */
@@ -147,4 +150,18 @@ export function describeEntry(entry: StoreEntry): StoreInfo {
     tenant,
     from,
   };
+}
+
+const CONTROLLER_CODES: Partial<Record<StatusName, ErrorCode>> = {
+  notFound: "storeNotFound",
+  permissionDenied: "tooManyStores",
+  unavailable: "storeNotReady",
+};
+
+/** Returns the error for a controller's failure, which is stored and sent without its code. */
+export function controllerError({
+  status,
+  message,
+}: Pick<RpcError, "status" | "message">): RpcError {
+  return new RpcError(status, message, { code: CONTROLLER_CODES[status] ?? "storeChangeFailed" });
 }

@@ -12,5 +12,8 @@ export function withLocalClusterAdvice(error: RpcError): RpcError {
   if (status !== "unavailable") return error;
   const words = message.split(/:? /);
   if (!LOCAL_PORTS.every((port) => words.includes(`http://127.0.0.1:${port}`))) return error;
-  return new RpcError(status, `${message.replace(/\.$/, "")}. ${ADVICE}`, { outcome });
+  return new RpcError(status, `${message.replace(/\.$/, "")}. ${ADVICE}`, {
+    code: error.code,
+    outcome,
+  });
 }

@@ -73,7 +73,10 @@ function describe(error: unknown): {
   const known =
     error instanceof RpcError
       ? withLocalClusterAdvice(error)
-      : new RpcError("internal", "the edge failed: see its log", { outcome: "unknown" });
+      : new RpcError("internal", "the edge failed: see its log", {
+          code: "internal",
+          outcome: "unknown",
+        });
   const status = httpStatusOf(known);
   const wait = status === 503 || status === 429;
   return {

@@ -34,7 +34,7 @@ export interface ReaderLimits {
 /** The error that a disconnected reader receives, if it is still listening. */
 export function tooSlow(): RpcError {
   const text = "the reader is too slow: resume after the last event that arrived";
-  return new RpcError("unavailable", text);
+  return new RpcError("unavailable", text, { code: "readerTooSlow" });
 }
 
 export class Readers {

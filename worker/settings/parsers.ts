@@ -7,7 +7,9 @@ import { parsePastedId } from "../../shared/base/pasted-id.ts";
 export type Parser<Value> = (text: string, name: string) => Value;
 
 export function misconfigured(text: string): RpcError {
-  return new RpcError("failedPrecondition", `the edge is not configured: ${text}`);
+  return new RpcError("failedPrecondition", `the edge is not configured: ${text}`, {
+    code: "misconfigured",
+  });
 }
 
 export function optional<Value>(parse: Parser<Value>): Parser<Value | undefined> {

@@ -159,7 +159,7 @@ export class Upstream implements Caller {
     if (isNewOutage) this.#dialsInARow = 0;
     if (this.#dialsInARow >= EDGE_DIALS_MAX) {
       const text = "this request has reconnected too often: resume after the last event";
-      throw new RpcError("resourceExhausted", text);
+      throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
     }
     this.#dialsInARow += 1;
     this.#dialledAt = now;

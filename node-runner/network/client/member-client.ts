@@ -7,8 +7,8 @@
  */
 import { setTimeout as pause } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
-import { errorText, RpcError } from "../../../shared/api/errors.ts";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import { errorText, RpcError, isTableCode } from "../../../shared/api/errors.ts";
+import type { TableCode } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOutage } from "../../../shared/transport/signals.ts";
@@ -327,14 +327,14 @@ export class MemberClient implements ClusterClient {
   }
 }
 
-/** Whether an error that is no outage may have ended a write after it was proposed. Known refusals have a code. */
+/** Whether an error that is no outage may have ended a write after it was proposed. Known refusals are in the table. */
 function wasInterrupted({ status, code }: RpcError): boolean {
-  if (status === "unknown") return code === undefined;
+  if (status === "unknown") return !isTableCode(code);
   return status === "canceled" || status === "internal";
 }
 
 /** A watch's cancel reason has a prefix before etcd's text. */
-const says = (message: string, code: ErrorCode): boolean => message.includes(errorText(code));
+const says = (message: string, code: TableCode): boolean => message.includes(errorText(code));
 
 const tokenMetadata = (token: string | undefined): Metadata =>
   token === undefined ? [] : [["token", token]];

@@ -32,7 +32,7 @@ export class TxnBatcher {
         return (await this.#txn({ success: ops })).responses;
       } catch (error) {
         if (!(error instanceof RpcError) || ops.length === 1) throw error;
-        if (error.message === errorText("tooManyOps")) this.#opsMax = ops.length - 1;
+        if (error.code === "tooManyOps") this.#opsMax = ops.length - 1;
         else if (isTooLarge(error)) this.#bytesMax = bytes - 1;
         else throw error;
       }

@@ -1,5 +1,5 @@
 /** Converts the link's errors into those of etcd's API, whose clients compare the texts. */
-import { RpcError, errorText, isErrorCode, rpcError } from "../../../shared/api/errors.ts";
+import { RpcError, errorText, isTableCode, rpcError } from "../../../shared/api/errors.ts";
 import { LimitError } from "../../../shared/api/limit-error.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import type { Credentials } from "../../../shared/peer/services.ts";
@@ -25,8 +25,9 @@ export function etcdErrorOf(error: unknown, user: Credentials | undefined): RpcE
     return rpcError(user === undefined ? "userEmpty" : "invalidAuthToken");
   }
   // The edge refuses a hello like this if the token is for another store.
-  if (status === "permissionDenied" && code === undefined) return new TokenRefusedError(error);
-  if (code === undefined || !isErrorCode(code)) return error;
+  if (status === "permissionDenied" && code !== "permissionDenied")
+    return new TokenRefusedError(error);
+  if (!isTableCode(code)) return error;
   // etcd has no such error, so its text may keep the advice.
   if (code === "responseTooLarge") return error;
   const beforeDetail = `${errorText(code)}: `;

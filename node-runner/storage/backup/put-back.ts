@@ -5,7 +5,7 @@
  *
  * The changes that free room come first, so that no state on the way exceeds a quota that the result fits.
  */
-import { errorText, RpcError } from "../../../shared/api/errors.ts";
+import { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { compareBytes, equalBytes, keyAfter, prefixEnd } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
@@ -223,8 +223,8 @@ export class PutBack {
       return (await this.#client.call("txn", { compare, success })).succeeded;
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      if (error.message === errorText("leaseNotFound")) return false;
-      const isTooBig = error.message === errorText("tooManyOps") || isTooLarge(error);
+      if (error.code === "leaseNotFound") return false;
+      const isTooBig = error.code === "tooManyOps" || isTooLarge(error);
       if (isTooBig && batch.length > 1) return false;
       const put = success[0]?.request_put;
       const modRevision = batch[0]?.modRevision;

@@ -108,7 +108,7 @@ export class LivePort implements RunPort {
       if (!isRevisionError(error)) throw error;
       this.#revisionError = error;
       // An outage ends the call. With the error itself it would run again, or make that its outcome.
-      throw new RpcError("unavailable", error.message);
+      throw new RpcError("unavailable", error.message, { code: "watchInterrupted" });
     }
   }
 }

@@ -125,11 +125,11 @@ export class LiveSession {
   #checkLimits({ args }: LinkRequestOf<"run">): void {
     if (args.length > ARGUMENT_BYTES_MAX) {
       const text = `a live function's arguments have at most ${ARGUMENT_BYTES_MAX} bytes, these ${args.length}`;
-      throw new RpcError("invalidArgument", text);
+      throw new RpcError("invalidArgument", text, { code: "invalidArgument" });
     }
     if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
       const text = `a connection has at most ${SUBSCRIPTIONS_MAX} live functions: let one return a whole list`;
-      throw new RpcError("resourceExhausted", text);
+      throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
     }
   }
 

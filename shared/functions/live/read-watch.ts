@@ -114,7 +114,9 @@ export class ReadWatch {
       await pause(milliseconds, reached.signal, scheduleOf(this.#source.timers));
       if (reached.signal.aborted) return;
     }
-    throw new RpcError("unavailable", "the watches of a live function lag behind the store");
+    throw new RpcError("unavailable", "the watches of a live function lag behind the store", {
+      code: "watchInterrupted",
+    });
   }
 
   close(): void {
@@ -134,7 +136,8 @@ export class ReadWatch {
 
   #take(stream: Stream, response: LinkWatchResponse): void {
     if (response.compactRevision > 0) return this.#fail(rpcError("compacted"));
-    if (response.canceled) return this.#fail(new RpcError("canceled", response.cancelReason));
+    if (response.canceled)
+      return this.#fail(new RpcError("canceled", response.cancelReason, { code: "watchEnded" }));
     if (response.created || this.#isClosed) return;
     for (const { kv } of response.events) this.#remember(kv.key, kv.modRevision);
     const revision = response.events.at(-1)?.kv.modRevision ?? response.header.revision;

@@ -176,10 +176,10 @@ export class Subscription {
     if (this.#isClosed) return;
     if (reads === undefined) {
       const text = "live functions need release 0.3.0 in the store: finish the deploy";
-      throw new RpcError("unavailable", text);
+      throw new RpcError("unavailable", text, { code: "unsupported" });
     }
     if (header.revision < this.revision) {
-      throw new RpcError("unavailable", "the store's revision went back");
+      throw new RpcError("unavailable", "the store's revision went back", { code: "storeRewound" });
     }
     this.revision = header.revision;
     this.#unpublished = outcome;
@@ -215,11 +215,13 @@ export class Subscription {
 
   /** Starts over if this link can mend the failure. After an outage, the client finds another member. */
   #failed(error: unknown): void {
-    if (!(error instanceof RpcError)) return this.end(new RpcError("internal", messageOf(error)));
+    if (!(error instanceof RpcError))
+      return this.end(new RpcError("internal", messageOf(error), { code: "internal" }));
     const isBackpressure = error.code === "requestTooManyRequests";
     if (!isBackpressure && !isRevisionError(error)) return this.end(error);
     this.failures += 1;
-    if (this.failures > FAILURES_MAX) return this.end(new RpcError("unavailable", error.message));
+    if (this.failures > FAILURES_MAX)
+      return this.end(new RpcError("unavailable", error.message, { code: "watchInterrupted" }));
     this.#stopFollowing();
     this.#owner.wake();
   }

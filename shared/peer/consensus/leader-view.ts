@@ -1,5 +1,5 @@
 /** Tracks who the leader is and since when, and derives the error for proposals that time out. */
-import type { ErrorCode } from "../../api/errors.ts";
+import type { TableCode } from "../../api/errors.ts";
 import type { NodeId, Ready } from "../../raft/types.ts";
 import type { PeerTransport } from "../host.ts";
 
@@ -57,7 +57,7 @@ export class LeaderView {
       readonly voters: readonly NodeId[];
       readonly transport: PeerTransport;
     },
-  ): ErrorCode {
+  ): TableCode {
     const { now, electionMilliseconds, voters, transport } = surroundings;
     const lostAt = this.#electedAt - 2 * electionMilliseconds;
     if (startedAt > lostAt && startedAt < this.#electedAt) return "timeoutDueToLeaderFail";

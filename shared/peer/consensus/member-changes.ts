@@ -9,7 +9,7 @@
  * snapshot install fails as unknown.
  */
 import { rpcError } from "../../api/errors.ts";
-import type { ErrorCode } from "../../api/errors.ts";
+import type { TableCode } from "../../api/errors.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { ConfChange, Entry } from "../../raft/types.ts";
 import { encodeCommand, ownSequence, proposerBytes } from "../../wire/command-codec.ts";
@@ -90,7 +90,7 @@ export class MemberChanges {
     for (const { owner, result } of done) if (result !== undefined) owner.applied(result);
   }
 
-  sweep(now: number, reason: (startedAt: number) => ErrorCode): void {
+  sweep(now: number, reason: (startedAt: number) => TableCode): void {
     const overdue = this.#changes.filter((each) => each.deadline <= now);
     if (overdue.length === 0) return;
     this.#changes = this.#changes.filter((each) => each.deadline > now);
@@ -98,7 +98,7 @@ export class MemberChanges {
   }
 
   /** Fails everything, because the member stops. */
-  failAll(code: ErrorCode): void {
+  failAll(code: TableCode): void {
     const changes = this.#changes;
     this.#changes = [];
     for (const change of changes) fail(change, code);
@@ -111,7 +111,7 @@ export function raftChangeOf(command: MemberCommand, result: Outcome): ConfChang
   return steps.length === 0 ? undefined : confChangeOf(steps);
 }
 
-function fail(change: Change, code: ErrorCode): void {
+function fail(change: Change, code: TableCode): void {
   const outcome = change.proposedAt === undefined ? "none" : "unknown";
   change.owner.failed(rpcError(code, { outcome }));
 }

@@ -26,7 +26,7 @@
  * those that Raft accepts have time left to finish.
  */
 import { rpcError } from "../../api/errors.ts";
-import type { ErrorCode, RpcError } from "../../api/errors.ts";
+import type { TableCode, RpcError } from "../../api/errors.ts";
 import { LimitError } from "../../api/limit-error.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
@@ -440,7 +440,7 @@ export class Proposals {
    * Fails the proposals that are past their deadline. `reason` derives the error from a proposal's
    * start. Behind a large write, those that Raft has accepted wait as long as their callers do.
    */
-  sweep(now: number, reason: (startedAt: number) => ErrorCode, isBehindLargeWrite = false): void {
+  sweep(now: number, reason: (startedAt: number) => TableCode, isBehindLargeWrite = false): void {
     this.#shed(now);
     let dropQueued = false;
     for (const proposal of this.#pending.values()) {
@@ -456,7 +456,7 @@ export class Proposals {
   }
 
   /** Fails everything, because the member stops. */
-  failAll(code: ErrorCode): void {
+  failAll(code: TableCode): void {
     this.#queue = [];
     this.#unsent = [];
     this.#held = [];

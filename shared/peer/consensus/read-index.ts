@@ -5,7 +5,7 @@
  * a response is retried with a new context.
  */
 import { rpcError } from "../../api/errors.ts";
-import type { ErrorCode, RpcError } from "../../api/errors.ts";
+import type { TableCode, RpcError } from "../../api/errors.ts";
 import { RisingMap } from "../../base/rising-map.ts";
 import type { ReadState, Refusal } from "../../raft/types.ts";
 import type { LeasesAhead, UnappliedLeases } from "./unapplied-leases.ts";
@@ -200,7 +200,7 @@ export class ReadIndexRounds {
     }
   }
 
-  failAll(code: ErrorCode): void {
+  failAll(code: TableCode): void {
     fail(this.#joining, code);
     this.#joining = [];
     for (const round of this.#rounds.values()) fail(round.waiters, code);
@@ -237,7 +237,7 @@ type ReadIndex = (context: number, isExempt: boolean) => Refusal | undefined;
 function failOverdue(
   waiters: readonly Waiter[],
   now: number,
-  code: ErrorCode,
+  code: TableCode,
   patientSince?: number,
 ): Waiter[] {
   const isOverdue = ({ owner, deadline }: Waiter): boolean =>
@@ -247,6 +247,6 @@ function failOverdue(
   return waiters.filter((each) => !isOverdue(each));
 }
 
-function fail(waiters: readonly Waiter[], code: ErrorCode): void {
+function fail(waiters: readonly Waiter[], code: TableCode): void {
   for (const waiter of waiters) waiter.owner.failed(rpcError(code));
 }

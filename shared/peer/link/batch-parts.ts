@@ -136,7 +136,10 @@ class PendingPart {
     this.#unknownCalls += 1;
     if (this.#unknownCalls > UNKNOWN_CALLS_MAX) throw cause;
     const text = `${cause.message}: upgrade the store and its edge to the client's release`;
-    const failure = linkFailure(new RpcError("unimplemented", text), false);
+    const failure = linkFailure(
+      new RpcError("unimplemented", text, { code: "unsupported" }),
+      false,
+    );
     this.refuse({ kind: "error", id, failure });
   }
 }

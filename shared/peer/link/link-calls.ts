@@ -75,7 +75,8 @@ function runFunction(
   call: CallContext,
 ): Promise<LinkResponse> {
   const { functions, order } = services;
-  if (functions === undefined) return Promise.reject(new RpcError("unimplemented", NO_FUNCTIONS));
+  if (functions === undefined)
+    return Promise.reject(new RpcError("unimplemented", NO_FUNCTIONS, { code: "unsupported" }));
   const after = call.identity?.after;
   if (after !== undefined && order?.isRecorded(after) !== true) {
     return Promise.reject(rpcError("writeOutOfOrder"));
@@ -180,7 +181,7 @@ export function linkFailure(error: unknown, write: boolean): LinkFailure {
   return {
     status: "internal",
     message: `the member failed: ${message}`,
-    code: undefined,
+    code: "internal",
     outcome: write ? "unknown" : "none",
     retryable: false,
   };

@@ -162,11 +162,16 @@ const PLAIN_WRITE_BYTES = 64;
 
 /** Built once, since one batch may be refused thousands of times. */
 const TOO_MANY_CALLS = linkFailure(
-  new RpcError("resourceExhausted", `at most ${LINK_CALLS_MAX} calls may be in flight on a link`),
+  new RpcError("resourceExhausted", `at most ${LINK_CALLS_MAX} calls may be in flight on a link`, {
+    code: "limitExceeded",
+  }),
   false,
 );
 
-const CANCELLED = linkFailure(new RpcError("canceled", "the call was cancelled"), false);
+const CANCELLED = linkFailure(
+  new RpcError("canceled", "the call was cancelled", { code: "canceled" }),
+  false,
+);
 
 /** A call in flight, which is also its `CallContext`. */
 class LinkCall implements CallContext {
@@ -291,7 +296,10 @@ class ServedLink implements LinkSession {
       }
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      this.#bye(LINK_CLOSE.protocolError, new RpcError("invalidArgument", error.message));
+      this.#bye(
+        LINK_CLOSE.protocolError,
+        new RpcError("invalidArgument", error.message, { code: "invalidArgument" }),
+      );
     }
     if (hasRefused || !this.#open) this.#options.refused?.(batch.length);
   }
@@ -379,7 +387,10 @@ class ServedLink implements LinkSession {
     if (frame.kind !== "hello") throw new WireError("a link begins with hello");
     if (frame.version !== LINK_VERSION) {
       const text = `link version ${frame.version} is not spoken here: use version ${LINK_VERSION}`;
-      this.#bye(LINK_CLOSE.refused, new RpcError("failedPrecondition", text));
+      this.#bye(
+        LINK_CLOSE.refused,
+        new RpcError("failedPrecondition", text, { code: "unsupported" }),
+      );
       return;
     }
     const { secret, caller } = presentedInHello(frame.token);
@@ -577,7 +588,7 @@ class ServedLink implements LinkSession {
     };
     if (this.#streams.size >= LINK_STREAMS_MAX) {
       const text = `at most ${LINK_STREAMS_MAX} watch streams may be open on a link`;
-      return refused(new RpcError("resourceExhausted", text));
+      return refused(new RpcError("resourceExhausted", text, { code: "limitExceeded" }));
     }
     const refusal = learnerRefusal(this.#services, false);
     if (refusal !== undefined) return refused(refusal);

@@ -5,7 +5,7 @@ import {
   type LeaderRequest,
 } from "../../api/gen/v3electionpb/election_pb.js";
 import { Lock } from "../../api/gen/v3lockpb/lock_pb.js";
-import { RpcError, rpcError } from "../../api/errors.ts";
+import { RpcError, rpcError, isTableCode } from "../../api/errors.ts";
 import type { Services } from "../services.ts";
 import { LockService } from "../service/lock/lock-service.ts";
 import type {
@@ -83,7 +83,7 @@ export function lockMethods(services: Pick<Services, "kv" | "lease" | "watch">):
  * status `unknown` and their original text. Retryable errors keep their status here.
  */
 function refusalOf(error: unknown): unknown {
-  if (!(error instanceof RpcError) || error.code === undefined) return error;
+  if (!(error instanceof RpcError) || !isTableCode(error.code)) return error;
   const isRefusal = !["unavailable", "canceled", "deadlineExceeded"].includes(error.status);
   return isRefusal ? new RpcError("unknown", error.message, { code: error.code }) : error;
 }

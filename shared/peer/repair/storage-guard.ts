@@ -84,7 +84,10 @@ export class StorageGuard implements Duty {
   explain(error: unknown, outcome: RpcError["outcome"]): unknown {
     const damage = findDamage(error);
     if (damage !== undefined && !this.#hasMajorityOfOthers) {
-      return new RpcError("dataLoss", this.#giveUp(damage).message, { outcome });
+      return new RpcError("dataLoss", this.#giveUp(damage).message, {
+        code: "storageDamaged",
+        outcome,
+      });
     }
     if (damage !== undefined) this.reportDamage(damage);
     // After damage, the backend may refuse any other read too.

@@ -98,7 +98,7 @@ export class OpenStreams implements StreamService, Duty {
       if (now - stalledAt < LIMITS.streamStallMilliseconds) return;
       const text = `the client has read nothing from this stream for ${STALL_SECONDS} s`;
       this.#forget(stream);
-      stream.options.end(new RpcError("deadlineExceeded", text));
+      stream.options.end(new RpcError("deadlineExceeded", text, { code: "readerTooSlow" }));
     }
   }
 

@@ -4,7 +4,7 @@
  * state. A rejected operation has no effect at all: a transaction is decided and checked before its
  * first write. Deletes and transactions run in steps (`stepped-write.ts`).
  */
-import type { ErrorCode } from "../../api/errors.ts";
+import type { TableCode } from "../../api/errors.ts";
 import { assert } from "../../base/assert.ts";
 import { EMPTY } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -25,7 +25,7 @@ import type { SteppedWrite } from "./stepped-write.ts";
 
 export interface Refused {
   readonly kind: "refused";
-  readonly code: ErrorCode;
+  readonly code: TableCode;
   /** With `writeForgotten`: the write was applied, but only this revision was kept of its outcome. */
   readonly appliedAt?: number;
 }
@@ -50,7 +50,7 @@ export interface HeldBack {
 
 export type ApplyResult = Outcome | HeldBack;
 
-export function refused(code: ErrorCode): Refused {
+export function refused(code: TableCode): Refused {
   return { kind: "refused", code };
 }
 
@@ -103,7 +103,7 @@ function wholeIn(previous: KeyValue | KeyState | undefined): KeyValue | undefine
 }
 
 /** Returns the error if the key can't have the lease that the put names. */
-function refusedLease(op: PutOp, lessor: Lessor): ErrorCode | undefined {
+function refusedLease(op: PutOp, lessor: Lessor): TableCode | undefined {
   if (op.lease === 0n) return undefined;
   const lease = lessor.lookup(op.lease);
   if (op.ttlSeconds === undefined) return lease === undefined ? "leaseNotFound" : undefined;
@@ -185,7 +185,7 @@ export function* applyTxn(op: TxnOp, write: SteppedWrite): Steps<OpResult | Refu
 export function refusedRevision(
   { revision }: RangeQuery,
   store: Pick<MvccStore, "revision" | "compactRevision">,
-): ErrorCode | undefined {
+): TableCode | undefined {
   if (revision === 0) return undefined;
   if (revision > store.revision) return "futureRev";
   return revision < store.compactRevision ? "compacted" : undefined;
@@ -195,7 +195,7 @@ export function refusedRevision(
 function* checkPath(path: TxnPath, write: SteppedWrite): Steps<Refused | undefined> {
   for (const op of chosenOps(path)) {
     if (write.meter.isSpent) yield;
-    let code: ErrorCode | undefined;
+    let code: TableCode | undefined;
     if (op.kind === "range") code = refusedRevision(op, write.store);
     else if (op.kind === "put") code = refusedPut(op, write);
     if (code !== undefined) return refused(code);
@@ -207,7 +207,7 @@ function* checkPath(path: TxnPath, write: SteppedWrite): Steps<Refused | undefin
   return undefined;
 }
 
-function refusedPut(op: PutOp, { txn, lessor, meter }: SteppedWrite): ErrorCode | undefined {
+function refusedPut(op: PutOp, { txn, lessor, meter }: SteppedWrite): TableCode | undefined {
   const mustExist = op.ignoreValue || op.ignoreLease;
   if (!mustExist && !isComputed(op)) return refusedLease(op, lessor);
   const previous = isComputed(op) ? txn.get(op.key) : txn.stateOf(op.key);

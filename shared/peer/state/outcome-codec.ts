@@ -15,7 +15,7 @@
  *   kvs          their number, then for each: bytes key, bytes value, numbers createRevision,
  *                modRevision and version, 8-byte lease
  */
-import { isErrorCode } from "../../api/errors.ts";
+import { isTableCode } from "../../api/errors.ts";
 import { unreachable } from "../../base/assert.ts";
 import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
@@ -63,7 +63,7 @@ export function decodeOutcome(bytes: Bytes): Outcome {
   const kind = reader.byte();
   if (kind === REFUSED) {
     const code = reader.text();
-    checkStored(isErrorCode(code), `an outcome names an unknown refusal, ${code}`);
+    checkStored(isTableCode(code), `an outcome names an unknown refusal, ${code}`);
     return { kind: "refused", code };
   }
   if (kind === APPLIED_TOO_LARGE) {

@@ -13,7 +13,7 @@
  * to be busy or a quota's key changes. A count that a crash has interrupted then resumes when its
  * quota is next used.
  */
-import type { ErrorCode } from "../../api/errors.ts";
+import type { TableCode } from "../../api/errors.ts";
 import type { BackendReader, BatchWriter } from "../../backend/backend.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import {
@@ -226,7 +226,7 @@ export class PrefixQuotas implements ChangeObserver {
   }
 
   /** Returns why these operations must not run together, by the state before them. */
-  *refusal(ops: readonly Op[], before: Before, meter?: StepMeter): Steps<ErrorCode | undefined> {
+  *refusal(ops: readonly Op[], before: Before, meter?: StepMeter): Steps<TableCode | undefined> {
     if (!this.areKept) return undefined;
     let added = 0;
     for (const op of ops) {

@@ -2,7 +2,7 @@
  * Quorate's TypeScript client for Node, browsers and Workers: `quorate/client`. Start with
  * `connect`, which returns a `Store`.
  */
-export { RpcError } from "../../api/errors.ts";
+export { ERROR_CODES, RpcError } from "../../api/errors.ts";
 export type { ErrorCode, Outcome, StatusName } from "../../api/errors.ts";
 export type { Bytes } from "../../base/bytes.ts";
 export type { Member } from "../../wire/link.ts";

@@ -250,7 +250,7 @@ export class LocalCopy {
       if (!hasBegun) return;
       stream.close();
       // A retryable error makes the watch resume, here or at the members.
-      listener.end(new RpcError("unavailable", reason));
+      listener.end(new RpcError("unavailable", reason, { code: "watchInterrupted" }));
     };
     const stream = replica.services.watch.open(
       {
@@ -292,7 +292,7 @@ export class LocalCopy {
   close(reason = "the copy was closed"): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#end(new RpcError("canceled", reason));
+    this.#end(new RpcError("canceled", reason, { code: "closed" }));
     const { stored } = this.#options;
     if (stored === undefined) return;
     const written = Promise.all([this.#forgotten, this.#stored?.store()]);

@@ -59,7 +59,8 @@ export async function replicate<Value>(
   if (!("scope" in Object(store))) refuse("a store", "made by connect()", store);
   const { client: members, prefix: space } = store.scope;
   const { closings } = store;
-  if (members.closed) throw new RpcError("canceled", "the store was closed: connect a new one");
+  if (members.closed)
+    throw new RpcError("canceled", "the store was closed: connect a new one", { code: "closed" });
   if (isWorkerd()) {
     throw invalid("a Worker keeps no copy between requests: name the prefix in QUORATE_REPLICAS");
   }
@@ -93,10 +94,13 @@ export async function replicate<Value>(
           return new RpcError(
             "unavailable",
             "no member can be reached, and nothing was copied before",
+            { code: "unreachable" },
           );
         }
         const late = copies.map(({ status }) => status).find(({ state }) => state === "copying");
-        return new RpcError("unavailable", `nothing was copied in time: ${late?.reason ?? ""}`);
+        return new RpcError("unavailable", `nothing was copied in time: ${late?.reason ?? ""}`, {
+          code: "unreachable",
+        });
       },
     );
   } catch (error) {

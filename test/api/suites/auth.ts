@@ -23,7 +23,7 @@ import {
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { Election } from "../../../shared/api/gen/v3electionpb/election_pb.js";
 import { Lock } from "../../../shared/api/gen/v3lockpb/lock_pb.js";
-import { errorCodeOf, type ErrorCode } from "../../../shared/api/errors.ts";
+import { errorCodeOf, type TableCode } from "../../../shared/api/errors.ts";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { WatchStream } from "../../support/clients/etcd-client.ts";
@@ -569,7 +569,7 @@ export function permissions(test: ApiTest): void {
 
   test("permissions: a token from one member is valid on all", async (c) => {
     const { ann } = await annOf(c);
-    const code: ErrorCode = "permissionDenied";
+    const code: TableCode = "permissionDenied";
     for (const member of c.target.members) {
       const { token } = { token: "", ...ann.options.metadata };
       const there = new Caller(member, token);

@@ -9,7 +9,7 @@ import {
   RangeRequest_SortTarget as SortTarget,
   type RequestOpSchema,
 } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import type { TableCode } from "../../../shared/api/errors.ts";
 import { utf8, type Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { EtcdClient, type RangeInit, type TxnInit } from "../../support/clients/etcd-client.ts";
@@ -427,7 +427,7 @@ export const txnRefusals: ApiSuite = (test) => {
     });
   });
 
-  const failing: [string, ErrorCode, (c: Case) => Op][] = [
+  const failing: [string, TableCode, (c: Case) => Op][] = [
     [
       "an unknown lease",
       "leaseNotFound",

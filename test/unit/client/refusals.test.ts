@@ -1,7 +1,7 @@
 /** The messages of rejected requests: which limit was exceeded, and what to do. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { errorText, rpcError } from "../../../shared/api/errors.ts";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import type { TableCode } from "../../../shared/api/errors.ts";
 import { LimitError } from "../../../shared/api/limit-error.ts";
 import { RpcError, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
@@ -24,7 +24,7 @@ afterAll(() => cluster.stop());
 const puts = (count: number) => Array.from({ length: count }, (_, n) => put(`k${n}`, "v"));
 
 describe("a refusal by the cluster", () => {
-  test.each<readonly [ErrorCode, string, () => Promise<unknown>]>([
+  test.each<readonly [TableCode, string, () => Promise<unknown>]>([
     ["requestTooLarge", "--max-request-bytes", () => store.put("k", "x".repeat(2_000_000))],
     ["tooManyOps", "the limit is 128", () => store.txn({ do: puts(129) })],
     ["tooManyOps", "or raise --max-txn-ops", () => store.txn({ do: puts(129) })],

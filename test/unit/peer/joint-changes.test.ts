@@ -1,7 +1,7 @@
 /** Tests joint membership changes through the services: which are accepted, and how they complete. */
 import { afterEach, describe, expect, test } from "vitest";
 import { errorText, RpcError } from "../../../shared/api/errors.ts";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import type { TableCode } from "../../../shared/api/errors.ts";
 import { MemberRemovedError } from "../../../shared/peer/consensus/membership-keeper.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { Member, MembersChange } from "../../../shared/peer/services.ts";
@@ -40,7 +40,7 @@ function changed(member: InProcessMember, wanted: Partial<MembersChange>) {
   return driven.settled(change(member, wanted));
 }
 
-async function expectRefused(promise: Promise<unknown>, code: ErrorCode): Promise<void> {
+async function expectRefused(promise: Promise<unknown>, code: TableCode): Promise<void> {
   const error = await driven.settled(promise.catch((reason: unknown) => reason));
   if (!(error instanceof RpcError)) throw new Error(`no refusal: ${String(error)}`);
   expect(error.message).toBe(errorText(code));

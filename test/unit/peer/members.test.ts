@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, test } from "vitest";
 import { errorText, RpcError } from "../../../shared/api/errors.ts";
-import type { ErrorCode } from "../../../shared/api/errors.ts";
+import type { TableCode } from "../../../shared/api/errors.ts";
 import { MemberRemovedError } from "../../../shared/peer/consensus/membership-keeper.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { MembersResponse } from "../../../shared/peer/services.ts";
@@ -70,7 +70,7 @@ async function grow(through: InProcessMember, name: string, isLearner = false) {
   return joined;
 }
 
-async function expectRefused(promise: Promise<unknown>, code: ErrorCode): Promise<void> {
+async function expectRefused(promise: Promise<unknown>, code: TableCode): Promise<void> {
   expect(await refusal(promise)).toBe(errorText(code));
 }
 

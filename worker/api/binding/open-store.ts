@@ -106,6 +106,7 @@ export function checkedEnv(env: StoreEnv): EdgeEnv {
     "failedPrecondition",
     'openStore(env) found no Durable Object binding named PEER in env: export { PeerObject } from "quorate/edge" ' +
       'in your Worker, and bind that class as "PEER" in its wrangler configuration',
+    { code: "misconfigured" },
   );
 }
 

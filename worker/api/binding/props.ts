@@ -67,5 +67,7 @@ function prefixesOf(name: string, value: unknown = []): Bytes[] {
 }
 
 function invalidProps(text: string): RpcError {
-  return new RpcError("failedPrecondition", `the binding's props are invalid: ${text}`);
+  return new RpcError("failedPrecondition", `the binding's props are invalid: ${text}`, {
+    code: "misconfigured",
+  });
 }

@@ -122,6 +122,7 @@ async function commitPlan(
   throw new RpcError(
     "unavailable",
     "other writers kept changing a key of sum, min or max: nothing was written",
+    { code: "contended" },
   );
 }
 

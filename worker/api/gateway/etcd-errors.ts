@@ -2,7 +2,7 @@
  * The edge's own errors in the format of etcd's JSON gateway. Clients decide by the code and the exact text
  * whether to retry or to sign in again. The fields of the problem JSON remain, and `title` has the reason.
  */
-import { STATUS, errorText, isErrorCode, type RpcError } from "../../../shared/api/errors.ts";
+import { STATUS, errorText, isTableCode, type RpcError } from "../../../shared/api/errors.ts";
 import { STATUS_OF_HTTP } from "../../../shared/api/http-status.ts";
 import { statusOf } from "../../../shared/peer/gateway/gateway.ts";
 import { ERROR_TYPE_PREFIX, PROBLEM_TYPE } from "../../http/problem.ts";
@@ -39,6 +39,6 @@ export async function withEtcdError(response: Response, request: Request): Promi
 
 function messageFor({ type, title, status }: ProblemFields): string {
   const name = type.replace(ERROR_TYPE_PREFIX, "");
-  if (isErrorCode(name)) return errorText(name);
+  if (isTableCode(name)) return errorText(name);
   return status === 401 ? errorText("invalidAuthToken") : title;
 }

@@ -41,7 +41,7 @@ export async function configForMember(exchange: Exchange): Promise<EdgeConfig> {
     const { errors } = error as AggregateError;
     const refusal = errors.find((each) => each instanceof HttpError);
     const text = `member ${wanted} doesn't respond, or is not among the edge's QUORATE_PEERS`;
-    throw refusal ?? new RpcError("unavailable", text);
+    throw refusal ?? new RpcError("unavailable", text, { code: "unreachable" });
   }
 }
 

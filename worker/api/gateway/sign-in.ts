@@ -133,7 +133,7 @@ async function tokenFor(
   // A token lets its holder guess the secret offline.
   if (utf8(secret).length < SECRET_BYTES_MIN) {
     const text = `users' tokens need a QUORATE_SECRET of at least ${SECRET_BYTES_MIN} random characters`;
-    throw new RpcError("failedPrecondition", text);
+    throw new RpcError("failedPrecondition", text, { code: "misconfigured" });
   }
   return issueGatewayToken({ kind: "user", name, authorization: signedIn.token }, secret, config);
 }

@@ -56,6 +56,8 @@ export class StreamMonitor {
   /** Leaves the member, and returns the error for the client. */
   fail(): RpcError {
     this.#members.leave(this.#member);
-    return new RpcError("unavailable", `${this.#member.name} stopped responding`);
+    return new RpcError("unavailable", `${this.#member.name} stopped responding`, {
+      code: "unreachable",
+    });
   }
 }

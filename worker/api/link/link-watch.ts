@@ -94,7 +94,8 @@ class FrameStream {
     this.#outflow.start({
       tooSlow: () => this.discard(),
       // The client reconnects after `unavailable`, and then presents a new token.
-      expired: ({ message }) => this.end(new RpcError("unavailable", message)),
+      expired: ({ message }) =>
+        this.end(new RpcError("unavailable", message, { code: "watchInterrupted" })),
       keepalive: () => {
         if (this.#queue.length === 0) this.#push(KEEPALIVE);
       },

@@ -23,8 +23,9 @@ const PAGE_SHARE_MIN = 1 / 8;
 const TOO_MANY = new RpcError(
   "resourceExhausted",
   `at most ${LINK_CALLS_MAX} pages may be in flight on a link`,
+  { code: "limitExceeded" },
 );
-const CANCELED = new RpcError("canceled", "the call was cancelled");
+const CANCELED = new RpcError("canceled", "the call was cancelled", { code: "canceled" });
 
 export type PageFrame = CallFrame & { readonly request: LinkRequestOf<"range"> };
 
@@ -73,7 +74,10 @@ export class PacedPages {
     if (this.#count >= LINK_CALLS_MAX) return this.#route.fail(frame, TOO_MANY);
     if (this.#waiting.has(frame.id) || this.#inFlight.has(frame.id)) {
       const text = `call ${frame.id} is already in flight`;
-      return this.#route.fail(frame, new RpcError("invalidArgument", text));
+      return this.#route.fail(
+        frame,
+        new RpcError("invalidArgument", text, { code: "invalidArgument" }),
+      );
     }
     if (!isLaterPage(frame.request)) return this.#sendFirst(frame);
     const neededBytes = (): number => window.bytes * Math.max(1 / this.#count, PAGE_SHARE_MIN);

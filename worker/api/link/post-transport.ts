@@ -123,7 +123,9 @@ export class PostTransport extends UnaryTransport {
       response instanceof Uint8Array ? response : await postedReplies(second.name, response);
     const results = knownFrames(replies).filter(({ kind }) => kind === "result");
     if (results.length < frames.length)
-      throw new RpcError("unavailable", `${second.name} has refused a read`);
+      throw new RpcError("unavailable", `${second.name} has refused a read`, {
+        code: "unreachable",
+      });
     this.#replies ??= replies;
     return FORWARDED;
   }

@@ -41,9 +41,15 @@ export class ReplicaLinks {
     this.#links.set(replica.name, opening);
     this.#inFlight += 1;
     try {
-      const late = () => new RpcError("deadlineExceeded", "the replica did not respond in time");
+      const late = () =>
+        new RpcError("deadlineExceeded", "the replica did not respond in time", {
+          code: "unreachable",
+        });
       const link = await within(opening, { milliseconds }, late);
-      if (link.closed) throw new RpcError("unavailable", "the link to the replica has closed");
+      if (link.closed)
+        throw new RpcError("unavailable", "the link to the replica has closed", {
+          code: "unreachable",
+        });
       const timeoutMilliseconds = Math.max(1, deadline - platform.now());
       const response = await link.call(request, { timeoutMilliseconds, requireLeader: true });
       return { response, welcome: link.welcome };
@@ -68,7 +74,9 @@ export class ReplicaLinks {
       return await new LinkConnection(replica, await replica.dial(), this.#client.greeting).opened;
     } catch (error) {
       // The error has no cause, so that an overloaded replica's link is dropped like any other.
-      throw new RpcError("unavailable", `the replica can't be reached: ${messageOf(error)}`);
+      throw new RpcError("unavailable", `the replica can't be reached: ${messageOf(error)}`, {
+        code: "unreachable",
+      });
     }
   }
 

@@ -286,5 +286,9 @@ export class SocketTransport implements Transport {
 /** A write's timeout ends the link here, and the client's watches resume only after `unavailable`. */
 function asOutage(error: unknown): never {
   const isLate = error instanceof RpcError && error.status === "deadlineExceeded";
-  throw isLate ? new RpcError("unavailable", "the store is being created: try again") : error;
+  throw isLate
+    ? new RpcError("unavailable", "the store is being created: try again", {
+        code: "storeNotReady",
+      })
+    : error;
 }

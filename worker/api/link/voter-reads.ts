@@ -18,6 +18,7 @@ import type {
 import type { MemberCaller, ReadReplies } from "../../upstream/members/member-caller.ts";
 import type { ReadCrowd } from "./read-crowd.ts";
 import type { UpstreamSocket } from "./upstream-socket.ts";
+import { isReportedByMember } from "../../../shared/transport/caller.ts";
 
 /** `status` and `memberList` are left out, because they describe the other end of the socket. */
 const READ_METHODS: ReadonlySet<LinkMethod> = new Set([
@@ -146,9 +147,8 @@ export class VoterReads {
       // A named store may have been deleted and created again.
       return welcome?.clusterId === this.#welcome?.clusterId ? responses : [];
     } catch (error) {
-      // An error with a code is the voter's own.
-      const { status, code } = error as RpcError;
-      if (status === "unavailable" && code === undefined) this.#failures += 1;
+      const { status } = error as RpcError;
+      if (status === "unavailable" && !isReportedByMember(error)) this.#failures += 1;
       return [];
     }
   }

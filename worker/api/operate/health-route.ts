@@ -110,7 +110,9 @@ async function sharedCheck(exchange: Exchange, hasWaited = false): Promise<Findi
     if (latest.finding !== undefined) return latest.finding;
     // A check that was stopped says nothing about the store.
     if (!hasWaited) return sharedCheck(exchange, true);
-    return new RpcError("deadlineExceeded", "the health check has timed out");
+    return new RpcError("deadlineExceeded", "the health check has timed out", {
+      code: "unreachable",
+    });
   }
   const finding = startSharedCheck(config);
   // Others wait for this check, so it must go on if its request is canceled.

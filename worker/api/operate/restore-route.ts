@@ -27,6 +27,9 @@ export async function serveRestore({ request, config, grant }: Exchange): Promis
   try {
     return passOn(await voter.fetch(RESTORE_PATH + search, { method: "POST", body }));
   } catch (cause) {
-    throw new RpcError("unavailable", `the voter doesn't respond: ${messageOf(cause)}`, { cause });
+    throw new RpcError("unavailable", `the voter doesn't respond: ${messageOf(cause)}`, {
+      code: "unreachable",
+      cause,
+    });
   }
 }

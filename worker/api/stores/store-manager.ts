@@ -114,7 +114,9 @@ export class StoreManager {
     const tenant = this.#owner(options);
     if (options.from === undefined) return storeSpec(this.#env, { ...options, tenant });
     if (options.from.store === name) {
-      throw new RpcError("invalidArgument", "a store can't be forked from itself");
+      throw new RpcError("invalidArgument", "a store can't be forked from itself", {
+        code: "invalidArgument",
+      });
     }
     const cluster = await this.#sourceCluster(options.from);
     const source = parseStoreCluster(cluster) ?? settingsOf(this.#env);
@@ -134,12 +136,14 @@ export class StoreManager {
     if (this.#grant === EVERYTHING) return tenant;
     const own = this.#grant.tenant?.name ?? "";
     if (tenant !== undefined && tenant !== own) {
-      throw new RpcError("permissionDenied", "only the edge's secret may name another tenant");
+      throw new RpcError("permissionDenied", "only the edge's secret may name another tenant", {
+        code: "forbidden",
+      });
     }
     const most = settingsOf(this.#env).quotaBytes;
     if (quotaBytes <= most) return own;
     const text = `only the edge's secret may set a quota above ${most} bytes`;
-    throw new RpcError("permissionDenied", text);
+    throw new RpcError("permissionDenied", text, { code: "forbidden" });
   }
 
   #authorize(name: string): void {
@@ -151,7 +155,7 @@ export class StoreManager {
     this.#authorize(name);
     if (this.#grant.admin) return;
     const text = "creating or deleting a store needs the edge's secret or an administrator's token";
-    throw new RpcError("permissionDenied", text);
+    throw new RpcError("permissionDenied", text, { code: "forbidden" });
   }
 }
 
@@ -175,6 +179,6 @@ function checkSame(entry: StoreEntry, options: StoreOptions): void {
       ? `change them with "quorate voters set --store=${entry.name}"`
       : "delete it first, or use another name";
     const text = `the store "${entry.name}" exists, and its option ${option} differs: ${remedy}`;
-    throw new RpcError("alreadyExists", text);
+    throw new RpcError("alreadyExists", text, { code: "storeExists" });
   }
 }

@@ -153,5 +153,6 @@ function unfinished(failures: readonly string[]): RpcError {
   return new RpcError(
     "unavailable",
     `the store is not erased yet, so repeat the request: ${failures.join("; ")}`,
+    { code: "storeNotReady" },
   );
 }

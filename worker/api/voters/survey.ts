@@ -66,7 +66,7 @@ export async function survey(
       "reason" in each ? [each.reason] : [],
     );
     const status = stored === undefined ? "unavailable" : "failedPrecondition";
-    throw new RpcError(status, [...new Set(reasons)].join("; "));
+    throw new RpcError(status, [...new Set(reasons)].join("; "), { code: "unreachable" });
   }
   const members = confirmed?.seats ?? stored.seats.map((seat) => ({ ...seat, hasStarted: true }));
   const roster = confirmed === undefined ? stored : updated(stored, confirmed);

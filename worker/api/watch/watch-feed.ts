@@ -106,7 +106,9 @@ export class WatchFeed {
   async begin(timeoutMilliseconds: number, problems?: () => readonly string[]): Promise<void> {
     const late = (): Error => {
       const advice = problems?.().join("; ") || "try again";
-      return new RpcError("unavailable", `no member created the watch in time: ${advice}`);
+      return new RpcError("unavailable", `no member created the watch in time: ${advice}`, {
+        code: "unreachable",
+      });
     };
     try {
       const revision = await within(this.#watch.ready, { milliseconds: timeoutMilliseconds }, late);

@@ -35,6 +35,7 @@ import {
   exists,
   notReadyError,
   WORK_WAIT_MILLISECONDS,
+  controllerError,
 } from "../../cluster/store-entry.ts";
 import type {
   ControllerCall,
@@ -143,7 +144,7 @@ export class StoreController {
     if (!exists(entry)) {
       if (failure === undefined) throw notReadyError(entry);
       const text = `the store "${entry.name}" could not be created: ${failure.message}`;
-      throw new RpcError("notFound", text);
+      throw new RpcError("notFound", text, { code: "storeNotFound" });
     }
     if (entry.state === "ready") {
       return { ...describeEntry(entry), ...(await readUsage(this.#objects(), entry.roster)) };
@@ -165,10 +166,12 @@ export class StoreController {
     if (wasCreating && isImplicit) await Promise.race([this.#built.promise, this.#awaitWork()]);
     else if (wasCreating) await this.#awaitWork();
     const { entry, failure } = this.#record;
-    if (wasCreating && failure !== undefined) throw new RpcError(failure.status, failure.message);
+    if (wasCreating && failure !== undefined) throw controllerError(failure);
     if (entry.state === "creating" || entry.state === "ready") return { entry, isNew };
     if (isImplicit || entry.state !== "deleting") throw notReadyError(entry);
-    throw new RpcError("unavailable", `the store "${entry.name}" is being deleted: try again`);
+    throw new RpcError("unavailable", `the store "${entry.name}" is being deleted: try again`, {
+      code: "storeNotReady",
+    });
   }
 
   async #consultDirectory(tenant: string | undefined): Promise<void> {

@@ -106,7 +106,9 @@ async function readPiece(
       if (response.ok) return parseExport(new Uint8Array(await response.arrayBuffer()));
       const reason = await titleIn(response);
       if (response.status >= 500 || response.status === 429) throw new Error(reason);
-      throw new RpcError("failedPrecondition", `the source can't be read: ${reason}`);
+      throw new RpcError("failedPrecondition", `the source can't be read: ${reason}`, {
+        code: "storeChangeFailed",
+      });
     } catch (error) {
       // After a round of failures the ring looks up who the voters are.
       if (error instanceof RpcError || attempt > 2 * source.count) throw error;
@@ -120,7 +122,9 @@ async function upload(target: StoreObjects, query: Query, body?: Uint8Array): Pr
   if (response.ok) return response;
   const reason = await titleIn(response);
   if (response.status !== 507) throw new Error(reason);
-  throw new RpcError("failedPrecondition", "the source's keys exceed the quota: raise quotaBytes");
+  throw new RpcError("failedPrecondition", "the source's keys exceed the quota: raise quotaBytes", {
+    code: "storeChangeFailed",
+  });
 }
 
 /** Returns false if the restore was not committed, and never will be. */

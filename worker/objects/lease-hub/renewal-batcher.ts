@@ -111,7 +111,9 @@ async function send(
     assert(all.length > 0, "a batch renews a lease");
     const { header, ttlSeconds } = await renew(all);
     if (ttlSeconds.length !== all.length) {
-      throw new RpcError("unavailable", "the members returned the wrong number of TTLs");
+      throw new RpcError("unavailable", "the members returned the wrong number of TTLs", {
+        code: "internal",
+      });
     }
     let start = 0;
     for (const [position, { ids }] of renewals.entries()) {

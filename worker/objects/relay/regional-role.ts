@@ -115,7 +115,7 @@ export class RegionalRole extends Role {
     const heard = ({ clusterId }: LinkWelcome): void => {
       if (replica.clusterId === undefined || replica.clusterId === clusterId) return;
       this.#end(run, REPLACED);
-      throw new RpcError("unavailable", REPLACED, { outcome: "unknown" });
+      throw new RpcError("unavailable", REPLACED, { code: "unreachable", outcome: "unknown" });
     };
     const { timeoutMilliseconds } = this.#config.settings;
     const calls = new CallForwarder({ upstream, timers: room.timers, timeoutMilliseconds, heard });
@@ -123,7 +123,7 @@ export class RegionalRole extends Role {
     const failed = (error: unknown): never => {
       if (!(error instanceof ResponseError) || error.httpStatus !== GONE) throw error;
       this.#end(run, DELETED);
-      throw new RpcError("unavailable", DELETED);
+      throw new RpcError("unavailable", DELETED, { code: "unreachable" });
     };
     const follower = upstream.followerOptions(report, this.#trunk());
     const replica: WindowReplica = new WindowReplica({

@@ -60,7 +60,8 @@ export class WritePipeline {
     try {
       return await attempt(inOrder);
     } catch (error) {
-      if (error instanceof Overtaking) throw new RpcError("unavailable", error.message);
+      if (error instanceof Overtaking)
+        throw new RpcError("unavailable", error.message, { code: error.code });
       const isLost = (error as RpcError).status === "unavailable" && isEndpointFailure(error);
       this.#hasLostWrite ||= isLost;
       throw error;
@@ -104,7 +105,9 @@ export class WritePipeline {
 /** The refusal of a write that follows a lost one. Its status keeps the voter from being blamed. */
 class Overtaking extends RpcError {
   constructor() {
-    super("aborted", "an earlier write of this socket has failed: connect again");
+    super("aborted", "an earlier write of this socket has failed: connect again", {
+      code: "earlierWriteFailed",
+    });
   }
 }
 

@@ -57,7 +57,9 @@ export async function serveExport({ peer, backend }: RunningVoter, body: Bytes):
   const { header } = await peer.services.maintenance.status(OWN_CALL);
   const revision = asked.revision || header.revision;
   if (revision > header.revision) {
-    throw new RpcError("outOfRange", `it is at revision ${header.revision}, before ${revision}`);
+    throw new RpcError("outOfRange", `it is at revision ${header.revision}, before ${revision}`, {
+      code: "storeChangeFailed",
+    });
   }
   const writer = new PieceWriter();
   const cursor = exportKeys(backend, { revision, cursor: asked.cursor }, writer);
@@ -86,7 +88,9 @@ export function exportKeys(
   const compacted = backend.get("meta", COMPACT_REVISION_ROW);
   const oldest = compacted === undefined ? FIRST_REVISION : readUint64(compacted, 0);
   if (revision < oldest) {
-    throw new RpcError("outOfRange", `revision ${revision} is compacted: the oldest is ${oldest}`);
+    throw new RpcError("outOfRange", `revision ${revision} is compacted: the oldest is ${oldest}`, {
+      code: "storeChangeFailed",
+    });
   }
   if (cursor === "") exportHead(backend, revision, writer);
   const found: FoundRow[] = [];

@@ -42,7 +42,7 @@ const REFUSAL =
   "the free plan's written rows of the day are used up: until 00:00 UTC, or until you upgrade the plan, the store serves only reads over HTTP";
 
 function refuse(): never {
-  throw new RpcError("resourceExhausted", REFUSAL);
+  throw new RpcError("resourceExhausted", REFUSAL, { code: "planExhausted" });
 }
 
 export class ReadOnlyRole extends Role {

@@ -62,7 +62,7 @@ async function confirmMembers(node: PeerNode, cluster: string): Promise<Confirme
     const remaining = new Set(after.seats.map(({ number }) => number));
     if (before.seats.every(({ number }) => remaining.has(number))) return after;
   }
-  throw new RpcError("unavailable", "the members keep changing: try again");
+  throw new RpcError("unavailable", "the members keep changing: try again", { code: "contended" });
 }
 
 /** Reads the members and their index at one moment. */

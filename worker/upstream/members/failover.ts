@@ -57,10 +57,12 @@ export async function withMember<Result>(
       members.leave(member, error);
       if (error.outcome === "unknown") {
         const text = `the connection to ${member.name} broke: ${error.message}`;
-        throw new RpcError("unavailable", text, { outcome: "unknown", cause });
+        throw new RpcError("unavailable", text, { code: "unreachable", outcome: "unknown", cause });
       }
       reasons.push(reasonAt(member.name, error));
     }
   }
-  throw new RpcError("unavailable", `no member can be reached: ${reasons.join("; ")}`);
+  throw new RpcError("unavailable", `no member can be reached: ${reasons.join("; ")}`, {
+    code: "unreachable",
+  });
 }

@@ -40,7 +40,7 @@ class Refusal extends RpcError {
   readonly kind: FailureKind;
 
   constructor(kind: FailureKind, text: string) {
-    super("unavailable", text);
+    super("unavailable", text, { code: "unreachable" });
     this.kind = kind;
   }
 }
@@ -139,7 +139,9 @@ export class ListedMembers {
   /** All members have the same users, so neither another member nor a retry would help. */
   #wrongPassword(state: MemberState): RpcError {
     this.#fail(state, "password", `${state.direct.name} refuses the edge's user`);
-    return new RpcError("internal", `the members refuse the edge's user: ${ADVICE.password}`);
+    return new RpcError("internal", `the members refuse the edge's user: ${ADVICE.password}`, {
+      code: "misconfigured",
+    });
   }
 
   /** Returns a member's welcome. On behalf of a request, it waits as long as that does. */
@@ -152,7 +154,10 @@ export class ListedMembers {
     try {
       return await fetchWelcome(endpoint, { role: "edge", token }, milliseconds, signal);
     } catch (cause) {
-      if (signal?.aborted) throw new RpcError("unavailable", `${name} did not respond in time`);
+      if (signal?.aborted)
+        throw new RpcError("unavailable", `${name} did not respond in time`, {
+          code: "unreachable",
+        });
       const error = this.#refused(state, brokenError(cause, false));
       if (error instanceof Refusal || error.message === state.failure?.text) throw error;
       throw this.#fail(state, "unreachable", `${name} can't be reached (${error.message})`);
@@ -239,6 +244,7 @@ export class ListedMembers {
     const { message } = this.#fail(state, "unreachable", text);
     if (cause instanceof RpcError) return cause;
     return new RpcError("unavailable", message, {
+      code: "unreachable",
       outcome: brokenError(cause, true).outcome,
       cause,
     });

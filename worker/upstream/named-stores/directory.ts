@@ -138,6 +138,7 @@ export class Directory {
     throw new RpcError(
       "permissionDenied",
       `the tenant ${JSON.stringify(tenant)} has reached its limit of ${this.#storesPerTenant} stores: delete one, or raise QUORATE_STORES_PER_TENANT`,
+      { code: "tooManyStores" },
     );
   }
 }

@@ -130,7 +130,9 @@ export class NamedStore {
         await response.body?.cancel();
         if (this.readyEntry === entry) this.#ready = undefined;
       }
-      throw new RpcError("unavailable", `the store "${this.name}" is changing: try again`);
+      throw new RpcError("unavailable", `the store "${this.name}" is changing: try again`, {
+        code: "storeNotReady",
+      });
     } catch (error) {
       if (error instanceof RpcError && body !== undefined) return refusalResponse(route, error);
       throw error;
@@ -143,7 +145,9 @@ export class NamedStore {
     send: () => Promise<Response>,
   ): Promise<Response> {
     if (!caller.mayUse(generation)) {
-      throw new RpcError("notFound", `the store "${this.name}" was deleted, and created again`);
+      throw new RpcError("notFound", `the store "${this.name}" was deleted, and created again`, {
+        code: "storeReplaced",
+      });
     }
     return noteUse(caller, generation, send(), ({ status }) => status === GONE);
   }

@@ -165,13 +165,16 @@ export function followerConfig(env: EdgeEnv, cluster: string): EdgeConfig {
 export function demandNamedStores({ voters }: EdgeConfig): void {
   if (voters !== undefined) return;
   const text = "named stores run in Durable Objects, and this edge is in front of Node members";
-  throw new RpcError("notFound", `${text}: use key prefixes, or deploy a serverless store`);
+  throw new RpcError("notFound", `${text}: use key prefixes, or deploy a serverless store`, {
+    code: "unsupported",
+  });
 }
 
 /** Throws `RpcError` for an invalid name. */
 export function checkStoreName(name: unknown): void {
   const fault = storeNameFault(name);
-  if (fault !== undefined) throw new RpcError("invalidArgument", fault);
+  if (fault !== undefined)
+    throw new RpcError("invalidArgument", fault, { code: "invalidArgument" });
 }
 
 /** Only stores that exist are cached, so requests for arbitrary names evict nothing. */

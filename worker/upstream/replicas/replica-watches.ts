@@ -67,7 +67,9 @@ export class ReplicaWatches {
     });
     opening.catch(first.reject);
     const late = (): RpcError =>
-      new RpcError("deadlineExceeded", "the replica did not respond in time");
+      new RpcError("deadlineExceeded", "the replica did not respond in time", {
+        code: "unreachable",
+      });
     try {
       // The timeout includes opening the link.
       if (await within(first.promise, { milliseconds: this.#followed.waitMilliseconds }, late)) {

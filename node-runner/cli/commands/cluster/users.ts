@@ -1,5 +1,5 @@
 /** The commands `auth enable|disable|status`, `user ...` and `role ...`. */
-import { RpcError, errorText } from "../../../../shared/api/errors.ts";
+import { RpcError } from "../../../../shared/api/errors.ts";
 import { equalBytes, prefixEnd } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { userAndPassword } from "../../../network/client/credentials.ts";
@@ -69,8 +69,7 @@ export const enable: Action = (parsed, output) => {
     try {
       await client.call("authEnable", {});
     } catch (error) {
-      if (!(error instanceof RpcError) || error.message !== errorText("rootRoleNotExist"))
-        throw error;
+      if (!(error instanceof RpcError) || error.code !== "rootRoleNotExist") throw error;
       await client.call("roleAdd", { name: ROOT });
       await client.call("userGrantRole", { user: ROOT, role: ROOT });
       await client.call("authEnable", {});

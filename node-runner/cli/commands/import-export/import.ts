@@ -3,7 +3,7 @@
  * Without `--stream` it reads its input twice, so that a fault anywhere in it is found before the first write.
  * It writes only keys whose value or lease differs, so an import that was interrupted resumes when it is run again.
  */
-import { errorText, RpcError } from "../../../../shared/api/errors.ts";
+import { RpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { savedPieces } from "../../../system/files/text-encoding.ts";
 import type { ClusterClient, Link, LinkPut } from "../../../network/client/cluster-client.ts";
@@ -323,7 +323,7 @@ class Importer {
       );
       this.written += items.length;
     } catch (error) {
-      if (!(error instanceof RpcError) || error.message !== errorText("leaseNotFound")) throw error;
+      if (!(error instanceof RpcError) || error.code !== "leaseNotFound") throw error;
       const isAlive = await Promise.all(items.map(({ lease }) => this.#isAlive(lease)));
       const rest = items.filter((_, at) => isAlive[at]);
       if (rest.length === items.length) throw error;

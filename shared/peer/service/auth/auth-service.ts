@@ -217,5 +217,7 @@ const BCRYPT_HASH = /^\$2[aby]\$(0[4-9]|[12]\d|3[01])\$[./A-Za-z0-9]{53}$/;
 function decodeHash(base64: string): Uint8Array {
   const hash = bytesOfBase64(base64);
   if (hash !== undefined && BCRYPT_HASH.test(textOf(hash))) return hash;
-  throw new RpcError("invalidArgument", "hashedPassword must be a bcrypt hash in base64");
+  throw new RpcError("invalidArgument", "hashedPassword must be a bcrypt hash in base64", {
+    code: "invalidArgument",
+  });
 }

@@ -48,7 +48,9 @@ export class BcryptBudget {
       };
       const payment = this.#guesses.pay(guess, this.#host.now());
       if (payment === undefined) {
-        throw new RpcError("resourceExhausted", "too many sign-ins have failed: try again later");
+        throw new RpcError("resourceExhausted", "too many sign-ins have failed: try again later", {
+          code: "rateLimited",
+        });
       }
       const isRight = await matches();
       if (isRight) payment.refund();
@@ -64,7 +66,9 @@ export function checkAffordable(hash: string): void {
   const cost = costOf(hash);
   if (cost <= AFFORDABLE_COST_MAX) return;
   const text = `hashedPassword has the bcrypt cost ${cost}, which would stall a Durable Object`;
-  throw new RpcError("invalidArgument", `${text}: use at most ${AFFORDABLE_COST_MAX}`);
+  throw new RpcError("invalidArgument", `${text}: use at most ${AFFORDABLE_COST_MAX}`, {
+    code: "invalidArgument",
+  });
 }
 
 /** An unknown user has no hash. It pays the usual cost, so that refusals don't tell which users exist. */

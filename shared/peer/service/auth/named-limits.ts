@@ -50,5 +50,5 @@ export function tooManyWatches(limit: NamedLimit): RpcError {
 
 function overLimit(what: string, { max, setting }: NamedLimit, advice: string): RpcError {
   const text = `too many ${what}: the limit is ${max} per caller (${setting}): ${advice}`;
-  return new RpcError("resourceExhausted", text);
+  return new RpcError("resourceExhausted", text, { code: "limitExceeded" });
 }

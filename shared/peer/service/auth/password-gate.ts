@@ -53,7 +53,11 @@ export class PasswordGate {
     const line: Line = this.#lines.get(name) ?? { inFlight: 0, waiting: new Map() };
     const isCrowded = (line.waiting.get(address)?.size ?? 0) >= WAITING_MAX;
     if (isCrowded || !this.#attempts.hasShare(address, PASSWORD_TRIES_MAX)) {
-      throw new RpcError("resourceExhausted", "too many sign-ins are in progress: try again later");
+      throw new RpcError(
+        "resourceExhausted",
+        "too many sign-ins are in progress: try again later",
+        { code: "rateLimited" },
+      );
     }
     this.#lines.set(name, line);
     this.#attempts.add(address, 1);
@@ -102,7 +106,7 @@ function waitForTurn(line: Line, attempt: Attempt): Promise<void> {
     attempt.onAbandoned(() => {
       if (!waiting.delete(resolve)) return;
       if (waiting.size === 0) line.waiting.delete(attempt.address);
-      reject(new RpcError("canceled", "the sign-in was canceled"));
+      reject(new RpcError("canceled", "the sign-in was canceled", { code: "canceled" }));
     });
   });
 }

@@ -154,7 +154,9 @@ export class ClusterMembers implements ClusterService, Duty {
     await this.#context.admit(call, "root");
     const { memberChangeRefusal } = this.#context.config;
     if (memberChangeRefusal !== undefined && call !== OWN_CALL) {
-      throw new RpcError("failedPrecondition", memberChangeRefusal);
+      throw new RpcError("failedPrecondition", memberChangeRefusal, {
+        code: "memberChangeRefused",
+      });
     }
   }
 
@@ -240,7 +242,7 @@ export class ClusterMembers implements ClusterService, Duty {
     if (count === 0 || count > MEMBER_STEPS_MAX || named.size + add.length < count) {
       const most = MEMBER_STEPS_MAX;
       const text = `a change names 1 to ${most} members, each of them once`;
-      throw new RpcError("invalidArgument", text);
+      throw new RpcError("invalidArgument", text, { code: "invalidArgument" });
     }
     const { learnersMax } = this.#context.config;
     return [
@@ -270,5 +272,7 @@ export class ClusterMembers implements ClusterService, Duty {
 /** Converts the leader's refusal into an error of this member. */
 function refusalOf(text: string): RpcError {
   const code = errorCodeOf(text);
-  return code === undefined ? new RpcError("unknown", text) : rpcError(code);
+  return code === undefined
+    ? new RpcError("unknown", text, { code: "memberChangeRefused" })
+    : rpcError(code);
 }

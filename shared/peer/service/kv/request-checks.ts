@@ -3,7 +3,7 @@
  * the checks and their errors are etcd's (v3rpc/key.go). Both branches of a transaction are
  * checked, whichever will run.
  */
-import type { ErrorCode } from "../../../api/errors.ts";
+import type { TableCode } from "../../../api/errors.ts";
 import { RpcError, rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import { rangesMeet } from "../../../auth/key-ranges.ts";
@@ -28,7 +28,7 @@ const FEW_KEYS = 16;
 /** The operations of a commit of a function or of `atomically`: a thousand records that each move in six indexes. */
 const COMMIT_OPS_MAX = 16_000;
 
-function demand(condition: boolean, code: ErrorCode): void {
+function demand(condition: boolean, code: TableCode): void {
   if (!condition) throw rpcError(code);
 }
 
@@ -53,7 +53,7 @@ export function checkPut(op: PutOp): void {
 function checkMerge({ key, value, adds }: PutOp): void {
   if (key[0] !== 0 && adds !== true && decodeMerge(value) !== undefined) return;
   const text = "a merge needs 1 to 1000 valid steps, no addition, and a key that isn't special";
-  throw new RpcError("invalidArgument", text);
+  throw new RpcError("invalidArgument", text, { code: "invalidArgument" });
 }
 
 function checkTtl(op: PutOp, ttlSeconds: number): void {
@@ -68,7 +68,7 @@ function checkTtl(op: PutOp, ttlSeconds: number): void {
 export function checkReceipt({ failure }: TxnOp, receipt: Bytes): void {
   if (receipt.length <= RECEIPT_BYTES_MAX && failure.every(({ kind }) => kind === "range")) return;
   const text = `a receipt has at most ${RECEIPT_BYTES_MAX} bytes, and its transaction only reads if it fails`;
-  throw new RpcError("invalidArgument", text);
+  throw new RpcError("invalidArgument", text, { code: "invalidArgument" });
 }
 
 export function checkDeleteRange(op: DeleteRangeOp): void {

@@ -52,7 +52,10 @@ export function mayExceedBounds(op: Op, config: PeerConfig, { carrier }: CallCon
 export function responseOutgrown(revision: number): RpcError {
   const text = `the write was applied at revision ${revision}, but its response is too large to send: read in a request of its own`;
   // No outcome means "applied". This one keeps clients from retrying.
-  return new RpcError("resourceExhausted", text, { outcome: "unknown" });
+  return new RpcError("resourceExhausted", text, {
+    code: "writeResponseTooLarge",
+    outcome: "unknown",
+  });
 }
 
 function addWorstCase(op: Op, most: { keys: number; scans: number; results: number }): void {

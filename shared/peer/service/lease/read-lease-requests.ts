@@ -22,10 +22,10 @@ export function checkReadLeaseRequest(command: Command, { state, host, config }:
   const lease = state.lessor.lookup(command.lease);
   if (lease === undefined || lease.ttlSeconds > secondsMax) {
     const text = `a read lease needs a lease of at most ${secondsMax} seconds that this member knows`;
-    throw new RpcError("failedPrecondition", text);
+    throw new RpcError("failedPrecondition", text, { code: "invalidArgument" });
   }
   if (state.readLeases.isAwaited(asked, host.now())) {
     const text = "a write waits in this range: request the read lease again later";
-    throw new RpcError("failedPrecondition", text);
+    throw new RpcError("failedPrecondition", text, { code: "contended" });
   }
 }

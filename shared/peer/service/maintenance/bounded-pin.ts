@@ -35,7 +35,7 @@ export function boundedPin(
   };
   let cancel = host.schedule(POLL_MILLISECONDS, poll);
   const held = (): PinnedReader => {
-    if (isOutgrown) throw new RpcError("resourceExhausted", OUTGROWN);
+    if (isOutgrown) throw new RpcError("resourceExhausted", OUTGROWN, { code: "limitExceeded" });
     return pin;
   };
   return {

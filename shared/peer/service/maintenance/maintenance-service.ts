@@ -178,7 +178,7 @@ export class MemberMaintenance implements MaintenanceService {
       await observed(host.observer?.began("defragmentation"), state.backend.defragment());
     } catch (cause) {
       if (!(cause instanceof BackendError) || findDamage(cause) !== undefined) throw cause;
-      throw new RpcError("unknown", cause.message, { cause });
+      throw new RpcError("unknown", cause.message, { code: "internal", cause });
     }
     host.report("info", "defragmentation is done", { ...state.backend.sizes() });
   }
@@ -190,7 +190,7 @@ export class MemberMaintenance implements MaintenanceService {
     const view = await whenWhole(state, () => {
       if (this.#saves >= LIMITS.snapshotSavesMax) {
         const text = `${this.#saves} snapshots are being saved at this member: try again later, or use another member`;
-        throw new RpcError("resourceExhausted", text);
+        throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
       }
       this.#saves += 1;
       return boundedPin(host, state.backend, this.#quota.limitBytes);
@@ -259,6 +259,7 @@ function checkDowngrade(
     throw new RpcError(
       "unimplemented",
       "quorate has no downgrade: to go back to an older version, restore a snapshot with it",
+      { code: "unsupported" },
     );
   }
   return cluster;

@@ -73,5 +73,5 @@ function branch(op: Op, taken: "success" | "failure"): Op[] {
 }
 
 function invalid(text: string): RpcError {
-  return new RpcError("invalidArgument", text);
+  return new RpcError("invalidArgument", text, { code: "invalidArgument" });
 }

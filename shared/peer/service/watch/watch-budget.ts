@@ -79,5 +79,5 @@ function weightOf({ key, rangeEnd }: Keys): number {
 /** Returns the error of a call whose own watch was refused by the budget. */
 export function budgetError({ cancelReason }: WatchResponse): RpcError | undefined {
   if (!cancelReason.startsWith(TOO_MANY)) return undefined;
-  return new RpcError("resourceExhausted", cancelReason);
+  return new RpcError("resourceExhausted", cancelReason, { code: "limitExceeded" });
 }

@@ -9,7 +9,7 @@
  * That holds the revision in memory until it is sent, so such streams take turns.
  */
 import { RpcError, errorText, rpcError } from "../../../api/errors.ts";
-import type { ErrorCode } from "../../../api/errors.ts";
+import type { TableCode } from "../../../api/errors.ts";
 import { keyAlone, rangesMeet } from "../../../auth/key-ranges.ts";
 import { type Bytes, compareBytes } from "../../../base/bytes.ts";
 import { LIMITS } from "../../../base/limits.ts";
@@ -115,13 +115,16 @@ interface Fragmented {
   readonly joiner: RevisionJoiner | undefined;
 }
 
-const TOO_MANY = new RpcError("resourceExhausted", "too many requests before the sign-in");
+const TOO_MANY = new RpcError("resourceExhausted", "too many requests before the sign-in", {
+  code: "limitExceeded",
+});
 
 /** Control responses that may be queued while the client reads nothing. Then its stream ends. */
 const UNREAD_RESPONSES_MAX = 100_000;
 const NOT_READING = new RpcError(
   "resourceExhausted",
   `over ${UNREAD_RESPONSES_MAX} responses on this watch stream are unread: read them before sending more requests`,
+  { code: "limitExceeded" },
 );
 
 /** The watches of a closed stream that one event-loop iteration removes, in about 1 ms. */
@@ -435,7 +438,7 @@ export class PeerWatchStream implements WatchStream {
     );
   }
 
-  #rangeRefusal({ key, rangeEnd }: KeptRequest, watchId: bigint): ErrorCode | undefined {
+  #rangeRefusal({ key, rangeEnd }: KeptRequest, watchId: bigint): TableCode | undefined {
     const open = rangeEnd.length === 0 || (rangeEnd.length === 1 && rangeEnd[0] === 0);
     if (!open && compareBytes(key, rangeEnd) >= 0) return "watchRangeEmpty";
     return this.#watches.has(watchId) && watchId !== 0n ? "watchIdTaken" : undefined;

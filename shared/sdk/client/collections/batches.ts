@@ -74,10 +74,14 @@ export class Batches {
   }
 }
 
+/** A smaller batch may avoid these errors, or else finds the record that causes them. */
+const GENERAL_CODES = ["limitExceeded", "invalidArgument", "invalidValue"];
+
 function isTooLarge(error: unknown): boolean {
   const { code, status, outcome } = Object(error) as Partial<RpcError>;
   if (code === "tooManyOps" || code === "requestTooLarge") return true;
-  // A message above a transport's limit is refused without a code.
+  // A transport's size limit has only a general code, and none over gRPC or before 0.5.0.
+  const isGeneral = code === undefined || GENERAL_CODES.includes(code);
   const isSize = status === "resourceExhausted" || status === "invalidArgument";
-  return isSize && code === undefined && outcome === "none";
+  return isSize && isGeneral && outcome === "none";
 }

@@ -332,5 +332,7 @@ async function emptyIndex(
     const { succeeded } = await keys.txn(transaction, call);
     if (succeeded) return true;
   }
-  throw new RpcError("aborted", "the collection's indexes keep changing: try again later");
+  throw new RpcError("aborted", "the collection's indexes keep changing: try again later", {
+    code: "contended",
+  });
 }

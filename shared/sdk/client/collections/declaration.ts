@@ -45,7 +45,7 @@ export class IndexPendingError extends RpcError {
   constructor(fault: string) {
     const remedy =
       "try again. If this lasts, see the collection in the console; with Node members, start runJobs or call build()";
-    super("unavailable", `${fault}: ${remedy}`, { outcome: "none" });
+    super("unavailable", `${fault}: ${remedy}`, { code: "indexNotReady", outcome: "none" });
   }
 }
 
@@ -129,7 +129,7 @@ export class Declaration<Value> {
     if (this.isManagedIn(view)) throw new IndexPendingError(fault);
     const remedy =
       "reload the page, or run the release that is deployed. If no release has the collection in defineFunctions any more, call build()";
-    throw new RpcError("failedPrecondition", `${fault}: ${remedy}`);
+    throw new RpcError("failedPrecondition", `${fault}: ${remedy}`, { code: "indexMismatch" });
   }
 
   /** Whether a catalog is as this release's upkeep enters it. An index that somebody has dropped may stay so. */
@@ -229,7 +229,11 @@ export class Declaration<Value> {
     if (unknown === undefined) return;
     const fault = `this release doesn't declare ${this.describe(unknown.name)}, and so can't write`;
     if (this.isManagedIn(view)) throw new IndexPendingError(`${fault} until that is dropped`);
-    throw new RpcError("failedPrecondition", `${fault}: deploy one that does, or call dropIndex()`);
+    throw new RpcError(
+      "failedPrecondition",
+      `${fault}: deploy one that does, or call dropIndex()`,
+      { code: "indexMismatch" },
+    );
   }
 
   /** The error for an index that queries can't use. One that is building is worth a retry. */
@@ -241,11 +245,13 @@ export class Declaration<Value> {
     }
     if (state === "building") {
       const text = `${this.describe(name)} is being built: wait, or resume with build()`;
-      return new RpcError("unavailable", text, { outcome: "none" });
+      return new RpcError("unavailable", text, { code: "indexNotReady", outcome: "none" });
     }
     const why = state === "dropped" ? "was dropped" : "is newer than the records";
     const remedy = "call build(), unless the collection is declared in defineFunctions";
-    return new RpcError("failedPrecondition", `${this.describe(name)} ${why}: ${remedy}`);
+    return new RpcError("failedPrecondition", `${this.describe(name)} ${why}: ${remedy}`, {
+      code: "indexMissing",
+    });
   }
 }
 

@@ -64,7 +64,9 @@ export async function applyEdits(
     const before = records[position];
     if (revision !== undefined && revision !== (before?.modRevision ?? 0)) {
       const fault = revision === 0 ? "exists already" : "was changed by somebody else meanwhile";
-      throw new RpcError("failedPrecondition", `the record ${JSON.stringify(id)} ${fault}`);
+      throw new RpcError("failedPrecondition", `the record ${JSON.stringify(id)} ${fault}`, {
+        code: revision === 0 ? "keyExists" : "keyChanged",
+      });
     }
     if (stored !== undefined) {
       for (const field of droppedFields(edit, codec.decode(stored))) dropped.add(field);

@@ -221,7 +221,8 @@ function isCatalogIndex(index: unknown): index is CatalogIndex {
 
 export function decodeCatalog(stored: Bytes | undefined): readonly CatalogIndex[] {
   const indexes = parseCatalog(stored);
-  if (indexes === undefined) throw new RpcError("failedPrecondition", DAMAGED_CATALOG);
+  if (indexes === undefined)
+    throw new RpcError("failedPrecondition", DAMAGED_CATALOG, { code: "catalogDamaged" });
   return indexes;
 }
 

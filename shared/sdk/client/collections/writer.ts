@@ -47,7 +47,9 @@ export class UniqueError extends RpcError {
   constructor({ index, id, holder }: Pick<UniqueError, "index" | "id" | "holder">) {
     const name = JSON.stringify(declaredName(index));
     const record = JSON.stringify(id);
-    super("alreadyExists", `another record has the key of ${record} in the unique index ${name}`);
+    super("alreadyExists", `another record has the key of ${record} in the unique index ${name}`, {
+      code: "notUnique",
+    });
     this.index = declaredName(index);
     this.id = id;
     this.holder = holder;

@@ -38,7 +38,8 @@ export class Barrier {
   async close(options: WaitOptions = {}): Promise<void> {
     const create = { if: [keyIs(this.#key).isMissing()], do: [put(this.#key, "")] };
     const { succeeded } = await this.#store.txn(create, options);
-    if (!succeeded) throw new RpcError("alreadyExists", `${this.#key} is already closed`);
+    if (!succeeded)
+      throw new RpcError("alreadyExists", `${this.#key} is already closed`, { code: "lockHeld" });
   }
 
   /** Opens the barrier. Opening an open barrier does nothing. */
@@ -119,7 +120,9 @@ export class DoubleBarrier {
 
   async #enter(options: WaitOptions): Promise<void> {
     if (this.#inside !== undefined)
-      throw new RpcError("failedPrecondition", "this participant has already entered");
+      throw new RpcError("failedPrecondition", "this participant has already entered", {
+        code: "invalidState",
+      });
     // All previous participants may have died inside, leaving the ready key behind.
     await this.#clear(options);
     const waiter = await this.#waiters.join(options);
@@ -177,7 +180,9 @@ export class DoubleBarrier {
     const { signal, traceparent } = options;
     const inside = this.#inside;
     if (inside === undefined)
-      throw new RpcError("failedPrecondition", "this participant has not entered");
+      throw new RpcError("failedPrecondition", "this participant has not entered", {
+        code: "invalidState",
+      });
     this.#inside = undefined;
     await inside.release();
     // Wait only for this group: others may already have entered the next round.

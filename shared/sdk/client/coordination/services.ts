@@ -158,7 +158,9 @@ export class Services extends Opaque implements AsyncIterable<readonly ServiceEn
   async use<Result>(call: (endpoint: ServiceEndpoint) => Promise<Result>): Promise<Result> {
     const endpoint = this.pick();
     if (endpoint === undefined)
-      throw new RpcError("unavailable", "the service has no registered endpoint");
+      throw new RpcError("unavailable", "the service has no registered endpoint", {
+        code: "noServiceEndpoint",
+      });
     const { address } = endpoint;
     this.#busy.set(address, this.#busyWith(endpoint) + 1);
     try {

@@ -216,7 +216,7 @@ export async function firstMatching<Value>(
 }
 
 function heldError(prefix: string): RpcError {
-  return new RpcError("alreadyExists", `another session holds ${prefix}`);
+  return new RpcError("alreadyExists", `another session holds ${prefix}`, { code: "lockHeld" });
 }
 
 /**
@@ -275,7 +275,7 @@ export class Waiter extends Opaque implements Holding, Confirmable {
       ]);
       throwIfAborted(this.signal);
       if (mine?.createRevision === this.token) return;
-      throw new RpcError("notFound", `${this.key} was released or deleted`);
+      throw new RpcError("notFound", `${this.key} was released or deleted`, { code: "lockLost" });
     };
   }
 
@@ -316,7 +316,9 @@ export class Waiter extends Opaque implements Holding, Confirmable {
           return new Waiter(store, { key, token, session, ahead, own, isAdopted: !succeeded });
         }
         if (token !== 0) {
-          throw new RpcError("alreadyExists", `this session already holds or waits for ${prefix}`);
+          throw new RpcError("alreadyExists", `this session already holds or waits for ${prefix}`, {
+            code: "lockReentered",
+          });
         }
         // The keys below the prefix may all be the app's own.
         const isHeld =
@@ -390,7 +392,9 @@ export class Waiter extends Opaque implements Holding, Confirmable {
       const mine = await this.#store.get(this.key, { signal });
       throwIfAborted(signal);
       if (mine?.createRevision !== this.token) {
-        throw new RpcError("aborted", `${this.key} was deleted while it was waiting`);
+        throw new RpcError("aborted", `${this.key} was deleted while it was waiting`, {
+          code: "lockLost",
+        });
       }
     } catch (error) {
       // Read this first, because releasing aborts the signal too.
@@ -445,7 +449,11 @@ export async function runHolding<Held extends Holding, Result>(
     const { signal } = held;
     if (!signal.aborted) return result;
     const text = `${held.key} was lost before the work ended: another holder may have run concurrently`;
-    throw new RpcError("aborted", text, { outcome: "unknown", cause: signal.reason });
+    throw new RpcError("aborted", text, {
+      code: "lockLost",
+      outcome: "unknown",
+      cause: signal.reason,
+    });
   } finally {
     // A failed release must not mask the result; the key then expires with its session.
     await held.release().catch(() => undefined);

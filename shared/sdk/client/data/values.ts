@@ -119,7 +119,7 @@ export class ValueError extends RpcError {
     message: string,
     options: { issues?: readonly SchemaIssue[] | undefined; cause?: unknown } = {},
   ) {
-    super("invalidArgument", message, { cause: options.cause });
+    super("invalidArgument", message, { code: "invalidValue", cause: options.cause });
     this.issues = options.issues ?? [];
   }
 }

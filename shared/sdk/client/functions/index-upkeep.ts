@@ -192,7 +192,7 @@ export class IndexUpkeep implements JobDefinition<UpkeepJob, unknown> {
     const fingerprint = planned?.[name];
     if (fingerprint === undefined) {
       const text = `no worker has started on the indexes of ${name}: try again, and with Node members start runJobs first`;
-      throw new RpcError("failedPrecondition", text);
+      throw new RpcError("failedPrecondition", text, { code: "indexNotReady" });
     }
     tx.addJob<UpkeepJob>(this, { place, full: true, name, fingerprint });
   }

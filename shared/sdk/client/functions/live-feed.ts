@@ -65,7 +65,8 @@ class OutcomeFeed implements Feed {
       await Promise.all([watch.ready, this.#stageAll(watch)]);
     } catch (error) {
       const { status, message } = error as RpcError;
-      if (message === errorText("watchRangeEmpty")) throw new RpcError("unimplemented", NOT_SERVED);
+      if (message === errorText("watchRangeEmpty"))
+        throw new RpcError("unimplemented", NOT_SERVED, { code: "unsupported" });
       // These are retried without end. Meanwhile the app must not take the last outcome for current.
       if (status === "deadlineExceeded" || status === "resourceExhausted") {
         this.leave();

@@ -64,7 +64,12 @@ export function argumentError(
     path: path.map((part) => (typeof part === "object" ? part.key : part)),
   }));
   const message = `argument ${argument} of ${name} is invalid: ${issuesText(all)}`;
-  return new FunctionError({ status: "invalidArgument", message, data: { argument, issues } });
+  return new FunctionError({
+    status: "invalidArgument",
+    code: "invalidArgument",
+    message,
+    data: { argument, issues },
+  });
 }
 
 /** Throws `ValueError` if the value has no JSON form. */

@@ -319,7 +319,8 @@ export class JobWorker<Value> implements AsyncDisposable {
       else: [nested({ if: [isAlive] })],
     });
     if (!taken.succeeded) {
-      if (!taken.results[0].succeeded) throw new RpcError("aborted", "its lease was lost");
+      if (!taken.results[0].succeeded)
+        throw new RpcError("aborted", "its lease was lost", { code: "jobLost" });
       await this.#untilReleased(signal);
       return false;
     }
@@ -378,7 +379,10 @@ export class JobWorker<Value> implements AsyncDisposable {
           confirmSession(session, options),
         ]);
         job.signal.throwIfAborted();
-        if (!succeeded) throw new RpcError("notFound", `this worker no longer holds job ${id}`);
+        if (!succeeded)
+          throw new RpcError("notFound", `this worker no longer holds job ${id}`, {
+            code: "jobLost",
+          });
       },
       get value() {
         return codec.decode(held.bytes);
@@ -387,7 +391,9 @@ export class JobWorker<Value> implements AsyncDisposable {
     const running = (async () => this.#handler(job))();
     if (!milliseconds) return void (await running);
     await within(running, { milliseconds }, () => {
-      const error = new RpcError("deadlineExceeded", `it timed out after ${milliseconds} ms`);
+      const error = new RpcError("deadlineExceeded", `it timed out after ${milliseconds} ms`, {
+        code: "jobTimedOut",
+      });
       timeout.abort(error);
       return error;
     }).finally(joined?.off);

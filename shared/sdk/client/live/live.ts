@@ -179,7 +179,7 @@ export class LiveRange<Value>
     // Another Worker request's watch ends with that request, and must not be touched here.
     if (this.#request?.isHere() === false) return;
     this.#stop?.abort();
-    this.#settle(new RpcError("canceled", "the live range was closed"));
+    this.#settle(new RpcError("canceled", "the live range was closed", { code: "closed" }));
     this.#awaken();
   }
 
@@ -281,7 +281,9 @@ export class LiveRange<Value>
     // The next loop must start from a fresh read.
     if (!this.#over) this.#version = 0;
     stop.abort();
-    this.#settle(new RpcError("canceled", "every loop over the live range has ended"));
+    this.#settle(
+      new RpcError("canceled", "every loop over the live range has ended", { code: "closed" }),
+    );
   }
 
   #start(): void {

@@ -160,7 +160,7 @@ export class LeaseKeeper {
 
   async revoke(lease: HeldLease): Promise<void> {
     // Abort first, so that the holder stops before anybody else can acquire the resource.
-    this.end(lease, new RpcError("canceled", "the lease was revoked"));
+    this.end(lease, new RpcError("canceled", "the lease was revoked", { code: "leaseRevoked" }));
     try {
       await this.#caller.call({ method: "leaseRevoke", id: lease.id });
     } catch (error) {
@@ -329,7 +329,7 @@ export class HeldLease extends Opaque implements Lease, Confirmable {
   }
 
   close(): void {
-    this.#keeper.end(this, new RpcError("canceled", "the lease was closed"));
+    this.#keeper.end(this, new RpcError("canceled", "the lease was closed", { code: "closed" }));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

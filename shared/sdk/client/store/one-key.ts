@@ -25,7 +25,9 @@ export class ConflictError extends RpcError {
       wanted === 0
         ? (["alreadyExists", "the key exists"] as const)
         : (["failedPrecondition", "the key was changed or deleted"] as const);
-    super(status, `${found}: nothing was written`);
+    super(status, `${found}: nothing was written`, {
+      code: wanted === 0 ? "keyExists" : "keyChanged",
+    });
     this.modRevision = modRevision;
   }
 }
@@ -148,7 +150,7 @@ export async function increment(
   if (typeof by === "bigint") return sum;
   if (Number.isSafeInteger(Number(sum))) return Number(sum);
   const advice = `the increment was applied, but the sum ${sum} needs a bigint: pass ${by}n`;
-  throw new RpcError("outOfRange", advice, { outcome: "unknown" });
+  throw new RpcError("outOfRange", advice, { code: "sumNeedsBigint", outcome: "unknown" });
 }
 
 /** @deprecated Use the method `store.getAndDelete`. */

@@ -19,7 +19,7 @@ export interface OwnRequest {
 export function ownRequest(what: string, instead = ""): OwnRequest {
   const fail = (cause?: unknown): never => {
     const text = `in a Worker, ${what} lives only in the request that creates it: create one in each request, or keep it in a Durable Object${instead}`;
-    throw new RpcError("failedPrecondition", text, { cause });
+    throw new RpcError("failedPrecondition", text, { code: "invalidState", cause });
   };
   try {
     const isHere = markRequest();

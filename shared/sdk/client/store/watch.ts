@@ -336,7 +336,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       this.#end(
         response.compactRevision > 0
           ? new CompactedError(response.compactRevision)
-          : new RpcError("canceled", response.cancelReason || WATCH_ENDED),
+          : new RpcError("canceled", response.cancelReason || WATCH_ENDED, { code: "watchEnded" }),
       );
       return;
     }
@@ -344,7 +344,11 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       const { storeId } = this.#connection;
       // A watch that is still at an empty store's first write has seen nothing of the former store.
       if (this.#next > 2 && (this.#storeId ?? storeId) !== storeId) {
-        return this.#end(new RpcError("notFound", "the store was deleted, and created again"));
+        return this.#end(
+          new RpcError("notFound", "the store was deleted, and created again", {
+            code: "storeReplaced",
+          }),
+        );
       }
       if (this.#storeId !== storeId) this.#seen = 0;
       if (response.header.revision < this.#seen) void this.#checkRevision();
@@ -401,7 +405,11 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
         const { header } = await this.#caller.call({ method: "range", op, serializable: false });
         if (header.revision >= seen) break;
         const text = `the store's revision went back from ${seen} to ${header.revision}`;
-        this.#end(new RpcError("dataLoss", `${text}: read the keys again, and start a new watch`));
+        this.#end(
+          new RpcError("dataLoss", `${text}: read the keys again, and start a new watch`, {
+            code: "storeRewound",
+          }),
+        );
       } catch (error) {
         if (isClosed(error)) break;
         await pause(BACKOFF_MILLISECONDS_MAX, this.#options.signal);
@@ -448,7 +456,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     this.#cancelOutage?.();
     this.#options.signal?.removeEventListener("abort", this.#abort);
     if (state.kind === "streaming") state.handle.close();
-    this.#settleReady(error ?? new RpcError("canceled", WATCH_ENDED));
+    this.#settleReady(error ?? new RpcError("canceled", WATCH_ENDED, { code: "watchEnded" }));
     this.#awaken();
   }
 

@@ -181,7 +181,7 @@ export function isUnchanged(name: string, kv: KeyValue | undefined): Condition {
 
 function notAwaited(): RpcError {
   const text = "the transaction is over: its function must await all that it does";
-  return new RpcError("failedPrecondition", text);
+  return new RpcError("failedPrecondition", text, { code: "notAwaited" });
 }
 
 export function isIncrement(write: Buffered): boolean {

@@ -178,5 +178,5 @@ export function proceeds(meter: RunMeter | undefined, step: () => void): boolean
 function refusal(fault: string, cause?: unknown): RpcError {
   const remedy = "it must await all that it does, which forEach(async ...) doesn't";
   const text = `the transaction's function ${fault}, so nothing was written: ${remedy}`;
-  return new RpcError("failedPrecondition", text, { cause });
+  return new RpcError("failedPrecondition", text, { code: "notAwaited", cause });
 }

@@ -44,7 +44,7 @@ export function browserOutbox(name: string): OutboxStorage {
   if (!hasIndexedDb()) {
     const text =
       "there is no IndexedDB here: name a storage, such as memoryOutbox(), which lasts as long as the process";
-    throw new RpcError("invalidArgument", text);
+    throw new RpcError("invalidArgument", text, { code: "invalidArgument" });
   }
   return new BrowserOutbox(`quorate-outbox ${name}`);
 }
@@ -151,7 +151,7 @@ class BrowserOutbox implements OutboxStorage {
     mode: "readonly" | "readwrite",
     use: (rows: PageRows, resolve: (result: Result) => void) => void,
   ): Promise<Result> {
-    if (this.#isClosed) throw new RpcError("canceled", "the outbox was closed");
+    if (this.#isClosed) throw new RpcError("canceled", "the outbox was closed", { code: "closed" });
     this.#database ??= this.#open();
     const opening = this.#database;
     try {
@@ -170,7 +170,10 @@ class BrowserOutbox implements OutboxStorage {
       const text = isFull
         ? "the browser has no room left for this page: nothing was kept"
         : `the outbox's database can't be used: ${messageOf(cause)}`;
-      throw new RpcError(isFull ? "resourceExhausted" : "unavailable", text, { cause });
+      throw new RpcError(isFull ? "resourceExhausted" : "unavailable", text, {
+        code: isFull ? "outboxFull" : "outboxUnavailable",
+        cause,
+      });
     }
   }
 

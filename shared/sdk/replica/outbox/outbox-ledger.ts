@@ -212,7 +212,9 @@ export class Ledger {
         if (await this.#save(draft.changed, whenFull)) return result;
         await this.#load();
       }
-      throw new RpcError("aborted", "the outbox's storage is under contention: try again");
+      throw new RpcError("aborted", "the outbox's storage is under contention: try again", {
+        code: "contended",
+      });
     });
   }
 
@@ -238,7 +240,7 @@ export class Ledger {
     const format = (read.get(PLACE) as Position | undefined)?.format ?? FORMAT;
     if (format !== FORMAT) {
       const text = `a newer version has written this outbox (format ${format}): load the newer app`;
-      throw new RpcError("failedPrecondition", text);
+      throw new RpcError("failedPrecondition", text, { code: "outboxTooNew" });
     }
     this.#version = version;
     this.#stored = new Map(read);

@@ -74,7 +74,7 @@ function named(draft: LedgerDraft, id: string): KeptWrite {
   const write = draft.find(id);
   if (write !== undefined) return write;
   const text = `the outbox no longer knows the write ${id}: read its key, and name its revision`;
-  throw new RpcError("notFound", text);
+  throw new RpcError("notFound", text, { code: "outboxWriteNotFound" });
 }
 
 /** Returns the key of a single-key operation. */
@@ -92,7 +92,7 @@ function checkRoom(draft: LedgerDraft, bytes: number): void {
   const text =
     `the outbox is full (${most}): ${count - refused} writes wait for the cluster, and ${refused} that ` +
     "were refused wait to be discarded";
-  throw new RpcError("resourceExhausted", text);
+  throw new RpcError("resourceExhausted", text, { code: "outboxFull" });
 }
 
 /**

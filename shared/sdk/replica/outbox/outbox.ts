@@ -379,7 +379,7 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
       const kept = this.#ledger.state.find(id);
       if (kept === undefined) {
         const text = "the outbox doesn't know this write: it ended long ago, or was discarded";
-        throw new RpcError("notFound", text);
+        throw new RpcError("notFound", text, { code: "outboxWriteNotFound" });
       }
       if (kept.state !== "waiting") return this.#show(kept);
       this.#assertOpen();
@@ -508,7 +508,7 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
   #assertOpen(): void {
     this.#request.check();
     if (this.#store.connection.signIns !== this.#signIns) this.close();
-    if (this.#closed) throw new RpcError("canceled", "the outbox was closed");
+    if (this.#closed) throw new RpcError("canceled", "the outbox was closed", { code: "closed" });
   }
 
   /** Returns the store for a request. After a `signIn` it throws, so nothing is sent as another user. */
@@ -575,12 +575,15 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
     } catch (error) {
       this.#reached = false;
       if (!(error instanceof RpcError)) {
-        return new RpcError("internal", messageOf(error), { cause: error });
+        return new RpcError("internal", messageOf(error), { code: "internal", cause: error });
       }
       if (error.status !== "permissionDenied") return error;
       // This is about the marker: a write that is itself denied ends as refused.
       const text = `outboxes need to read and write keys that begin with ${this.#markers}`;
-      return new RpcError(error.status, `${text}: ${error.message}`, { cause: error });
+      return new RpcError(error.status, `${text}: ${error.message}`, {
+        code: error.code,
+        cause: error,
+      });
     }
   }
 
@@ -679,7 +682,7 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
     const text =
       "the waiting writes were made for a different cluster, or this one was restored to an " +
       "older state: nothing is sent until that cluster is back, or the writes are discarded";
-    throw new RpcError("failedPrecondition", text);
+    throw new RpcError("failedPrecondition", text, { code: "outboxOfOtherCluster" });
   }
 
   /** Reads the current entries of a refused write's keys; none if the read is denied. */
@@ -723,7 +726,11 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
         );
       },
       revision,
-      reason: reason && new RpcError(reason.status, reason.message),
+      reason:
+        reason &&
+        new RpcError(reason.status, reason.message, {
+          code: state === "unknown" ? "writeUnsettled" : "outboxWriteRefused",
+        }),
       after,
       current: current.map((kv) => new Entry(kv, new KeySpace(), codec)),
     };

@@ -5,7 +5,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
-import type { ErrorCode } from "../../../../shared/api/errors.ts";
+import type { TableCode } from "../../../../shared/api/errors.ts";
 import { MemberTable } from "../../../../shared/peer/state/member-table.ts";
 import { confChangeOf, stepsOf } from "../../../../shared/peer/state/membership-steps.ts";
 import { changeMembership, isJoint, simpleMembership } from "../../../../shared/raft/membership.ts";
@@ -37,8 +37,8 @@ class Tested {
     this.table.bootstrap(1n, members, { backend: this.backend, version: 2 });
   }
 
-  change(command: MemberCommand): ErrorCode | undefined {
-    let code: ErrorCode | undefined;
+  change(command: MemberCommand): TableCode | undefined {
+    let code: TableCode | undefined;
     this.#apply((writer) => (code = this.table.change(command, writer)?.code));
     return code;
   }
@@ -96,7 +96,7 @@ test("where one voter changes, there is no joint change", () => {
 });
 
 describe("all or nothing", () => {
-  test.each<[ErrorCode, readonly MemberStep[]]>([
+  test.each<[TableCode, readonly MemberStep[]]>([
     ["memberExist", [remove(2), add(3)]],
     ["memberExist", [add(6), add(6)]],
     ["memberExist", [promote(4), remove(4)]],

@@ -97,7 +97,9 @@ async function readSecond(first: Member, call: Call, aborter: Aborter): Promise<
   const how = { ...bounds, requireLeader, traceparent };
   const reply = await client.send(second, request, how);
   if (clusterId !== undefined && reply.welcome?.clusterId !== clusterId) {
-    throw new RpcError("unavailable", `${second.name} belongs to another cluster`);
+    throw new RpcError("unavailable", `${second.name} belongs to another cluster`, {
+      code: "wrongCluster",
+    });
   }
   return reply;
 }

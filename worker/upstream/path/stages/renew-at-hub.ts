@@ -50,7 +50,9 @@ async function renew(
   const abandoned = (isAborted: boolean): RpcError =>
     isAborted
       ? cancelledError({ write: false, cause: signal?.reason })
-      : new RpcError("unavailable", "the lease hub did not respond in time: try again");
+      : new RpcError("unavailable", "the lease hub did not respond in time: try again", {
+          code: "unreachable",
+        });
   const bounds = { milliseconds: timeLeft(call), signal };
   const renewal = await within(hubs.renew(ids, region), bounds, abandoned);
   if (renewal.kind === "unreachable") return DECLINED;
