@@ -63,6 +63,7 @@ export type {
   Transaction,
   TxnOperation,
 } from "./data/operations.ts";
+export type { OrderOptions } from "./data/order.ts";
 export type { ClientPlatform, FetchLike, SocketLike } from "../../transport/platform.ts";
 export { Store } from "./store/store.ts";
 export type { BasicStore, Deleted, Listing, ReadOptions, Written } from "./data/basic-store.ts";

@@ -30,6 +30,8 @@ import { PresenceKey } from "./presence-key.ts";
 import { LOADING, rangeSource } from "./shared-range.ts";
 import type { OpenRange, RangeSource, RangeState } from "./shared-range.ts";
 import { isEqual, useDerived, useStable } from "./stable.ts";
+import { sortOf } from "../client/data/order.ts";
+import type { OrderOptions } from "../client/data/order.ts";
 
 export { StoreProvider, useStore } from "./provider.ts";
 export type { StoreProviderProps } from "./provider.ts";
@@ -83,7 +85,7 @@ export interface InitialValue<Value> {
 }
 
 /** Options of `useLive` for a range: also its order and limit, as in `Store.list`. */
-export interface LiveListOptions extends LiveOptions, LiveShape {}
+export interface LiveListOptions extends LiveOptions, LiveShape, OrderOptions {}
 
 /**
  * Follows a range, or all keys that start with a prefix; with "" or without that argument, all keys
@@ -423,8 +425,9 @@ function wantedKeys<Value>(
   if (kindOf(store) !== "Object" || !("scope" in store)) {
     refuse(`the first argument of ${hook}`, "a store, as connect() makes it", store);
   }
-  checkOptions(options, ["suspense", "sort", "limit", "initial"], []);
-  const { suspense, sort, limit } = options;
+  checkOptions(options, ["suspense", "sort", "limit", "initial", "reverse"], []);
+  const { suspense, limit } = options;
+  const sort = sortOf(options);
   checkShape(options);
   const range =
     selector === undefined

@@ -39,13 +39,14 @@ import { type Upstream, storeOver } from "../../upstream/upstream.ts";
 import { carry } from "../watch/watch-carrier.ts";
 import type { AskedWatch } from "../watch/watch-carrier.ts";
 import { positionOf } from "../watch/watch-feed.ts";
+import type { OrderOptions } from "../../../shared/sdk/client/data/order.ts";
 
 export type { StoreProps } from "./props.ts";
 
 /** A named store behind a binding. It has the binding's methods and permissions. */
 export type OpenedStore = RpcTarget & Omit<StoreEntrypoint, keyof WorkerEntrypoint | "open">;
 
-export interface StoreReadOptions {
+export interface StoreReadOptions extends OrderOptions {
   /** Calls share no session, so `session` reads are served as linearizable. */
   readonly consistency?: Consistency;
   readonly revision?: number;
@@ -54,7 +55,7 @@ export interface StoreReadOptions {
 
 export type StorePageOptions = Pick<
   PageOptions,
-  "limit" | "reverse" | "cursor" | "keysOnly" | "consistency"
+  "limit" | "reverse" | "sort" | "cursor" | "keysOnly" | "consistency"
 >;
 
 export interface StoreWriteOptions {

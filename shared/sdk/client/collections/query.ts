@@ -32,6 +32,7 @@ import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
 import type { IndexRange, Selection } from "./index-key.ts";
 import { CATALOG, RECORDS, decodeCatalog, idOf, indexPrefix, isIdsOnly } from "./layout.ts";
 import { Opaque } from "../data/opaque.ts";
+import { isDescending } from "../data/order.ts";
 
 /** What a query of an index selects, in which order, and how many. */
 export interface QueryOptions extends IndexRange, ListOptions {}
@@ -83,12 +84,12 @@ export function planOf<Value>(
   options: QueryOptions = {},
 ): Plan<Value> {
   const rangeFields = index === undefined ? [] : RANGE_FIELDS;
-  checkOptions(options, [...rangeFields, "limit", "reverse"], []);
+  checkOptions(options, [...rangeFields, "limit", "reverse", "sort"], []);
   const limit = options.limit ?? undefined;
   if (limit !== undefined && limit < 1) refuse("limit", "at least 1", limit);
   const selection =
     index === undefined ? { range: { prefix: RECORDS } } : boundsOf(indexPrefix(index), options);
-  return { declared, index, ...selection, limit, reverse: Boolean(options.reverse) };
+  return { declared, index, ...selection, limit, reverse: isDescending(options) };
 }
 
 function hasOnlyIds({ index }: Pick<Plan<unknown>, "index">): boolean {

@@ -13,6 +13,8 @@ import { bytesFrom, checkOptions, invalid, nameFrom, refuse } from "../../../api
 import type { Key, KeySpace, Selector } from "./keys.ts";
 import { Entry, encodeValue } from "./values.ts";
 import type { Codec } from "./values.ts";
+import { sortOf } from "./order.ts";
+import type { OrderOptions } from "./order.ts";
 
 /** Options of a put. */
 export interface PutOptions {
@@ -27,7 +29,9 @@ export interface PutOptions {
   readonly ttl?: number | undefined;
   /**
    * Adds the value, an integer as a string, to the key's value. A missing key counts as 0. An
-   * existing key keeps its TTL or lease. `Store.increment` does this and returns the sum.
+   * existing key keeps its TTL or lease.
+   *
+   * @deprecated Use `increment` of the store, of `store.op`, of a transaction or of an outbox.
    */
   readonly adds?: boolean | undefined;
   /** Returns the entry that was replaced. */
@@ -44,7 +48,7 @@ export interface RemoveOptions {
 }
 
 /** Options that shape the result of a read. */
-export interface RangeOptions {
+export interface RangeOptions extends OrderOptions {
   /** Reads at this past revision. Fails as `compacted` if that is no longer kept. */
   readonly revision?: number | undefined;
   /** The maximum number of entries to return. */
@@ -53,10 +57,6 @@ export interface RangeOptions {
   readonly keysOnly?: boolean | undefined;
   /** Returns only `count`, and no entries. */
   readonly countOnly?: boolean | undefined;
-  /** The order of the entries; ascending by key by default. */
-  readonly sort?:
-    | { readonly by: RangeOp["sortTarget"]; readonly order: "ascend" | "descend" }
-    | undefined;
   /**
    * Returns only entries whose `createRevision` is within these bounds. `count` ignores this
    * filter.
@@ -430,6 +430,7 @@ const RANGE_OPTIONS = [
   "sort",
   "created",
   "modified",
+  "reverse",
 ] as const;
 
 /** Builds a range request. `fixed` overrides the options that the app has given. */
@@ -441,7 +442,8 @@ export function rangeOp<Value>(
 ): RangeOp {
   checkOptions(given, RANGE_OPTIONS);
   const options = { ...given, ...fixed };
-  const { sort, modified = {}, created = {} } = options;
+  const sort = sortOf(options);
+  const { modified = {}, created = {} } = options;
   if (options.modified !== undefined) checkOptions(modified, ["from", "to"]);
   if (options.created !== undefined) checkOptions(created, ["from", "to"]);
   const { key, rangeEnd } = view.space.range(selector);
@@ -451,7 +453,7 @@ export function rangeOp<Value>(
     rangeEnd,
     revision: options.revision ?? 0,
     limit: options.limit ?? 0,
-    sortOrder: sort ? nameFrom(sort.order, ["ascend", "descend"], "sort.order") : "none",
+    sortOrder: sort?.order ?? "none",
     sortTarget: sort ? nameFrom(sort.by, SORT_TARGETS, "sort.by") : "key",
     keysOnly: options.keysOnly ?? false,
     countOnly: options.countOnly ?? false,

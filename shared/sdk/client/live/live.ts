@@ -24,9 +24,11 @@ import { joinSignals, isTransient } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
 import { Opaque } from "../data/opaque.ts";
+import { sortOf } from "../data/order.ts";
+import type { OrderOptions } from "../data/order.ts";
 
 /** Options of `LiveRange`. */
-export interface LiveRangeOptions extends WaitOptions, LiveShape {}
+export interface LiveRangeOptions extends WaitOptions, LiveShape, OrderOptions {}
 
 /** The option with which a live range continues a server's render. */
 export interface InitialEntries<Value> {
@@ -107,8 +109,8 @@ export class LiveRange<Value>
     super();
     const isQuery = "watched" in from || "openFeed" in from;
     const options = isQuery ? ((second ?? {}) as typeof third) : third;
-    checkOptions(options, isQuery ? ["initial"] : ["sort", "limit", "initial"]);
-    const { sort, limit, initial, ...wait } = options;
+    checkOptions(options, isQuery ? ["initial"] : ["sort", "limit", "initial", "reverse"]);
+    const { sort, reverse, limit, initial, ...wait } = options;
     this.#taken = taken;
     this.#store = (isQuery ? from.store : from).withDefaults({ traceparent: options.traceparent });
     if ("openFeed" in from) {
@@ -117,7 +119,10 @@ export class LiveRange<Value>
       const source =
         "watched" in from
           ? querySource(from)
-          : rangeSource(this.#store, second as Selector, { sort, limit: limit ?? undefined });
+          : rangeSource(this.#store, second as Selector, {
+              sort: sortOf({ sort, reverse }),
+              limit: limit ?? undefined,
+            });
       this.#openFeed = (parts) => new WindowFeed({ ...parts, source }, this.#window);
     }
     this.#options = wait;

@@ -11,13 +11,13 @@ import { countIn, cutPage, decodeCursor, restOf, withNextKey } from "../data/cur
 import { fitting } from "../../../transport/shrink-page.ts";
 import type { Selector } from "../data/keys.ts";
 import type { BasicStore, Listing } from "../data/basic-store.ts";
+import { isDescending } from "../data/order.ts";
+import type { OrderOptions } from "../data/order.ts";
 
 /** Options of `Store.listPage` and `listPages`. */
-export interface PageOptions extends CallOptions {
+export interface PageOptions extends CallOptions, OrderOptions<"key"> {
   /** The maximum number of entries per page; 1000 by default. A page of large values has fewer. */
   readonly limit?: number | undefined;
-  /** Lists keys in descending order. */
-  readonly reverse?: boolean | undefined;
   /**
    * The `cursor` of the previous page. Null, as `URLSearchParams.get` returns it, starts at the
    * beginning.
@@ -57,8 +57,9 @@ export async function readPage<Value>(
   options: PageOptions,
   skipsCount?: boolean,
 ): Promise<Page<Value>> {
-  checkOptions(options, ["limit", "reverse", "cursor", "keysOnly"]);
-  const { limit = LIMITS.clientPageKeys, cursor, reverse = false, ...how } = options;
+  checkOptions(options, ["limit", "reverse", "cursor", "keysOnly", "sort"]);
+  const { limit = LIMITS.clientPageKeys, cursor, reverse: _, ...how } = options;
+  const reverse = isDescending(options);
   if (limit < 1) refuse("limit", "at least 1", limit);
   const begun = cursor ? decodeCursor(cursor) : undefined;
   const rest = begun === undefined ? selector : restOf(selector, begun.place, reverse);

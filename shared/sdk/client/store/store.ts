@@ -47,6 +47,7 @@ import { ViewOperations } from "../data/view-operations.ts";
 import { Watch, checkWatchOptions } from "./watch.ts";
 import type { WatchOptions } from "./watch.ts";
 import { Opaque } from "../data/opaque.ts";
+import { sortOf } from "../data/order.ts";
 
 export type { Listing, ReadOptions };
 
@@ -324,7 +325,7 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
    * ```ts
    * await store.update("greeting", (text = "") => `${text}!`);
    * ```
-   * @throws {RpcError} `aborted`, which is retryable, after 100 conflicts. Nothing was written.
+   * @throws {RpcError} `tooManyConflicts`, which is retryable, after 100 conflicts. Nothing was written.
    */
   update(
     key: string,
@@ -657,7 +658,8 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     pageKeys: (previous?: readonly KeyValue[]) => number = doubledPage,
   ): AsyncGenerator<Listing<Value>, void, void> {
     checkObject(options);
-    const { limit: wanted, sort } = options;
+    const wanted = options.limit;
+    const sort = sortOf(options);
     // Only in key order does a page's last entry say where the next page begins.
     const isSplittable = wanted !== 1 && (!sort || sort.by === "key") && !options.countOnly;
     if (!isSplittable || options.limitBytes !== undefined) {

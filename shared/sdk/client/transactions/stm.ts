@@ -17,13 +17,14 @@ import { runUntilCommitted } from "./stm-retry.ts";
 import { RunState, added, isIncrement, withIncrement } from "./stm-state.ts";
 import type { Buffered, Write } from "./stm-state.ts";
 import { proceeds, workOf } from "./stm-work.ts";
+import { isDescending } from "../data/order.ts";
+import type { OrderOptions } from "../data/order.ts";
+import { ViewOperations } from "../data/view-operations.ts";
 
 /** The order and the limit of `StmRun.list`, and of a collection's query. */
-export interface ListOptions {
+export interface ListOptions extends OrderOptions<"key"> {
   /** The maximum number of entries to return. */
   readonly limit?: number | undefined;
-  /** Lists in descending order. */
-  readonly reverse?: boolean | undefined;
 }
 
 /** One run of an `atomically` function in one view: snapshot reads and buffered writes. */
@@ -154,8 +155,8 @@ export class StmRun<Value> {
     options: ListOptions,
   ): Promise<Pick<Listing<Value>, "entries" | "more">> {
     this.#state.access();
-    checkOptions(options, ["limit", "reverse"], []);
-    const shape = { limit: options.limit ?? Infinity, reverse: Boolean(options.reverse) };
+    checkOptions(options, ["limit", "reverse", "sort"], []);
+    const shape = { limit: options.limit ?? Infinity, reverse: isDescending(options) };
     if (shape.limit < 1) refuse("limit", "at least 1", shape.limit);
     const { space, codec } = this.#view;
     const { kvs, more } = await readRange(this.#state, space.range(selector), shape);
@@ -178,6 +179,19 @@ export class StmRun<Value> {
   /** Buffers a put until the commit. It encodes the value at once. */
   put(key: string, value: Value, options: PutOptions = {}): void {
     this.do(put(textFrom(key, "a key"), value, options));
+  }
+
+  /**
+   * Buffers an addition to a counter until the commit, like `Store.increment`. It doesn't read the key, so
+   * it never conflicts and returns no sum. A later `get` returns the sum, and can conflict like any read.
+   *
+   * @example
+   * ```ts
+   * await atomically(store, (tx) => tx.increment("visits"));
+   * ```
+   */
+  increment(key: string, by: number | bigint = 1, options: Pick<PutOptions, "ttl"> = {}): void {
+    this.do(new ViewOperations(this.#view).increment(textFrom(key, "a key"), by, options));
   }
 
   /** Buffers a delete until the commit. */
@@ -266,8 +280,8 @@ export class StmRun<Value> {
  *   tx.put("bob", ((await tx.get("bob")) ?? 0) + 10);
  * });
  * ```
- * @throws {RpcError} `aborted`, which is retryable, after 100 conflicts. An error of `body` is
- *   passed on. `failedPrecondition` if `body` has not awaited its reads and writes.
+ * @throws {RpcError} `tooManyConflicts`, which is retryable, after 100 conflicts. An error of `body` is
+ *   passed on. `notAwaited` if `body` has not awaited its reads and writes.
  */
 export async function atomically<Value, Result>(
   store: BasicStore<Value>,

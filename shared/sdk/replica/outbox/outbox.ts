@@ -342,6 +342,16 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
     return this.#keep({ do: [put(key, value, { ttl, keepLease, adds })] }, options);
   }
 
+  /** Queues an addition to a counter, like `put`. `ttl` counts from the write that creates the key. */
+  async increment(
+    key: Key,
+    by: number | bigint = 1,
+    options: OneKeyOptions & Pick<PutOptions, "ttl"> = {},
+  ): Promise<OutboxWrite<Value>> {
+    checkOptions(options, ["ttl", "ifRevision", "after"]);
+    return this.#keep({ do: [this.#store.op.increment(key, by, { ttl: options.ttl })] }, options);
+  }
+
   /** Queues a delete, like `put`. */
   async delete(selector: Selector, options: OneKeyOptions = {}): Promise<OutboxWrite<Value>> {
     checkOptions(options, ["ifRevision", "after"]);

@@ -1,0 +1,87 @@
+/** One spelling works in every part of the client, and a program can tell its errors apart by their codes. */
+import { expect, test } from "vitest";
+import { LiveRange, atomically, collection, get, json } from "../../../shared/sdk/client/index.ts";
+import type { OrderOptions } from "../../../shared/sdk/client/index.ts";
+import { memoryOutbox, openOutbox } from "../../../shared/sdk/replica/index.ts";
+import { caseStores } from "../../support/peers/case-stores.ts";
+
+const cases = caseStores();
+const RANGE = { from: "a", to: "d" };
+
+test.each<[OrderOptions<"key">, string]>([
+  [{ reverse: false }, "ab"],
+  [{ reverse: true }, "cb"],
+  [{ sort: { by: "key", order: "descend" } }, "cb"],
+  [{ sort: { by: "key", order: "ascend" }, reverse: true }, "cb"],
+  [{ sort: { by: "key", order: "descend" }, reverse: true }, "ab"],
+])("every listing takes %j", async (order, expected) => {
+  const store = cases.connect();
+  const notes = collection("notes", { indexes: { byText: (note: { text: string }) => note.text } });
+  for (const name of ["b", "c", "a"]) {
+    await store.put(name, name);
+    await notes.in(store).put(name, { text: name });
+  }
+  const options = { ...order, limit: 2 };
+  const listings = [
+    await store.list(RANGE, options),
+    await store.list(RANGE, { ...options, consistency: { maxAgeMilliseconds: 1000 } }),
+    await store.listPage(RANGE, options),
+    (await store.txn({ do: [get(RANGE, options)] })).results[0],
+    (await atomically(store, (tx) => tx.list(RANGE, options))).result,
+    await notes.in(store).all(options).list(),
+    await notes.in(store).query("byText", options).list(),
+  ];
+  const found = listings.map((listing) => listing?.entries.map(({ key }) => key).join(""));
+  expect(found).toEqual(listings.map(() => expected));
+  using live = new LiveRange(store, RANGE, options);
+  await live.ready();
+  expect([...live.current.keys()].join("")).toBe(expected);
+});
+
+test("a page refuses an order from which it could not continue", async () => {
+  const options: object = { sort: { by: "mod", order: "ascend" } };
+  await expect(cases.connect().listPage(RANGE, options)).rejects.toThrow(
+    'must be "key", not "mod"',
+  );
+});
+
+test("increments of concurrent transactions don't conflict, and a read sees the sum", async () => {
+  const store = cases.connect().namespace("counters/").as(json<number>());
+  let runs = 0;
+  const add = (by: number) =>
+    atomically(store, (tx) => {
+      runs += 1;
+      tx.increment("n", by, { ttl: 600 });
+    });
+  await Promise.all([1, 2, 3].map(add));
+  const { result } = await atomically(store, (tx) => {
+    tx.increment("n");
+    tx.increment("n", 10n);
+    return tx.get("n");
+  });
+  expect([runs, result, (await store.get("n"))?.value]).toEqual([3, 17, 17]);
+  expect(await store.secondsLeft("n")).toBeLessThan(602);
+});
+
+test("an outbox increments", async () => {
+  const store = cases.connect().as(json<number>());
+  using outbox = await openOutbox(store, { name: "ann", storage: memoryOutbox() });
+  await outbox.increment("n");
+  await outbox.settled(await outbox.increment("n", 4));
+  expect((await store.get("n"))?.value).toBe(5);
+});
+
+test("errors of the same status have different codes", async () => {
+  const store = cases.connect();
+  const status = "alreadyExists";
+  await store.create("a", "1");
+  await expect(store.create("a", "2")).rejects.toMatchObject({ status, code: "keyExists" });
+  const users = collection("users", {
+    indexes: { byName: { key: (user: { name: string }) => user.name, unique: true } },
+  }).in(store);
+  await users.put("1", { name: "Ada" });
+  await expect(users.put("2", { name: "Ada" })).rejects.toMatchObject({
+    status,
+    code: "notUnique",
+  });
+});
