@@ -59,10 +59,10 @@ export interface CallFailure {
  * The call was declined without effect, so even a write may be sent again another way: usually as a
  * POST, whose response says what is wrong. A stub declines with `undefined`, and a packed outcome with null.
  */
-export const DECLINED: unique symbol = Symbol("declined");
+export const RPC_DECLINED: unique symbol = Symbol("declined");
 
-/** What an RPC makes of a call that it doesn't lose: the batch of replies, or `DECLINED`. */
-export type RpcResult = Bytes | typeof DECLINED;
+/** What an RPC makes of a call that it doesn't lose: the batch of replies, or `RPC_DECLINED`. */
+export type RpcResult = Bytes | typeof RPC_DECLINED;
 
 export type Outcome = RpcResult | CallFailure;
 
@@ -118,7 +118,7 @@ export function unpackCalls(packed: Bytes): GroupedCall[] {
 
 export function packOutcomes(outcomes: readonly PlacedOutcome[]): Bytes {
   const itemOf = (outcome: Outcome): unknown => {
-    if (outcome === DECLINED) return null;
+    if (outcome === RPC_DECLINED) return null;
     if (outcome instanceof Uint8Array) return outcome;
     return [outcome.at, outcome.message, outcome.isOverloaded];
   };
@@ -128,7 +128,7 @@ export function packOutcomes(outcomes: readonly PlacedOutcome[]): Bytes {
 function unpackOutcomes(packed: Bytes): PlacedOutcome[] {
   type Item = Bytes | null | [CallFailure["at"], string, boolean];
   return (decodeCbor(packed) as [number, Item][]).map(([position, item]) => {
-    if (!Array.isArray(item)) return [position, item ?? DECLINED];
+    if (!Array.isArray(item)) return [position, item ?? RPC_DECLINED];
     const [at, message, isOverloaded] = item;
     return [position, { at, message, isOverloaded }];
   });

@@ -11,6 +11,7 @@ import type { NodeId } from "../../raft/types.ts";
 import { mayRespond } from "../consensus/shutdown-transfer.ts";
 import { electionMillisecondsOf } from "../peer.ts";
 import type { MemberParts } from "./refill.ts";
+import { doubledDelay } from "../../base/time/backoff.ts";
 
 /** The deadlines in election timeouts. A commit of the database writes far more than one of the log. */
 const DEADLINE_ELECTIONS = { log: 2, backend: 4 } as const;
@@ -103,7 +104,7 @@ export class WriteDeadlines {
     const successors = now < nextAt ? [] : this.#successors();
     if (successors.length === 0) return;
     const successor = successors[count % successors.length] as NodeId;
-    const elections = Math.min(RETRY_ELECTIONS.first * 2 ** count, RETRY_ELECTIONS.max);
+    const elections = doubledDelay(count, RETRY_ELECTIONS);
     this.#transfers = {
       term,
       count: count + 1,

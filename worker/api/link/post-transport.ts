@@ -17,7 +17,7 @@ import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
-import { DECLINED as RPC_DECLINED } from "../../cluster/call-group.ts";
+import { RPC_DECLINED } from "../../cluster/call-group.ts";
 import { HEDGE_LOSSES_MAX } from "../../upstream/members/hedge.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";

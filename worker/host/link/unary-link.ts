@@ -22,7 +22,7 @@ import { exchangeLink } from "../../../shared/peer/link/link-exchange.ts";
 import type { Connection } from "../../../shared/peer/services.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinBatches, joinFrames } from "../../../shared/wire/link-codec.ts";
-import { DECLINED, unpackCalls, type RpcResult } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, unpackCalls, type RpcResult } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupPart, Outcome, VoterNews } from "../../cluster/call-group.ts";
 import { readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -74,7 +74,7 @@ export function serveGroup(
   group: CallGroup,
   timers: Pick<ObjectTimers, "after">,
   news: () => VoterNews,
-  serveHttp = async (_call: Bytes): Promise<RpcResult> => DECLINED,
+  serveHttp = async (_call: Bytes): Promise<RpcResult> => RPC_DECLINED,
 ): Promise<GroupPart> {
   const calls = unpackCalls(group.calls);
   const response = new GroupResponse(calls.length, {
@@ -99,7 +99,7 @@ export function serveGroup(
     };
     connections.set(tenant, connection);
     serveCall(node, batch, connection).then(
-      (replies) => settle(replies ?? DECLINED),
+      (replies) => settle(replies ?? RPC_DECLINED),
       (error: unknown) => settle(failureBatch(error)),
     );
   }

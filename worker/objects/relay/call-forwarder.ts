@@ -12,7 +12,7 @@ import type { Endpoint } from "../../../shared/transport/platform.ts";
 import { isKeyWrite, isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkRequest, LinkResponse, LinkWelcome } from "../../../shared/wire/link.ts";
 import {
-  DECLINED,
+  RPC_DECLINED,
   GROUPED_CALL_BYTES_MAX,
   mergeKeyOf,
   type RpcResult,
@@ -100,7 +100,7 @@ export class CallForwarder {
   }
 
   #enqueue(member: Member, batch: Bytes, tenant: number): Promise<RpcResult> {
-    const send = async (): Promise<RpcResult> => member.rpc?.({ batch, tenant }) ?? DECLINED;
+    const send = async (): Promise<RpcResult> => member.rpc?.({ batch, tenant }) ?? RPC_DECLINED;
     if (batch.length > GROUPED_CALL_BYTES_MAX) return send();
     return new Promise((resolve, reject) => {
       const call = { key: mergeKeyOf({ batch, tenant }), tenant, bytes: batch.length, send };

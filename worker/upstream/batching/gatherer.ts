@@ -2,7 +2,7 @@
 import { deferred } from "../../../shared/base/deferred.ts";
 import type { Deferred } from "../../../shared/base/deferred.ts";
 import {
-  DECLINED,
+  RPC_DECLINED,
   GROUP_BYTES_MAX,
   GROUP_CALLS_MAX,
   packCalls,
@@ -37,12 +37,12 @@ export async function sendReads(
 ): Promise<VoterNews> {
   const first = await send({ origins: 1, width: 0, calls: packCalls(calls) });
   if (first === undefined) {
-    for (const call of calls) call.resolve(DECLINED);
+    for (const call of calls) call.resolve(RPC_DECLINED);
     return {};
   }
   await readParts(first, (outcomes) => {
     for (const [position, outcome] of outcomes) {
-      calls[position]?.resolve(outcome instanceof Uint8Array ? outcome : DECLINED);
+      calls[position]?.resolve(outcome instanceof Uint8Array ? outcome : RPC_DECLINED);
     }
   });
   return first;

@@ -11,7 +11,7 @@ import { isOverloaded, isMethodMissing } from "../../../shared/base/cloudflare-e
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";
-import { DECLINED, packCalls, readParts } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, packCalls, readParts } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
 import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
 import { leafOf, parentOf, type RelayPlace } from "../../cluster/relay-tree.ts";
@@ -78,14 +78,14 @@ export class GroupSender {
     };
     const fail = (error: unknown): void => {
       const failure = { message: messageOf(error), isOverloaded: isOverloaded(error) };
-      if (to === undefined && isMethodMissing(error)) return settleOpen(DECLINED);
+      if (to === undefined && isMethodMissing(error)) return settleOpen(RPC_DECLINED);
       if (to !== undefined && !failure.isOverloaded) this.#failed(to, sentAt);
       settleOpen({ ...failure, at: to === undefined ? "voter" : "relay" });
     };
     try {
       const first = await this.#call(to, { ...head, calls: packCalls(calls) });
       if (first === undefined) {
-        if (to === undefined) settleOpen(DECLINED);
+        if (to === undefined) settleOpen(RPC_DECLINED);
         else fail(new Error("it is no relay"));
         return;
       }

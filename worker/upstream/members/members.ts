@@ -19,7 +19,7 @@ import {
 import type { ClientPlatform, Endpoint } from "../../../shared/transport/platform.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
-import { DECLINED, type GroupedCall, type RpcResult } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, type GroupedCall, type RpcResult } from "../../cluster/call-group.ts";
 import { headWithin } from "../../cluster/head-within.ts";
 import { objectUrl } from "../../cluster/object-url.ts";
 import type { MemberNetwork } from "../bindings.ts";
@@ -62,8 +62,8 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
     isServerless: rpc !== undefined,
     async link(batch, { headers, aborter, request }) {
       const replies =
-        rpc === undefined ? DECLINED : await rpc({ batch, tenant: NO_TENANT, request });
-      if (replies !== DECLINED) return replies;
+        rpc === undefined ? RPC_DECLINED : await rpc({ batch, tenant: NO_TENANT, request });
+      if (replies !== RPC_DECLINED) return replies;
       const body = batch as Uint8Array<ArrayBuffer>;
       const init = { method: "POST", headers, body, signal: aborter.signal };
       return postedReplies(name, await fetch("/link", init));

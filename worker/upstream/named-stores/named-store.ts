@@ -24,7 +24,7 @@ import {
   type Members,
   type RpcCall,
 } from "../members/members.ts";
-import { DECLINED, type RpcResult } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, type RpcResult } from "../../cluster/call-group.ts";
 
 /** A request is sent again after a stale entry, and after a concurrent creation. */
 const ATTEMPTS_MAX = 4;
@@ -101,9 +101,9 @@ export class NamedStore {
   /** Like `VoterRing.link`. A store that isn't known to be ready is left to `#fetch`. */
   async #link(caller: StoreCaller, number: number, call: RpcCall): Promise<RpcResult> {
     const generation = this.readyEntry?.generation;
-    if (generation === undefined || !caller.mayUse(generation)) return DECLINED;
+    if (generation === undefined || !caller.mayUse(generation)) return RPC_DECLINED;
     const sent = this.ring.link(number, call);
-    return noteUse(caller, generation, sent, (replies) => replies === DECLINED);
+    return noteUse(caller, generation, sent, (replies) => replies === RPC_DECLINED);
   }
 
   /** Sends an authorized request to a voter, or to the controller if the store is not ready. */

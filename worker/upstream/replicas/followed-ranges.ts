@@ -20,7 +20,7 @@ import { settingsOf, type Settings } from "../../settings/settings.ts";
 import type { EdgeEnv, ReplicaStub } from "../bindings.ts";
 import { Gatherer, sendReads } from "../batching/gatherer.ts";
 import { objectMember, type Member } from "../members/members.ts";
-import { DECLINED } from "../../cluster/call-group.ts";
+import { RPC_DECLINED } from "../../cluster/call-group.ts";
 
 /** A Durable Object with a longer name isn't told its name by the platform. */
 const OBJECT_NAME_BYTES_MAX = 1024;
@@ -139,12 +139,12 @@ export class FollowedRanges {
 /** The reads that a request makes together share one call, and keep their own deadlines. One alone is a POST. */
 function replicaMember(name: string, stub: () => ReadStub): Member {
   const gatherer = new Gatherer(async (calls) => {
-    if (calls.length === 1) calls[0]?.resolve(DECLINED);
+    if (calls.length === 1) calls[0]?.resolve(RPC_DECLINED);
     else await sendReads(calls, (group) => stub().linkGroup(group));
   });
   return objectMember(name, stub, (call) =>
     gatherer.add(call).catch((error: unknown) => {
-      if (isMethodMissing(error)) return DECLINED;
+      if (isMethodMissing(error)) return RPC_DECLINED;
       throw error;
     }),
   );

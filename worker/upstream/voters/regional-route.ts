@@ -7,7 +7,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import { isCacheable } from "../../../shared/replica/window-replica.ts";
-import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
 import { objectUrl, WATCH_ROUTE } from "../../cluster/object-url.ts";
 import {
   FULL,
@@ -117,7 +117,7 @@ export class RegionalRoute {
       return await this.#gatherer.add(call);
     } catch {
       this.#failedAt = Date.now();
-      return DECLINED;
+      return RPC_DECLINED;
     }
   }
 

@@ -18,7 +18,7 @@ import { isBusyAt } from "../../cluster/relay-tree.ts";
 import { voterName, voterNumbers, voterRegions, type Roster } from "../../cluster/roster.ts";
 import type { StoreObjects } from "./store-objects.ts";
 import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../../cluster/voter-control.ts";
-import { DECLINED, type RpcResult, type VoterList } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, type RpcResult, type VoterList } from "../../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../../http/problem.ts";
 import { distance } from "../../settings/location.ts";
 import { memberOver, type Member, type RpcCall } from "../members/members.ts";
@@ -113,14 +113,14 @@ export class VoterRing extends NearestRing {
 
   /** Sends a batch of link frames to a voter by RPC. */
   async link(number: number, call: RpcCall): Promise<RpcResult> {
-    if (!this.#numbers.includes(number)) return DECLINED;
+    if (!this.#numbers.includes(number)) return RPC_DECLINED;
     const route = this.#routeTo(number);
     // A declined call comes back as a POST, which looks the voters up. Behind relays it isn't declined,
     // because a busy voter that has restarted couldn't bear that from every isolate.
-    if (this.#hasEveryVoterFailed && route.width === 0) return DECLINED;
+    if (this.#hasEveryVoterFailed && route.width === 0) return RPC_DECLINED;
     if (this.#regional?.takes(call, { isBusy: isBusyAt(route.width) }) === true) {
       const near = await this.#regional.read(call);
-      if (near !== DECLINED) return near;
+      if (near !== RPC_DECLINED) return near;
     }
     return route.send(call);
   }

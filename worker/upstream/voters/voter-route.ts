@@ -8,7 +8,7 @@ import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
+import { RPC_DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
 import type { CallFailure, GroupedCall, Outcome } from "../../cluster/call-group.ts";
 import type { VoterList, VoterNews } from "../../cluster/call-group.ts";
 import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
@@ -98,10 +98,10 @@ export class VoterRoute {
   /** Sends an HTTP request: through the relays if there are any, and if `http-call.ts` allows it. */
   async fetch(path: string, init: MemberInit): Promise<Response> {
     const voter = this.objects.member(this.#number);
-    const relayed = this.width > 0 ? await this.#relay(path, init) : DECLINED;
+    const relayed = this.width > 0 ? await this.#relay(path, init) : RPC_DECLINED;
     if (relayed instanceof Response) return relayed;
     // A response that relays can't carry waits at the voter, under a path of its own. A read is just sent again.
-    if (relayed !== DECLINED && relayed !== path) return heldResponse(voter, relayed, init);
+    if (relayed !== RPC_DECLINED && relayed !== path) return heldResponse(voter, relayed, init);
     if (httpKindOf(path) === undefined) return voter.fetch(path, init);
     return this.#callers.during((callers) => {
       const headers = new Headers(init.headers);
@@ -123,19 +123,19 @@ export class VoterRoute {
   }
 
   /** Returns the response, or the path at which the voter holds it. */
-  async #relay(path: string, init: MemberInit): Promise<Response | string | typeof DECLINED> {
+  async #relay(path: string, init: MemberInit): Promise<Response | string | typeof RPC_DECLINED> {
     const { signal, tenant = 0 } = init;
     const http = new Headers(init.headers).has("upgrade") ? undefined : httpKindOf(path);
-    if (http === undefined) return DECLINED;
+    if (http === undefined) return RPC_DECLINED;
     const call = { batch: packRequest(path, init), tenant, http };
-    if (call.batch.length > GROUPED_CALL_BYTES_MAX) return DECLINED;
+    if (call.batch.length > GROUPED_CALL_BYTES_MAX) return RPC_DECLINED;
     for (let attempt = 1; ; attempt += 1) {
       try {
         const packed = await new Promise<RpcResult>((resolve, reject) => {
           signal?.addEventListener("abort", () => reject(signal.reason));
           this.#gatherer.add(call).then(resolve, reject);
         });
-        return packed === DECLINED ? DECLINED : unpackResponse(packed);
+        return packed === RPC_DECLINED ? RPC_DECLINED : unpackResponse(packed);
       } catch (error) {
         // A relay of an earlier release has passed nothing on.
         const isRepeatable = isRelayFailure(error) && (http === "read" || isMethodMissing(error));
@@ -149,9 +149,9 @@ export class VoterRoute {
       const voter = this.objects.stub(this.objects.voter(this.#number));
       const [replies, listed, width] = (await voter.link(batch, callers)) ?? [];
       this.#learn({ listed, width });
-      return replies ?? DECLINED;
+      return replies ?? RPC_DECLINED;
     } catch (error) {
-      if (isMethodMissing(error)) return DECLINED;
+      if (isMethodMissing(error)) return RPC_DECLINED;
       if (isOverloaded(error)) this.#turnToRelays();
       throw error;
     }
@@ -167,8 +167,8 @@ export class VoterRoute {
     }
     const settle = (position: number, outcome: Outcome): void => {
       // A voter that declines has no use for relays.
-      if (outcome === DECLINED) this.#advice = { width: 0, at: 0 };
-      if (outcome === DECLINED || outcome instanceof Uint8Array) {
+      if (outcome === RPC_DECLINED) this.#advice = { width: 0, at: 0 };
+      if (outcome === RPC_DECLINED || outcome instanceof Uint8Array) {
         return calls[position]?.resolve(outcome);
       }
       if (outcome.isOverloaded) this.#turnToRelays();

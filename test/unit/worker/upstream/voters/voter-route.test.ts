@@ -5,7 +5,11 @@ import { joinBatches } from "../../../../../shared/wire/link-codec.ts";
 import { openStore } from "../../../../../worker/api/binding/open-store.ts";
 import { createApp } from "../../../../../worker/app.ts";
 import { signToken } from "../../../../../worker/auth/sign-token.ts";
-import { DECLINED, packOutcomes, unpackCalls } from "../../../../../worker/cluster/call-group.ts";
+import {
+  RPC_DECLINED,
+  packOutcomes,
+  unpackCalls,
+} from "../../../../../worker/cluster/call-group.ts";
 import type { CallGroup, GroupedCall, Outcome } from "../../../../../worker/cluster/call-group.ts";
 import { packResponse } from "../../../../../worker/cluster/http-call.ts";
 import { makeKey } from "../../../../support/clients/tokens.ts";
@@ -72,7 +76,7 @@ test.each<[string, Outcome | Error, string | undefined, string[]]>([
   ["the voter's failure", failure("voter"), "unknown", []],
   ["a full queue", failure("queue"), "none", []],
   ["a relay of an earlier release", OLD, undefined, [TOP]],
-  ["a voter that declines, as one of dba6851 does", DECLINED, undefined, ["POST quorate/0"]],
+  ["a voter that declines, as one of dba6851 does", RPC_DECLINED, undefined, ["POST quorate/0"]],
 ])(
   "after %s, a gateway's write is sent again only if it can't have run",
   async (_, fault, outcome, next) => {
