@@ -3,8 +3,8 @@
  * they are part of the API, and no other file contains one. The source is etcd's api/v3rpc/rpctypes
  * (names without the `ErrGRPC` prefix), followed by texts that etcd defines elsewhere.
  */
-import { CAUSE_CODES } from "../wire/cause-codes.ts";
-import type { CauseCode } from "../wire/cause-codes.ts";
+import { CAUSE_CODES } from "../base/cause-codes.ts";
+import type { CauseCode } from "../base/cause-codes.ts";
 
 /** gRPC status codes (grpc/grpc, doc/statuscodes.md), by name. */
 export const STATUS = {

@@ -49,6 +49,7 @@ export interface RangeQuery extends KeyRange {
   /**
    * Whether the caller reads on while there is `more`, so that an edge may lower `limitBytes` for a slow
    * line. Clients before 0.5.0 don't say.
+   * @internal
    */
   readonly isPage?: boolean | undefined;
   /**

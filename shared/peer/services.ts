@@ -84,7 +84,10 @@ export interface CallContext {
   readonly caller?: Credentials | "cluster" | undefined;
   /** The caller's address and port for the audit log, if known. */
   readonly from?: string | undefined;
-  /** For whom the caller says that it acts. It grants nothing. */
+  /**
+   * For whom the caller says that it acts. It grants nothing.
+   * @internal
+   */
   readonly origin?: CallOrigin | undefined;
   /** The same object for all calls on one connection. If absent, the call has its own. */
   readonly connection?: Connection | undefined;
@@ -342,7 +345,10 @@ export interface ClusterService {
   isLearner(): boolean;
   /** True until a joining member has the cluster's data. */
   isJoining(): boolean;
-  /** The client URLs of each member, as far as this one knows them. A replica knows none. */
+  /**
+   * The client URLs of each member, as far as this one knows them. A replica knows none.
+   * @internal
+   */
   clientUrls?(): readonly (readonly string[])[];
 }
 

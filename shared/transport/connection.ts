@@ -21,38 +21,59 @@ export class Connection {
   /** Callbacks that run after each change of `pendingCalls`. Add your own. */
   readonly pendingListeners = new Set<() => void>();
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   countPending(change: number): void {
     this.pendingCalls += change;
     for (const changed of this.pendingListeners) queueMicrotask(changed);
   }
 
-  /** @internal The named store that it leads to; undefined for the default store. */
+  /**
+   * The named store that it leads to; undefined for the default store.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   declare storeName: string | undefined;
 
-  /** @internal Whether it leads to a named store, which may be deleted and created again. */
+  /**
+   * Whether it leads to a named store, which may be deleted and created again.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get isNamed(): boolean {
     return this.storeName !== undefined;
   }
 
-  /** @internal The cluster of a stored local copy or a cached read, which serves reads before the first handshake. */
+  /**
+   * The cluster of a stored local copy or a cached read, which serves reads before the first handshake.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   declare storedClusterId: bigint | undefined;
 
-  /** @internal A named store's cluster ID in hexadecimal, which tells it from its successor. */
+  /**
+   * A named store's cluster ID in hexadecimal, which tells it from its successor.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get storeId(): string | undefined {
     return this.isNamed ? (this.clusterId ?? this.storedClusterId)?.toString(16) : undefined;
   }
 
-  /** @internal The number of `signIn` calls. Whatever caches a user's data is keyed by it. */
+  /**
+   * The number of `signIn` calls. Whatever caches a user's data is keyed by it.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   signIns = 0;
 
-  /** @internal Sets the state, and notifies the listeners if it changed. */
+  /**
+   * Sets the state, and notifies the listeners if it changed.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   become(state: Connection["state"]): void {
     if (state !== this.state) this.notify();
     this.state = state;
   }
 
-  /** @internal Calls the listeners, each in a microtask of its own. */
+  /**
+   * Calls the listeners, each in a microtask of its own.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   notify(): void {
     for (const changed of this.listeners) queueMicrotask(changed);
   }

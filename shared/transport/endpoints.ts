@@ -61,9 +61,12 @@ export class FixedRing<Each extends Endpoint> implements Ring<Each> {
 
 /** One client's connection state over a ring, which other clients may share. */
 export class Endpoints extends Connection {
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly ring: Ring;
-  /** @internal The failure detector's backoff, which outlives each socket. */
+  /**
+   * The failure detector's backoff, which outlives each socket.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   addedPatienceMilliseconds = 0;
 
   constructor(ring: Ring) {
@@ -71,7 +74,7 @@ export class Endpoints extends Connection {
     this.ring = ring;
   }
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   leave(failed: Endpoint, error?: unknown): void {
     this.become("disconnected");
     this.ring.leave(failed, error);

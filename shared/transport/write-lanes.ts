@@ -13,7 +13,10 @@ import { defaultPlatform } from "./platform.ts";
 const LANES_MAX = 1024;
 
 export interface Lanes extends Pick<WriteLanes, "heard" | "begin" | "end"> {
-  /** Like `begin` before the first handshake, if the store may take a write without a floor. */
+  /**
+   * Like `begin` before the first handshake, if the store may take a write without a floor.
+   * @internal
+   */
   beginFloorless?(): WriteIdentity | undefined;
 }
 

@@ -245,7 +245,10 @@ export interface WriteName {
 export interface WriteIdentity extends WriteName {
   /** A log index that was applied somewhere before the write was first sent. */
   readonly floor: number;
-  /** Whether its client knows no floor yet (`evicted-stamps.ts` in peer/state). Not in the log. */
+  /**
+   * Whether its client knows no floor yet (`evicted-stamps.ts` in peer/state). Not in the log.
+   * @internal
+   */
   readonly isFloorless?: boolean;
   /** The tag of the tenant for which an edge sends the write (`caller-tag.ts`). */
   readonly tenant?: number;

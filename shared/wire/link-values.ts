@@ -40,7 +40,7 @@ import type { Fields } from "./cbor-fields.ts";
 import type { Compare, Op, RangeOp, TxnOp } from "./command.ts";
 import type { KeyValue, RangeResult } from "../base/key-value.ts";
 import type { WatchedEvent, LinkFailure, OpResult } from "./link.ts";
-import { isCauseCode } from "./cause-codes.ts";
+import { isCauseCode } from "../base/cause-codes.ts";
 
 const SORT_ORDERS = ["none", "ascend", "descend"] as const;
 export const SORT_TARGETS = ["key", "version", "create", "mod", "value"] as const;

@@ -181,8 +181,14 @@ class TypeReader {
     return !isMapped || !/^\{ (-?readonly )?\[\w+ in /.test(this.#textOf(type));
   }
 
+  /** Whether the build leaves the property out of the published declarations. */
+  #isStripped(property: TypeSymbol): boolean {
+    if (isForeign(property)) return false;
+    return property.getJsDocTags(this.#checker).some(({ name }) => name === "internal");
+  }
+
   #propertiesOf(type: Type): Slot[] {
-    const properties = this.#checker.getPropertiesOfType(type).filter(isPublic);
+    const properties = this.#checker.getPropertiesOfType(type).filter((each) => isPublic(each) && !this.#isStripped(each));
     const named = properties.map((property) => ({
       // The name of a symbol, such as `__@dispose@12`, ends with a number that varies.
       name: property.name.replace(/^__@(\w+)@\d+$/, "[$1]"),

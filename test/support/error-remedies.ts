@@ -1,4 +1,4 @@
-/** What each error code means and what to do, by topic. The reference is generated from it, and no bundle contains it. */
+/** What each error code means and what to do. The reference is generated from it, and no bundle contains it. */
 import type { ErrorCode } from "../../shared/api/errors.ts";
 
 type Remedy = readonly [codes: readonly ErrorCode[], text: string];

@@ -3,7 +3,7 @@
  *
  * @module-tag slow
  */
-import { globSync, writeFileSync } from "node:fs";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { typeBreaks } from "../released/type-breaks.ts";
@@ -47,6 +47,19 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
   "3d876e5": ["quorate/client collection()", FETCHER_BODY, CALL_REQUEST],
 };
 
+const NEWEST_RELEASE = "3d876e5";
+
+/** The members that the newest release's types have gained for apps. An internal one is tagged instead. */
+const ADDED = new Set(["reverse","sort","increment","origin","reports","storage","binding","driver","migrate","QUORATE_CHECKSUMS","QUORATE_CLUSTER_ID"]);
+
+/** Returns the members of the graph's named types, as `[type, member]`. */
+function membersOf({ shapes }: TypeGraph): (readonly [string, string])[] {
+  return shapes.flatMap((shape) => {
+    if (shape.kind !== "object" || shape.name === "") return [];
+    return shape.properties.map(({ name }) => [shape.name, name] as const);
+  });
+}
+
 describe("the package", () => {
   const releases = globSync(`*/${TYPES_FILE}`, { cwd: RELEASED }).map(dirname);
   let offered: TypeGraph;
@@ -58,6 +71,19 @@ describe("the package", () => {
     const entries = Object.keys(offered.values).map((name) => name.split(" ")[0]);
     expect(new Set(entries)).toEqual(new Set(PACKAGE_SOURCES.keys()));
     expect(releases).not.toEqual([]);
+  });
+
+  test("publishes no new internals in a released type", () => {
+    const released = membersOf(recordedTypes(join(RELEASED, NEWEST_RELEASE)));
+    const types = new Set(released.map(([type]) => type));
+    const known = new Set(released.map((member) => member.join(".")));
+    const unlisted = membersOf(offered).filter(([type, name]) => types.has(type) && !ADDED.has(name));
+    expect(unlisted.map((member) => member.join(".")).filter((name) => !known.has(name))).toEqual([]);
+  });
+
+  test.each(["tsconfig.build.json", "worker/tsconfig.build.json"])("%s strips internals, as the comparison assumes", (path) => {
+    const config: unknown = JSON.parse(readFileSync(join(RELEASED, "..", "..", path), "utf8"));
+    expect(config).toMatchObject({ compilerOptions: { stripInternal: true } });
   });
 
   test.each(releases)("breaks no type of %s", (release) => {
@@ -97,6 +123,7 @@ const CHANGES: readonly (readonly [find: string, replace: string, broken?: strin
   ["function lock", "function hold", "sample lock is gone"],
   ["export type", "type", "sample Unused is gone"],
   ["export declare class", "export type { Store }; declare class", "sample Store is gone"],
+  ["size:", "\n/** @internal */\nsize:", "Unused.size is gone"],
   ["size:", "bytes:", "Unused.size is gone"],
   ["ttl?: number;", "", "Options.ttl is gone"],
   ["ttl?:", "ttl:", "Options.ttl is now required"],

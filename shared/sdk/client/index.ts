@@ -145,7 +145,15 @@ export type { WaitOptions } from "../../transport/signals.ts";
 export type { Holding, LockOptions } from "./coordination/wait-queue.ts";
 
 // These are internal. TypeScript must be able to name them when a library exports a store's `scope`.
-export type { Caller } from "../../transport/caller.ts";
-export type { ClientCache } from "./store/cache/client-cache.ts";
-export type { ClientCore } from "./store/core.ts";
-export type { View } from "./data/operations.ts";
+export type {
+/** @deprecated Only the SDK uses this. */
+Caller } from "../../transport/caller.ts";
+export type {
+/** @deprecated Only the SDK uses this. */
+ClientCache } from "./store/cache/client-cache.ts";
+export type {
+/** @deprecated Only the SDK uses this. */
+ClientCore } from "./store/core.ts";
+export type {
+/** @deprecated Only the SDK uses this. */
+View } from "./data/operations.ts";

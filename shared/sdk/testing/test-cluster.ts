@@ -319,7 +319,10 @@ export class TestMember {
     for (const cut of this.#posts) cut();
   }
 
-  /** @internal Serves a POST of the "post" transport. */
+  /**
+   * Serves a POST of the "post" transport.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   fetch(
     { body, signal }: Parameters<FetchLike>[1],
     caller?: FunctionCaller,
@@ -354,7 +357,10 @@ export class TestMember {
     return this.#peer?.counts().watchers ?? 0;
   }
 
-  /** @internal Accepts a WebSocket of the "socket" transport. */
+  /**
+   * Accepts a WebSocket of the "socket" transport.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   openSocket(caller?: FunctionCaller): MemorySocket {
     const socket = new MemorySocket(
       (port) => this.#accept(port, caller),

@@ -3,7 +3,7 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { ERROR_CODES } from "../../../shared/api/errors.ts";
-import { CAUSE_CODES } from "../../../shared/wire/cause-codes.ts";
+import { CAUSE_CODES } from "../../../shared/base/cause-codes.ts";
 import { encodeFailure, failureOf } from "../../../shared/wire/link-values.ts";
 import { REMEDIES } from "../../support/error-remedies.ts";
 

@@ -16,7 +16,7 @@ test.each<[OrderOptions<"key">, string]>([
   [{ sort: { by: "key", order: "descend" }, reverse: true }, "ab"],
 ])("every listing takes %j", async (order, expected) => {
   const store = cases.connect();
-  const notes = collection("notes", { indexes: { byText: (note: { text: string }) => note.text } });
+  const notes = collection("notes/", { indexes: { byText: (note: { text: string }) => note.text } });
   for (const name of ["b", "c", "a"]) {
     await store.put(name, name);
     await notes.in(store).put(name, { text: name });
@@ -65,9 +65,10 @@ test("increments of concurrent transactions don't conflict, and a read sees the 
 
 test("an outbox increments", async () => {
   const store = cases.connect().as(json<number>());
-  using outbox = await openOutbox(store, { name: "ann", storage: memoryOutbox() });
+  const outbox = await openOutbox(store, { name: "ann", storage: memoryOutbox() });
   await outbox.increment("n");
   await outbox.settled(await outbox.increment("n", 4));
+  outbox.close();
   expect((await store.get("n"))?.value).toBe(5);
 });
 
@@ -76,7 +77,7 @@ test("errors of the same status have different codes", async () => {
   const status = "alreadyExists";
   await store.create("a", "1");
   await expect(store.create("a", "2")).rejects.toMatchObject({ status, code: "keyExists" });
-  const users = collection("users", {
+  const users = collection("users/", {
     indexes: { byName: { key: (user: { name: string }) => user.name, unique: true } },
   }).in(store);
   await users.put("1", { name: "Ada" });

@@ -240,6 +240,16 @@ describe("useLive", () => {
     await expect.poll(() => shown[0]).toEqual(["eacbd", false]);
   });
 
+  test("keeps a reversed range apart from the same range in ascending order", async () => {
+    for (const key of "bca") await store.put(key, "");
+    const { shown } = render(() => {
+      const ascending = useLive(store, { from: "a", to: "y" });
+      const descending = useLive(store, { from: "a", to: "y" }, { reverse: true });
+      return [...ascending.entries.keys(), ...descending.entries.keys()].join("");
+    });
+    await expect.poll(() => shown[0]).toBe("abccba");
+  });
+
   test("takes an inline query, or none yet", async () => {
     const numbers = store.as(json<number>());
     const query = (): LiveQuery<number> => ({

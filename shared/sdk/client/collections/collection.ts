@@ -55,9 +55,9 @@ export function collection<Value, Index extends string = never, Indexes = unknow
 /** A collection with its namespaces, as `Collection.inEach` returns it for `defineFunctions`. */
 export interface CollectionDefinition {
   readonly kind: "collection";
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly declared: Declaration<unknown>;
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly places: Places;
 }
 
@@ -71,7 +71,7 @@ export class Collection<
   readonly prefix: string;
   readonly #declared: Declaration<Value>;
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(declared: Declaration<Value>) {
     super();
     this.prefix = declared.prefix;
@@ -121,7 +121,7 @@ export class Collection<
 /** The members' clock, for each connection that has needed it. */
 const clocks = new WeakMap<Caller, MemberClock>();
 
-/** @internal Returns the members' clock. */
+/** Returns the members' clock. */
 export function clockOf(store: Store<Bytes>, options: WaitOptions): Clock {
   return async () => {
     const { client } = store.scope;
@@ -146,7 +146,7 @@ export class Records<
   /** The store, in the collection's namespace. */
   readonly #keys: Store<Bytes>;
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(declared: Declaration<Value>, keys: Store<Bytes>) {
     super();
     this.#declared = declared;

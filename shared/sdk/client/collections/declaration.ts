@@ -84,6 +84,7 @@ export class Declaration<Value> {
     return this.#fingerprint;
   }
 
+  /** @internal */
   identityOf(name: string): Identity {
     const index = this.index(name);
     const known = index.declaredIdentity ?? this.#probed.get(name);
@@ -110,6 +111,7 @@ export class Declaration<Value> {
   /**
    * Whether this release gives a managed index the keys that it has. An index that only `build()` keeps
    * is not compared, because nothing would end a conflict by itself.
+   * @internal
    */
   agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | "uncompared" {
     const { name, isManaged = false } = index;
@@ -160,7 +162,10 @@ export class Declaration<Value> {
     if (error !== undefined && !this.isManagedIn(view)) throw error;
   }
 
-  /** Returns an error if the view's namespace is among the keys of a declared collection. */
+  /**
+   * Returns an error if the view's namespace is among the keys of a declared collection.
+   * @internal
+   */
   nestingErrorIn({ space }: View<Bytes>): Error | undefined {
     if (this.neighbors.size === 0) return undefined;
     const place = textOf(space.prefix);

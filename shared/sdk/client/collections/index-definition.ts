@@ -56,7 +56,10 @@ export interface DeclaredIndex<Value> {
   /** As `storedName` returns it. */
   readonly name: string;
   readonly unique: boolean;
-  /** It is undefined for a function without a version. */
+  /**
+   * It is undefined for a function without a version.
+   * @internal
+   */
   readonly declaredIdentity: Identity | undefined;
   /** The code of the app's function; empty for an index of fields. */
   readonly source: string;

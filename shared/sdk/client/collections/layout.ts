@@ -64,13 +64,23 @@ export interface CatalogIndex {
   /**
    * The identity of the code that gives the entries their keys. `identity.ts` explains it and the next three
    * fields, which release 0.4.0 ignores. Release 0.3.0 ignores all optional fields, and removes them.
+   * @internal
    */
   readonly identity?: string | undefined;
-  /** Other identities that are presumed to give the same keys. */
+  /**
+   * Other identities that are presumed to give the same keys.
+   * @internal
+   */
   readonly accepted?: readonly string[] | undefined;
-  /** The identities that it had accepted before it was rebuilt; absent if it never was. */
+  /**
+   * The identities that it had accepted before it was rebuilt; absent if it never was.
+   * @internal
+   */
   readonly refused?: readonly string[] | undefined;
-  /** It is present while the keys of presumed code are yet to be compared with the records. */
+  /**
+   * It is present while the keys of presumed code are yet to be compared with the records.
+   * @internal
+   */
   readonly comparison?: "due" | "running" | undefined;
   /** What release 0.4.0 compares in place of the identity. Without it, that release accepts the index. */
   readonly signature?: string | undefined;

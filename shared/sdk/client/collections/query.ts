@@ -205,14 +205,17 @@ export class Query<Value> extends Opaque implements LiveQuery<Value>, AsyncItera
   readonly name: string;
   /** The keys that the query reads. */
   readonly watched: RangeSelector;
-  /** @internal True for an ID-only index, in which a record can change without its entry. */
+  /**
+   * True for an ID-only index, in which a record can change without its entry.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly needsReads: boolean;
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly family: string;
   readonly #keys: Store<Bytes>;
   readonly #plan: Plan<Value>;
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(keys: Store<Bytes>, plan: Plan<Value>) {
     super();
     this.#keys = keys;
@@ -313,7 +316,10 @@ export class Query<Value> extends Opaque implements LiveQuery<Value>, AsyncItera
     return this.list(options);
   }
 
-  /** @internal The stored entries, from whose events a live range follows the result. */
+  /**
+   * The stored entries, from whose events a live range follows the result.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   asRange(): WindowRange<Value> {
     const plan = this.#plan;
     const records = new WeakMap<Entry<Value>, Entry<Value>>();
@@ -406,7 +412,7 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
   readonly #run: StmRun<Bytes>;
   readonly #plan: Plan<Value>;
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(run: StmRun<Bytes>, plan: Plan<Value>) {
     this.#run = run;
     this.#plan = plan;

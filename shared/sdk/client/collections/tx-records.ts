@@ -46,7 +46,7 @@ export class TxRecords<
   readonly #run: StmRun<Bytes>;
   readonly #writer: CollectionWriter<Value>;
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(declared: Declaration<Value>, run: StmRun<Bytes>, clock: Clock) {
     this.#declared = declared;
     this.#run = StmRun.untracked(run);
@@ -68,7 +68,10 @@ export class TxRecords<
     return this.putEncoded(id, () => this.#run.state.encode(this.#declared.codec, record), options);
   }
 
-  /** @internal `put` for a caller that may have encoded the record before this run. */
+  /**
+   * `put` for a caller that may have encoded the record before this run.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   putEncoded(id: string, encode: () => Bytes, options: ExpiryOptions): Promise<void> {
     return this.#inTurn(id, options, () => {
       const stored = encode();
@@ -90,7 +93,10 @@ export class TxRecords<
     );
   }
 
-  /** @internal The same for `create`. */
+  /**
+   * The same for `create`.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   createEncoded(id: string, encode: () => Bytes, options: ExpiryOptions): Promise<void> {
     return this.#inTurn(id, options, () => {
       const stored = encode();

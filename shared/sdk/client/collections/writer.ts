@@ -55,7 +55,10 @@ export class UniqueError extends RpcError {
     this.holder = holder;
   }
 
-  /** @internal What the caller of a function gets as `FunctionError.data`. */
+  /**
+   * What the caller of a function gets as `FunctionError.data`.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get data(): Pick<UniqueError, "index" | "id"> {
     return { index: this.index, id: this.id };
   }

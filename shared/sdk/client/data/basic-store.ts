@@ -25,7 +25,10 @@ export interface ReadOptions extends CallOptions, RangeOptions {
   readonly limitBytes?: number | undefined;
   /** @internal The caller reads on while there is `more`, so an edge may lower `limitBytes`. */
   readonly isPage?: boolean | undefined;
-  /** @internal The caller doesn't use `count`, so the store needn't work it out. */
+  /**
+   * The caller doesn't use `count`, so the store needn't work it out.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly skipsCount?: boolean | undefined;
   /** How fresh the result must be; linearizable by default. */
   readonly consistency?: Consistency | undefined;
@@ -66,8 +69,11 @@ export interface Deleted<Value> {
 /** A subset of `Store`, which documents these members. */
 export interface BasicStore<Value> {
   readonly codec: Codec<Value>;
+/** @deprecated Only the SDK uses this. @hidden */
   readonly scope: { readonly client: Caller };
+/** @deprecated Only the SDK uses this. @hidden */
   readonly view: View<Value>;
+/** @deprecated Only the SDK uses this. @hidden */
   withView<Other>(view: View<Other>): BasicStore<Other>;
   as<Other>(codec: Codec<Other>): BasicStore<Other>;
   get(key: Key, options?: ReadOptions): Promise<Entry<Value> | undefined>;

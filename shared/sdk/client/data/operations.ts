@@ -103,7 +103,10 @@ export interface GetOperation {
   readonly kind: "get";
   readonly selector: Selector;
   readonly options: RangeOptions;
-  /** @internal As in `ReadOptions`, and only for a transaction that doesn't write. */
+  /**
+   * As in `ReadOptions`, and only for a transaction that doesn't write.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly skipsCount?: boolean | undefined;
   readonly view?: undefined;
 }

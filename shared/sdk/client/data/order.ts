@@ -1,4 +1,4 @@
-/** The order of a listing. Every listing takes both `reverse` and `sort`, and this file says what they mean together. */
+/** The order of a listing. Each takes both `reverse` and `sort`, and this file says what they mean together. */
 import { nameFrom } from "../../../api/arguments.ts";
 import type { RangeOp } from "../../../wire/command.ts";
 

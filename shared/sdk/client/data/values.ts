@@ -13,7 +13,10 @@ export interface Codec<Value> {
   encode(value: Value): Bytes;
   /** Returns the value. Throws if the bytes are not a valid encoding. */
   decode(bytes: Bytes): Value;
-  /** @internal What `schema` validates against. */
+  /**
+   * What `schema` validates against.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly schema?: unknown;
 }
 
@@ -341,7 +344,7 @@ function decodesEmpty(codec: Codec<unknown>): boolean {
   return emptyDecoders.get(codec) === true;
 }
 
-/** @internal Returns an entry's stored fields, with its key relative to its namespace. */
+/** Returns an entry's stored fields, with its key relative to its namespace. */
 export function keyValueOf(entry: Entry<unknown>): KeyValue {
   const { keyBytes: key, bytes: value, createRevision, modRevision, version, lease } = entry;
   return { key, value, createRevision, modRevision, version, lease };

@@ -85,9 +85,15 @@ export interface FunctionOptions {
 export interface FunctionDefinition<Args extends unknown[], Result> extends FunctionOptions {
   readonly kind: "function";
   readonly args?: Schemas | undefined;
-  /** @internal It is one of `admin.ts`, whose errors are its caller's alone. */
+  /**
+   * It is one of `admin.ts`, whose errors are its caller's alone.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly isBuiltIn?: boolean;
-  /** @internal Only its type exists: the function as callers see it. */
+  /**
+   * Only its type exists: the function as callers see it.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly signature?: (...args: Args) => Result;
   run(tx: FunctionTx, ...args: never[]): unknown;
 }

@@ -26,9 +26,15 @@ const KINDS: readonly unknown[] = ["function", "job", "schedule", "collection"];
 export class Functions<Declared extends Definitions = Definitions> {
   /** What was declared. */
   readonly definitions: Declared;
-  /** @internal The job handlers and schedules, by the names of their queues. */
+  /**
+   * The job handlers and schedules, by the names of their queues.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly queues = new Map<string, QueueDefinition>();
-  /** @internal The collections, and the handler that keeps their indexes. */
+  /**
+   * The collections, and the handler that keeps their indexes.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly upkeep = new IndexUpkeep();
   readonly #functions = new Map<string, FunctionDefinition<never, unknown>>();
 
@@ -80,12 +86,15 @@ export class Functions<Declared extends Definitions = Definitions> {
     this.queues.set(UPKEEP_QUEUE, this.upkeep);
   }
 
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   isReadOnly(name: string): boolean {
     return this.#functions.get(name)?.readOnly === true;
   }
 
-  /** @internal Returns a service that runs the functions in one store. */
+  /**
+   * Returns a service that runs the functions in one store.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   serve(options?: RunnerOptions): FunctionRunner {
     const { queues, upkeep } = this;
     return new FunctionRunner({ functions: this.#functions, queues, upkeep }, options);

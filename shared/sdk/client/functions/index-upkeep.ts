@@ -51,7 +51,10 @@ export interface UpkeepJob {
   readonly isReview?: boolean | undefined;
   /** Whether to check all keys, whatever has been checked before. */
   readonly full?: boolean | undefined;
-  /** Whether the place only needs the keys compared that presumed code has written. */
+  /**
+   * Whether the place only needs the keys compared that presumed code has written.
+   * @internal
+   */
   readonly isComparison?: boolean | undefined;
   /** The collection's name in the declaration. */
   readonly name: string;

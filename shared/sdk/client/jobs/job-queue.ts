@@ -256,8 +256,9 @@ export class JobQueue<Value> extends Opaque {
   }
 
   /**
-   * @internal Reads the jobs that wait for their time. `hasOthers` says whether, at the same revision,
+   * Reads the jobs that wait for their time. `hasOthers` says whether, at the same revision,
    * any job is ready, running, or beyond this page.
+   * @deprecated Only the SDK uses this. @hidden
    */
   async delayed(): Promise<{ readonly values: readonly Value[]; readonly hasOthers: boolean }> {
     const { succeeded, results } = await this.#jobs.txn({

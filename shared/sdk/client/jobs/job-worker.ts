@@ -173,8 +173,9 @@ export class JobWorker<Value> implements AsyncDisposable {
   }
 
   /**
-   * @internal Tells a worker with `untilEmpty`, which doesn't watch its queue, that another job is
+   * Tells a worker with `untilEmpty`, which doesn't watch its queue, that another job is
    * due. Returns false if it takes no more.
+   * @deprecated Only the SDK uses this. @hidden
    */
   lookAgain(): boolean {
     this.#mustLookAgain = true;
@@ -553,7 +554,8 @@ export class JobWorker<Value> implements AsyncDisposable {
   }
 
   /**
-   * @internal Reports an error. If `onError` throws, the worker stops with that error so that it isn't lost.
+   * Reports an error. If `onError` throws, the worker stops with that error so that it isn't lost.
+   * @deprecated Only the SDK uses this. @hidden
    */
   report(error: Error): void {
     try {

@@ -25,11 +25,20 @@ export interface LiveQuery<Value> {
   readonly watched: Selector;
   /** Reads the entries, in their order and at one revision. */
   read(options: WaitOptions): Promise<Omit<Listing<Value>, "count">>;
-  /** @internal Present if the query is a range of keys, so that it needs no `read` for a change. */
+  /**
+   * Present if the query is a range of keys, so that it needs no `read` for a change.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   asRange?(): WindowRange<Value>;
-  /** @internal Whether a change needs a `read` all the same. */
+  /**
+   * Whether a change needs a `read` all the same.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly needsReads?: boolean;
-  /** @internal It is equal for queries that differ only in their limit. */
+  /**
+   * It is equal for queries that differ only in their limit.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   readonly family?: string;
 }
 

@@ -95,7 +95,7 @@ export class LiveRange<Value>
   );
   /** Follows a query, which has its own order and limit. */
   constructor(query: LiveQuery<Value>, options?: WaitOptions & InitialEntries<Value>);
-  /** @internal */
+  /** @deprecated Only the SDK uses this. @hidden */
   constructor(
     query: FedQuery<Value>,
     options?: Pick<WaitOptions, "signal"> & InitialEntries<Value>,

@@ -119,28 +119,43 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     return new Store(this.#core, { space: space.within(prefix), codec }, this.#defaults);
   }
 
-  /** @internal Returns a view whose calls, watches and lease grants default to these options. */
+  /**
+   * Returns a view whose calls, watches and lease grants default to these options.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   withDefaults(options: CallOptions): Store<Value> {
     if (Object.values(pickCallOptions(options)).every((value) => value === undefined)) return this;
     return new Store(this.#core, this.#view, this.#filled(pickCallOptions(options)));
   }
 
-  /** @internal The options that `withDefaults` has set. */
+  /**
+   * The options that `withDefaults` has set.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get defaults(): CallOptions {
     return this.#defaults;
   }
 
-  /** @internal The client's transport, namespace and shared state, for the SDK's own modules. */
+  /**
+   * The client's transport, namespace and shared state, for the SDK's own modules.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get scope(): { readonly client: Caller; readonly prefix: Bytes; readonly core: ClientCore } {
     return { client: this.#core.caller, prefix: this.#view.space.prefix, core: this.#core };
   }
 
-  /** @internal The namespace and codec, as bound operations carry them. */
+  /**
+   * The namespace and codec, as bound operations carry them.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get view(): View<Value> {
     return this.#view;
   }
 
-  /** @internal Returns another view of the same store, over this connection and with its defaults. */
+  /**
+   * Returns another view of the same store, over this connection and with its defaults.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   withView<Other>(view: View<Other>): Store<Other> {
     viewOf(this.#view, { view });
     return new Store(this.#core, view, this.#defaults);
@@ -551,7 +566,10 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     this.#core.signIn(credentials);
   }
 
-  /** @internal Counts calls of `close` and `signIn`. Background loops stop when it changes. */
+  /**
+   * Counts calls of `close` and `signIn`. Background loops stop when it changes.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get closings(): number {
     return this.#core.leases.closings;
   }
@@ -649,8 +667,9 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
   }
 
   /**
-   * @internal Yields pages at the first page's revision, or one response if the read can't be split.
+   * Yields pages at the first page's revision, or one response if the read can't be split.
    * `pageKeys` returns a page's limit in a plain listing, given the page before it.
+   * @deprecated Only the SDK uses this. @hidden
    */
   async *pages(
     selector: Selector,

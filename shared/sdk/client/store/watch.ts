@@ -121,7 +121,10 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
    * Rejects if that takes longer than the timeout; the watch keeps retrying until it is closed.
    */
   readonly ready: Promise<number>;
-  /** @internal Called when the watch has lost its stream, before it reconnects. */
+  /**
+   * Called when the watch has lost its stream, before it reconnects.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   onLost: ((error: RpcError) => void) | undefined;
   readonly #caller: Caller;
   readonly #request = ownRequest("a watch");
@@ -215,25 +218,35 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   }
 
   /**
-   * @internal Yields the members' responses instead of events, including progress notifications and
+   * Yields the members' responses instead of events, including progress notifications and
    * the one that cancels the watch. Call it before the first `await`.
+   * @deprecated Only the SDK uses this. @hidden
    */
   responses(): AsyncGenerator<LinkWatchResponse, void, void> {
     this.#wantsNotices = true;
     return this.#read((response) => [response]);
   }
 
-  /** @internal Requests a progress notification, unless the watch is reconnecting. */
+  /**
+   * Requests a progress notification, unless the watch is reconnecting.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   progress(): void {
     if (this.#state.kind === "streaming") this.#state.handle.progress?.();
   }
 
-  /** @internal The last revision that has arrived in full, whether or not it was read. */
+  /**
+   * The last revision that has arrived in full, whether or not it was read.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get receivedRevision(): number {
     return this.#next - 1;
   }
 
-  /** @internal Decodes one of `responses()`. */
+  /**
+   * Decodes one of `responses()`.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   *eventsOf({ events, fragment }: LinkWatchResponse): Generator<WatchEvent<Value>> {
     for (const [place, event] of events.entries()) {
       const next = events[place + 1] ?? (fragment ? event : undefined);

@@ -61,14 +61,20 @@ export class StmRun<Value> {
     return StmRun.over(this.#state, this.#store.withView(view));
   }
 
-  /** @internal Returns a view of a run. */
+  /**
+   * Returns a view of a run.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   static over<Value>(state: RunState, store: BasicStore<Value>): StmRun<Value> {
     const run = new StmRun(store, undefined);
     run.#state = state;
     return run;
   }
 
-  /** @internal Returns the same view for a recipe, which may leave a read unawaited. */
+  /**
+   * Returns the same view for a recipe, which may leave a read unawaited.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   static untracked<Value>({ state, store }: StmRun<Value>): StmRun<Value> {
     const run = StmRun.over(state, store);
     run.#isTracked = false;
@@ -93,7 +99,10 @@ export class StmRun<Value> {
     return this.#valueOf(key, written, needsStored ? await this.#state.stored(name) : undefined);
   }
 
-  /** @internal Like `get`, without a pause, for a key whose `get` has resolved. */
+  /**
+   * Like `get`, without a pause, for a key whose `get` has resolved.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   known(key: string): Value | undefined {
     const name = this.#nameOf(key);
     return this.#valueOf(key, this.#state.written.get(name), this.#state.read.get(name));
@@ -226,18 +235,27 @@ export class StmRun<Value> {
     return this.#state.nameOf(this.#view, textFrom(key, "a key"));
   }
 
-  /** @internal Commits the writes. Returns undefined on a conflict. */
+  /**
+   * Commits the writes. Returns undefined on a conflict.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   async commit(): Promise<{ readonly revision: number } | undefined> {
     await workOf(this.#state).check();
     return this.#state.commit();
   }
 
-  /** @internal What all views of this run have read and written. */
+  /**
+   * What all views of this run have read and written.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get state(): RunState {
     return this.#state;
   }
 
-  /** @internal The view of the store in which this run works. */
+  /**
+   * The view of the store in which this run works.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   get store(): BasicStore<Value> {
     return this.#store;
   }

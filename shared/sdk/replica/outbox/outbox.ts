@@ -251,7 +251,10 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
   /** Whether the send loop sleeps because nothing waits. */
   #isIdle = false;
 
-  /** @internal Apps call `openOutbox`. */
+  /**
+   * Apps call `openOutbox`.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   constructor(store: Store<Value>, storage: OutboxStorage, markers: string) {
     super();
     this.#store = store;
@@ -263,7 +266,10 @@ export class Outbox<Value> extends Opaque implements AsyncDisposable {
     this.#ledger = new Ledger(storage, () => this.#changed());
   }
 
-  /** @internal Loads the stored writes and starts sending. */
+  /**
+   * Loads the stored writes and starts sending.
+   * @deprecated Only the SDK uses this. @hidden
+   */
   async open(persist = false, signal?: AbortSignal): Promise<void> {
     await this.#ledger.load();
     if (signal?.aborted) this.close();

@@ -38,7 +38,10 @@ export class ClientCache {
     return takeSlot({ key: this.#scope + AFTER_KEYS + name }, "");
   }
 
-  /** Returns a result that is younger than its bound, from memory if there is one. */
+  /**
+   * Returns a result that is younger than its bound, from memory if there is one.
+   * @internal
+   */
   read<Result extends Cacheable>(read: ReadToCache<Result>): Promise<Result> {
     const slot = takeSlot<SharedRead<Result>>(this.#span(read.keys), read.variant);
     return new BoundedRead(read, slot, this.#scope, this.now).perform();
@@ -67,7 +70,10 @@ export class ClientCache {
     this.drop(op);
   }
 
-  /** Drops the results that cover one of these keys. */
+  /**
+   * Drops the results that cover one of these keys.
+   * @internal
+   */
   drop(keys: Keys): void {
     if (!isCacheEmpty()) dropSlots(this.#span(keys));
   }
