@@ -503,9 +503,9 @@ export interface Services {
   readonly cluster: ClusterService;
   readonly maintenance: MaintenanceService;
   readonly auth: AuthService;
-  /** Only a member has it. */
+  /** @internal Only a member has it. */
   readonly reports?: ReportService | undefined;
-  /** What a member thinks of its storage, and its error for requests while it serves none. */
+  /** @internal What a member thinks of its storage, and its error for requests while it serves none. */
   readonly storage?: { readonly state: StorageState; refusal(): RpcError | undefined } | undefined;
   /** Absent unless the app's functions run beside this member. */
   readonly functions?: FunctionService | undefined;

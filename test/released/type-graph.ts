@@ -188,7 +188,9 @@ class TypeReader {
   }
 
   #propertiesOf(type: Type): Slot[] {
-    const properties = this.#checker.getPropertiesOfType(type).filter((each) => isPublic(each) && !this.#isStripped(each));
+    const properties = this.#checker
+      .getPropertiesOfType(type)
+      .filter((each) => isPublic(each) && !this.#isStripped(each));
     const named = properties.map((property) => ({
       // The name of a symbol, such as `__@dispose@12`, ends with a number that varies.
       name: property.name.replace(/^__@(\w+)@\d+$/, "[$1]"),

@@ -50,7 +50,17 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
 const NEWEST_RELEASE = "3d876e5";
 
 /** The members that the newest release's types have gained for apps. An internal one is tagged instead. */
-const ADDED = new Set(["reverse","sort","increment","origin","reports","storage","binding","driver","migrate","QUORATE_CHECKSUMS","QUORATE_CLUSTER_ID"]);
+const ADDED = new Set([
+  "reverse",
+  "sort",
+  "increment",
+  "origin",
+  "binding",
+  "driver",
+  "migrate",
+  "QUORATE_CHECKSUMS",
+  "QUORATE_CLUSTER_ID",
+]);
 
 /** Returns the members of the graph's named types, as `[type, member]`. */
 function membersOf({ shapes }: TypeGraph): (readonly [string, string])[] {
@@ -77,14 +87,21 @@ describe("the package", () => {
     const released = membersOf(recordedTypes(join(RELEASED, NEWEST_RELEASE)));
     const types = new Set(released.map(([type]) => type));
     const known = new Set(released.map((member) => member.join(".")));
-    const unlisted = membersOf(offered).filter(([type, name]) => types.has(type) && !ADDED.has(name));
-    expect(unlisted.map((member) => member.join(".")).filter((name) => !known.has(name))).toEqual([]);
+    const unlisted = membersOf(offered).filter(
+      ([type, name]) => types.has(type) && !ADDED.has(name),
+    );
+    expect(unlisted.map((member) => member.join(".")).filter((name) => !known.has(name))).toEqual(
+      [],
+    );
   });
 
-  test.each(["tsconfig.build.json", "worker/tsconfig.build.json"])("%s strips internals, as the comparison assumes", (path) => {
-    const config: unknown = JSON.parse(readFileSync(join(RELEASED, "..", "..", path), "utf8"));
-    expect(config).toMatchObject({ compilerOptions: { stripInternal: true } });
-  });
+  test.each(["tsconfig.build.json", "worker/tsconfig.build.json"])(
+    "%s strips internals, as the comparison assumes",
+    (path) => {
+      const config: unknown = JSON.parse(readFileSync(join(RELEASED, "..", "..", path), "utf8"));
+      expect(config).toMatchObject({ compilerOptions: { stripInternal: true } });
+    },
+  );
 
   test.each(releases)("breaks no type of %s", (release) => {
     const before = recordedTypes(join(RELEASED, release));

@@ -13,6 +13,7 @@ import { stubNamed, type ObjectNamespace } from "../cluster/stubs.ts";
 import { RequestBatcher } from "../../shared/transport/request-batcher.ts";
 import { jurisdictionOf, type EdgeConfig } from "./edge-config.ts";
 import type { HubResponse, LeaseHubStub } from "./hub-stub.ts";
+import type { ErrorCode } from "../../shared/api/errors.ts";
 
 export type HubRenewal =
   | {
@@ -124,12 +125,19 @@ export class LeaseHubs {
   }
 }
 
+/** A hub's response has no code, so the status stands for it unless the text is in the table. */
+const HUB_CODES: Partial<Record<StatusName, ErrorCode>> = {
+  unavailable: "unreachable",
+  deadlineExceeded: "unreachable",
+  resourceExhausted: "limitExceeded",
+};
+
 /** Returns a successful hub response, or throws the error in it. */
 export function confirmed(response: HubResponse): HubResponse & { readonly ok: true } {
   if (response.ok) return response;
   const status = Object.hasOwn(STATUS, response.status)
     ? (response.status as StatusName)
     : "unknown";
-  const code = errorCodeOf(response.message);
-  throw new RpcError(status, response.message, code === undefined ? {} : { code });
+  const code = errorCodeOf(response.message) ?? HUB_CODES[status] ?? "internal";
+  throw new RpcError(status, response.message, { code });
 }

@@ -146,14 +146,18 @@ export type { Holding, LockOptions } from "./coordination/wait-queue.ts";
 
 // These are internal. TypeScript must be able to name them when a library exports a store's `scope`.
 export type {
-/** @deprecated Only the SDK uses this. */
-Caller } from "../../transport/caller.ts";
+  /** @deprecated Only the SDK uses this. */
+  Caller,
+} from "../../transport/caller.ts";
 export type {
-/** @deprecated Only the SDK uses this. */
-ClientCache } from "./store/cache/client-cache.ts";
+  /** @deprecated Only the SDK uses this. */
+  ClientCache,
+} from "./store/cache/client-cache.ts";
 export type {
-/** @deprecated Only the SDK uses this. */
-ClientCore } from "./store/core.ts";
+  /** @deprecated Only the SDK uses this. */
+  ClientCore,
+} from "./store/core.ts";
 export type {
-/** @deprecated Only the SDK uses this. */
-View } from "./data/operations.ts";
+  /** @deprecated Only the SDK uses this. */
+  View,
+} from "./data/operations.ts";

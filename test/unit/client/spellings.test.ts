@@ -16,7 +16,9 @@ test.each<[OrderOptions<"key">, string]>([
   [{ sort: { by: "key", order: "descend" }, reverse: true }, "ab"],
 ])("every listing takes %j", async (order, expected) => {
   const store = cases.connect();
-  const notes = collection("notes/", { indexes: { byText: (note: { text: string }) => note.text } });
+  const notes = collection("notes/", {
+    indexes: { byText: (note: { text: string }) => note.text },
+  });
   for (const name of ["b", "c", "a"]) {
     await store.put(name, name);
     await notes.in(store).put(name, { text: name });
@@ -33,9 +35,10 @@ test.each<[OrderOptions<"key">, string]>([
   ];
   const found = listings.map((listing) => listing?.entries.map(({ key }) => key).join(""));
   expect(found).toEqual(listings.map(() => expected));
-  using live = new LiveRange(store, RANGE, options);
-  await live.ready();
+  const live = new LiveRange(store, RANGE, options);
+  await live.ready;
   expect([...live.current.keys()].join("")).toBe(expected);
+  live.close();
 });
 
 test("a page refuses an order from which it could not continue", async () => {

@@ -185,8 +185,10 @@ function askerFor(config: EdgeConfig, address: string): AskVoter {
     const { response } = await requestPeer(config, { path, headers, body, write: false });
     const text = await response.text();
     if (response.status === 429 || response.status > 500) {
-      const Failure = response.status === 429 ? StoreRefusedError : RpcError;
-      throw new Failure("unavailable", "the store can't check the password now: try again");
+      const text = "the store can't check the password now: try again";
+      throw response.status === 429
+        ? new StoreRefusedError("unavailable", text, { code: "rateLimited" })
+        : new RpcError("unavailable", text, { code: "unreachable" });
     }
     return response.ok ? (JSON.parse(text) as Result) : undefined;
   };

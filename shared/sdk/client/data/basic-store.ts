@@ -69,11 +69,11 @@ export interface Deleted<Value> {
 /** A subset of `Store`, which documents these members. */
 export interface BasicStore<Value> {
   readonly codec: Codec<Value>;
-/** @deprecated Only the SDK uses this. @hidden */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly scope: { readonly client: Caller };
-/** @deprecated Only the SDK uses this. @hidden */
+  /** @deprecated Only the SDK uses this. @hidden */
   readonly view: View<Value>;
-/** @deprecated Only the SDK uses this. @hidden */
+  /** @deprecated Only the SDK uses this. @hidden */
   withView<Other>(view: View<Other>): BasicStore<Other>;
   as<Other>(codec: Codec<Other>): BasicStore<Other>;
   get(key: Key, options?: ReadOptions): Promise<Entry<Value> | undefined>;
