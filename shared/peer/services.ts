@@ -84,10 +84,7 @@ export interface CallContext {
   readonly caller?: Credentials | "cluster" | undefined;
   /** The caller's address and port for the audit log, if known. */
   readonly from?: string | undefined;
-  /**
-   * For whom the caller says that it acts. It grants nothing.
-   * @internal
-   */
+  /** For whom the caller says that it acts. It grants nothing. */
   readonly origin?: CallOrigin | undefined;
   /** The same object for all calls on one connection. If absent, the call has its own. */
   readonly connection?: Connection | undefined;

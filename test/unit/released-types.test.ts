@@ -54,12 +54,16 @@ const ADDED = new Set([
   "reverse",
   "sort",
   "increment",
-  "origin",
   "binding",
   "driver",
   "migrate",
   "QUORATE_CHECKSUMS",
   "QUORATE_CLUSTER_ID",
+  // These are internal, but other declarations name them, and would not compile without them.
+  "origin",
+  "identity",
+  "accepted",
+  "refused",
 ]);
 
 /** Returns the members of the graph's named types, as `[type, member]`. */

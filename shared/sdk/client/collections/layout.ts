@@ -64,18 +64,11 @@ export interface CatalogIndex {
   /**
    * The identity of the code that gives the entries their keys. `identity.ts` explains it and the next three
    * fields, which release 0.4.0 ignores. Release 0.3.0 ignores all optional fields, and removes them.
-   * @internal
    */
   readonly identity?: string | undefined;
-  /**
-   * Other identities that are presumed to give the same keys.
-   * @internal
-   */
+  /** Other identities that are presumed to give the same keys. */
   readonly accepted?: readonly string[] | undefined;
-  /**
-   * The identities that it had accepted before it was rebuilt; absent if it never was.
-   * @internal
-   */
+  /** The identities that it had accepted before it was rebuilt; absent if it never was. */
   readonly refused?: readonly string[] | undefined;
   /**
    * It is present while the keys of presumed code are yet to be compared with the records.
