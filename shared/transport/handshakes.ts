@@ -30,6 +30,7 @@ export class Handshakes {
 
   /** Waits for the handshakes in flight, if the endpoint has one and was dialled after `time`. */
   waitIfDialedSince(endpoint: Endpoint, time: number): Promise<LinkConnection> | undefined {
+    this.#dropClosed();
     const oldest = this.#pendingAt(endpoint);
     const isRecent = oldest && (this.#dialedAt.get(oldest) ?? time) > time;
     return isRecent ? this.#first(endpoint) : undefined;
@@ -41,6 +42,10 @@ export class Handshakes {
     this.#dialedAt.set(oldest ?? latest, now);
     this.#pending.add(latest);
     return this.#first(latest.endpoint, oldest && latest);
+  }
+
+  #dropClosed(): void {
+    for (const each of this.#pending) if (each.closed) this.#pending.delete(each);
   }
 
   #pendingAt(endpoint: Endpoint): LinkConnection | undefined {
@@ -61,7 +66,7 @@ export class Handshakes {
       // A rejected token would be rejected by the others too.
       if ((error as RpcError).status !== "unavailable") this.close();
       spare?.close();
-      for (const each of this.#pending) if (each.closed) this.#pending.delete(each);
+      this.#dropClosed();
       throw error;
     }
   }

@@ -95,8 +95,8 @@ const WATCH_DIALS_MAX = 5;
 const SPARE_DIAL_SHARE = 1 / 6;
 /** A watch that has lost its socket has no deadline, and adds one after this time. */
 const SPARE_DIAL_MILLISECONDS_MAX = 30_000;
-/** An edge that has served a socket is asked whether it has any only after this many failed dials in a row. */
-const DIALS_BEFORE_PROBE = 10;
+/** An edge that has served a socket is asked whether it has any only once in this many failed dials. */
+const DIALS_PER_PROBE = 10;
 
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
 const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
@@ -119,6 +119,11 @@ function timerUntil(deadline: () => number, platform: ClientPlatform): Schedule 
     let cancel = runtimeTimer(milliseconds, due);
     return () => cancel();
   };
+}
+
+/** A token may have expired during a slow handshake. The dial then goes on with a new one. */
+function ignoreRejectedToken(error: RpcError): undefined {
+  if (error.status !== "unauthenticated") throw error;
 }
 
 function connectTimeout(): RpcError {
@@ -391,7 +396,7 @@ export class LinkCaller implements Caller {
   /** A probe after each failed dial would double the load of an edge to which all clients reconnect. */
   #mayLackSockets(): boolean {
     if (!this.#hasConnected) return true;
-    return this.#failedDials >= DIALS_BEFORE_PROBE && !this.#handshakes.isPending;
+    return (this.#failedDials + 1) % DIALS_PER_PROBE === 0 && !this.#handshakes.isPending;
   }
 
   /** Tries each endpoint once, starting with the current one. */
@@ -405,18 +410,21 @@ export class LinkCaller implements Caller {
     for (let attempt = 0; attempt < ring.count; attempt += 1) {
       const endpoint = ring.current;
       try {
-        const connection = await withToken(token, this.timeoutMilliseconds, async (presented) => {
-          const earlier =
-            this.#handshakes.completed() ??
-            this.#handshakes.waitIfDialedSince(endpoint, platform.now() - spareAfter);
-          if (earlier) return earlier;
-          const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
-          this.presented = presented;
-          const greeting = { role, token: presented, asksForOrder: true } as const;
-          const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule });
-          if (this.closed) latest.close();
-          return this.#handshakes.race(latest, platform.now());
-        });
+        // A token may cost a request to the app, so a dial that only waits gets none.
+        const waiting = this.#handshakes.waitIfDialedSince(endpoint, platform.now() - spareAfter);
+        const earlier = waiting && (await waiting.catch(ignoreRejectedToken));
+        const connection =
+          earlier ??
+          (await withToken(token, this.timeoutMilliseconds, async (presented) => {
+            const completed = this.#handshakes.completed();
+            if (completed) return completed;
+            const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
+            this.presented = presented;
+            const greeting = { role, token: presented, asksForOrder: true } as const;
+            const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule });
+            if (this.closed) latest.close();
+            return this.#handshakes.race(latest, platform.now());
+          }));
         const welcome = connection.welcome as LinkWelcome;
         const doubt = connection.endpoint.admit?.(welcome, this.presented ?? "");
         doubt?.catch(() => connection.close());

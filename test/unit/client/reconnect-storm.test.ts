@@ -20,19 +20,22 @@ async function cutOff(state: Endpoint["state"]) {
   const platform = memoryPlatform({ "http://a": edge });
   const sockets = vi.spyOn(platform, "openSocket");
   const posts = vi.spyOn(platform, "fetch");
-  const store = connect({ edge: "http://a", platform });
+  const token = vi.fn(() => "right");
+  const store = connect({ edge: "http://a", token, platform });
   onTestFinished(() => store.close());
   await store.watch("k").ready;
   sockets.mockClear();
+  token.mockClear();
   edge.state = state;
   for (const socket of edge.sockets) socket.cut();
-  return { edge, store, sockets, posts };
+  return { edge, store, sockets, posts, token };
 }
 
 test("a watch waits for its handshake, and gets past one that hangs", async () => {
-  const { edge, store, sockets, posts } = await cutOff("silent");
+  const { edge, store, sockets, posts, token } = await cutOff("silent");
   await pass(25);
   expect(sockets).toHaveBeenCalledTimes(1);
+  expect(token).toHaveBeenCalledTimes(1);
   expect(posts).not.toHaveBeenCalled();
   edge.state = "up";
   await pass(12);
