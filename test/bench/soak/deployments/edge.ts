@@ -65,7 +65,7 @@ async function gaugesOf(member: Member, metricsUrl: string): Promise<Gauges> {
   );
   const where = { port: Number(listening?.[1]), isolate: "" };
   const heapBytes = await heapAfter(
-    (inspector) => inspector.ask("HeapProfiler.collectGarbage"),
+    (inspector) => inspector.ask("Runtime.evaluate", { expression: "gc()" }),
     where,
   );
   return { heapBytes, ...processGauges(member.child.pid), ...storeGauges(metrics) };
@@ -104,7 +104,7 @@ export async function deploy(setting: Setting): Promise<Deployment> {
   const backupUrl = pathToFileURL(makeTempDir("soak-backup")).href;
   const metricsUrls = (await freePorts(MEMBERS)).map((port) => `http://127.0.0.1:${port}`);
   const cluster = await startQuorate({
-    program: programOf(project, ["--inspect=127.0.0.1:0"]),
+    program: programOf(project, ["--expose-gc", "--inspect=127.0.0.1:0"]),
     members: MEMBERS,
     tls: ["client", "peer"],
     env: SECRETS,
@@ -127,7 +127,9 @@ export async function deploy(setting: Setting): Promise<Deployment> {
   while (workers.length < size.clients / CLIENTS_PER_WORKER) {
     const first = workers.length % MEMBERS;
     const peers = [...urls.slice(first), ...urls.slice(0, first)];
-    workers.push(await SoakedWorker.start(setting, { peers, variables }));
+    workers.push(
+      await SoakedWorker.start(setting, { ...variables, QUORATE_PEERS: peers.join(",") }),
+    );
   }
 
   const probes: Record<string, () => Promise<Gauges>> = {};

@@ -20,12 +20,16 @@ async function gaugesOf(worker: SoakedWorker): Promise<Gauges> {
 }
 
 export async function deploy(setting: Setting): Promise<Deployment> {
-  const worker = await SoakedWorker.start(setting, {
-    peers: "durable",
-    variables: { QUORATE_RETENTION: retentionOf(setting.size) },
-    r2Buckets: { QUORATE_BACKUP: localBucket("backups") },
-  });
-  const env = { ...SECRETS, ETCDCTL_TOKEN: SECRETS.QUORATE_SECRET, ...r2Variables(worker.url) };
+  const worker = await SoakedWorker.start(
+    setting,
+    { QUORATE_RETENTION: retentionOf(setting.size) },
+    { QUORATE_BACKUP: localBucket("backups") },
+  );
+  const env = {
+    ...SECRETS,
+    ETCDCTL_TOKEN: SECRETS.QUORATE_SECRET,
+    ...r2Variables(worker.miniflareUrl),
+  };
   return {
     target: {
       api: "quorate",
