@@ -1,5 +1,6 @@
 /** Performs the steps of `send-order.ts`: it sends writes, fences and seals, waits, and reports each result. */
 import { RpcError } from "../api/errors.ts";
+import { isCauseCode } from "../base/cause-codes.ts";
 import type { TxnOp, WriteIdentity } from "../wire/command.ts";
 import type { LinkRequest, LinkResponse } from "../wire/link.ts";
 import { withOutcome } from "./caller.ts";
@@ -174,7 +175,9 @@ function recordedIn(refusal: RpcError): SealResult {
   // These look transient. But a seal needs neither a permission nor space, so they are the write's own.
   if (code === "authOldRevision") return code;
   if (code === "noSpace" || code === "quotaExceeded") return "write";
-  if (!code || retryable || UNDECIDED.includes(status)) throw refusal;
+  // The store records only errors of the table. Releases up to 0.4.0 send the others without a code.
+  const mayBeRecorded = code !== undefined && !isCauseCode(code);
+  if (!mayBeRecorded || retryable || UNDECIDED.includes(status)) throw refusal;
   // Any other refusal comes from the deduplication table, which gives the write itself the same.
   return "write";
 }

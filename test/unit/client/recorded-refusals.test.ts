@@ -1,6 +1,6 @@
 /** Refusals that look transient, but that the store records under a write's idempotency key. */
 import { afterEach, expect, test, vi } from "vitest";
-import { rpcError } from "../../../shared/api/errors.ts";
+import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { ServiceContext } from "../../../shared/peer/service/context.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
@@ -103,6 +103,25 @@ test("a write whose seal has found the refusal succeeds under a new key", () =>
     expect(await writes).toMatchObject([{ status: "fulfilled" }, { status: "fulfilled" }]);
     expect(await store.get("ann/b")).toMatchObject({ value: "2", version: 1 });
   }, USERS));
+
+test("a seal that fails before the log is not taken for the record of its write", () =>
+  inVirtualTime(async (cluster) => {
+    const { kv } = cluster.member(0).services;
+    const mute = muteLater(cluster.member(0));
+    const network = new PageNetwork(cluster);
+    const store = network.connect({ ordered: false });
+    await store.put("a", "0");
+    mute();
+    vi.spyOn(kv, "put").mockRejectedValueOnce(rpcError("timeout", { outcome: "unknown" }));
+    const seals = vi.spyOn(kv, "txn");
+    seals.mockRejectedValue(new RpcError("internal", "the member failed", { code: "internal" }));
+    const writes = Promise.allSettled([store.put("a", "old"), store.put("a", "new")]);
+    await pause(200);
+    network.fail(100);
+    const outcomes = await writes;
+    expect(seals).toHaveBeenCalled();
+    expect(outcomes[0]).toMatchObject({ reason: { code: "internal", outcome: "unknown" } });
+  }));
 
 test("a function that a new role has refused is not retried behind a later write", () =>
   inVirtualTime(
