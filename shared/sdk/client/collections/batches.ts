@@ -3,6 +3,7 @@ import type { RpcError } from "../../../api/errors.ts";
 import { assert } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { Store } from "../store/store.ts";
 import { hostedRun } from "../transactions/stm.ts";
 import type { StmRun } from "../transactions/stm.ts";
@@ -13,6 +14,9 @@ import { OversizeError } from "./writer.ts";
 const RECORDS_MAX = 30;
 /** After this many commits, a size that had to shrink doubles again. */
 const COMMITS_BEFORE_GROWTH = 16;
+/** An edge's rate limit refills within a second. A batch that it still refuses after these waits fails. */
+const RATE_WAIT_MILLISECONDS = 1000;
+const RATE_WAITS_MAX = 5;
 
 /**
  * `atomically` outside this process's queues of conflicting runs. Every write reads the catalog, so under
@@ -45,6 +49,7 @@ export class Batches {
   async commit<Result>(
     body: (run: StmRun<Bytes>, size: number) => Promise<Result>,
     firstId: () => string | undefined,
+    waitsLeft = RATE_WAITS_MAX,
   ): Promise<Result> {
     assert(this.#size >= 1 && this.#size <= RECORDS_MAX, "a batch's size is within its bounds");
     let conflicts = 0;
@@ -62,6 +67,10 @@ export class Batches {
       }
       return result;
     } catch (error) {
+      if (isRateLimited(error) && waitsLeft > 0) {
+        await pause(RATE_WAIT_MILLISECONDS, this.#wait.signal);
+        return this.commit(body, firstId, waitsLeft - 1);
+      }
       if (!isTooLarge(error) || error instanceof OversizeError) throw error;
       if (this.#size === 1) {
         const id = firstId();
@@ -69,9 +78,14 @@ export class Batches {
         throw new OversizeError(id, `can't be indexed in one transaction (${messageOf(error)})`);
       }
       this.#size = Math.ceil(this.#size / 2);
-      return this.commit(body, firstId);
+      return this.commit(body, firstId, waitsLeft);
     }
   }
+}
+
+function isRateLimited(error: unknown): boolean {
+  const { code, outcome } = Object(error) as Partial<RpcError>;
+  return code === "rateLimited" && outcome === "none";
 }
 
 /** A smaller batch may avoid these errors, or else finds the record that causes them. */
