@@ -183,6 +183,7 @@ export const SCHEMAS = {
       status: { type: "integer" },
       code: { type: "integer", description: "The gRPC status code." },
       grpcStatus: { ...text, description: "The name of the gRPC status." },
+      errorCode: { ...text, description: "The specific error, such as `compacted`." },
       retryable: { type: "boolean", description: "A retry is safe and may succeed." },
       outcome: {
         ...text,

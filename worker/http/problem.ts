@@ -2,7 +2,7 @@
  * Errors as problem JSON (RFC 9457): the HTTP status, etcd's message as the title, its gRPC code,
  * and whether the caller may retry (`retryable`, `outcome`).
  */
-import { RpcError, STATUS } from "../../shared/api/errors.ts";
+import { RpcError, STATUS, isTableCode, type TableCode } from "../../shared/api/errors.ts";
 import { hidePasswords } from "../../shared/base/hide-passwords.ts";
 import { AdvisedError } from "../../shared/api/advised-error.ts";
 import { shortened } from "../../shared/base/shortened.ts";
@@ -26,6 +26,14 @@ export class HttpError extends Error {
     this.status = status;
     this.headers = headers;
   }
+}
+
+/** The table has gained these codes since 0.4.0, which sent their errors without a type. */
+const UNTYPED: readonly TableCode[] = ["responseTooLarge", "tooManyConflicts", "clientClosed"];
+
+/** Programs identify a problem by its type, so each error keeps the one with which it was released. */
+function typeOf({ code }: RpcError): string {
+  return isTableCode(code) && !UNTYPED.includes(code) ? ERROR_TYPE_PREFIX + code : "about:blank";
 }
 
 function httpStatusOf(error: RpcError): number {
@@ -82,11 +90,12 @@ function describe(error: unknown): {
   return {
     status,
     body: {
-      type: known.code === undefined ? "about:blank" : ERROR_TYPE_PREFIX + known.code,
+      type: typeOf(known),
       title: known instanceof AdvisedError ? known.fullMessage : shortened(known.message),
       status,
       code: STATUS[known.status],
       grpcStatus: known.status,
+      errorCode: known.code,
       retryable: known.retryable,
       outcome: known.outcome,
     },

@@ -80,7 +80,7 @@ const INTRODUCTION = `# Error codes
 <!-- This page is generated from test/support/error-remedies.ts. -->
 
 These are the values of an \`RpcError\`'s \`code\`. [Errors](../client/errors.md) shows how to handle them, and when a retry is safe.
-Over HTTP, the \`type\` of such an error is \`urn:quorate:error:\` followed by its code.
+Over HTTP, the code is in the [problem's](../http-api.md#errors) \`errorCode\`.
 `;
 
 test("the reference is current", async () => {

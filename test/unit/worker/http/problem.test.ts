@@ -1,6 +1,8 @@
-/** worker/http/problem: what the edge's errors reveal about its members. */
+/** worker/http/problem: what the edge's errors reveal about its members, and how a program tells them apart. */
 import { expect, test } from "vitest";
+import { RpcError } from "../../../../shared/api/errors.ts";
 import { createApp } from "../../../../worker/app.ts";
+import { problemOf } from "../../../../worker/http/problem.ts";
 
 test.each(["/kv?key=a", "/kv?prefix=a", "/v3/kv/range"])(
   "%s names peers out of reach without their passwords",
@@ -14,3 +16,13 @@ test.each(["/kv?key=a", "/kv?prefix=a", "/v3/kv/range"])(
     expect(text).not.toContain("s3cr3t");
   },
 );
+
+test.each([
+  ["compacted", "urn:quorate:error:compacted"],
+  ["forbidden", "about:blank"],
+  ["responseTooLarge", "about:blank"],
+  ["tooManyConflicts", "about:blank"],
+] as const)("a problem names the code %s, and keeps its type of 0.4.0", (code, type) => {
+  const problem = problemOf(new RpcError("unknown", "it failed", { code }));
+  expect(problem).toMatchObject({ type, errorCode: code });
+});
