@@ -96,6 +96,7 @@ test("get, put, list, compare-and-set, delete and leases by RPC", async () => {
 test("the store's helpers for one key, many keys and pages by RPC", async () => {
   expect(await ask("/helpers")).toEqual({
     missing: true,
+    descending: ["421", "421"],
     pages: [["1", "2"], ["4"]],
     created: "the key exists: nothing was written",
     replaced: "the key was changed or deleted: nothing was written",

@@ -67,7 +67,12 @@ async function helpers({ STORE }: AppEnv): Promise<object> {
   await STORE.replace(seen, "4");
   const first = await STORE.listPage({ prefix: "h/" }, { limit: 2, consistency: "session" });
   const second = await STORE.listPage({ prefix: "h/" }, { cursor: first.cursor });
+  const descending = [
+    await STORE.list({ prefix: "h/" }, { reverse: true }),
+    await STORE.listPage({ prefix: "h/" }, { sort: { by: "key", order: "descend" } }),
+  ];
   return {
+    descending: descending.map(({ entries }) => entries.map(({ value }) => value).join("")),
     missing: missing === undefined,
     pages: [first, second].map(({ entries }) => entries.map(({ value }) => value)),
     created: await refusal(STORE.create("h/c", "lost")),

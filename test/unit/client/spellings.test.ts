@@ -1,8 +1,17 @@
 /** One spelling works in every part of the client, and a program can tell its errors apart by their codes. */
 import { expect, test } from "vitest";
-import { LiveRange, atomically, collection, get, json } from "../../../shared/sdk/client/index.ts";
+import {
+  LiveRange,
+  atomically,
+  collection,
+  defineFunctions,
+  functionsOf,
+  get,
+  json,
+} from "../../../shared/sdk/client/index.ts";
 import type { OrderOptions } from "../../../shared/sdk/client/index.ts";
-import { memoryOutbox, openOutbox } from "../../../shared/sdk/replica/index.ts";
+import { memoryOutbox, openOutbox, replicate } from "../../../shared/sdk/replica/index.ts";
+import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
 
 const cases = caseStores();
@@ -15,7 +24,8 @@ test.each<[OrderOptions<"key">, string]>([
   [{ sort: { by: "key", order: "ascend" }, reverse: true }, "cb"],
   [{ sort: { by: "key", order: "descend" }, reverse: true }, "ab"],
 ])("every listing takes %j", async (order, expected) => {
-  const store = cases.connect();
+  const parent = cases.connect();
+  const store = parent.namespace("app/");
   const notes = collection("notes/", {
     indexes: { byText: (note: { text: string }) => note.text },
   });
@@ -24,7 +34,11 @@ test.each<[OrderOptions<"key">, string]>([
     await notes.in(store).put(name, { text: name });
   }
   const options = { ...order, limit: 2 };
+  await using copy = await replicate(parent, { prefix: "app/" });
+  const near = copy.namespace("app/");
   const listings = [
+    await near.list(RANGE, { ...options, consistency: "serializable" }),
+    await near.listPage(RANGE, { ...options, consistency: "serializable" }),
     await store.list(RANGE, options),
     await store.list(RANGE, { ...options, consistency: { maxAgeMilliseconds: 1000 } }),
     await store.listPage(RANGE, options),
@@ -64,6 +78,23 @@ test("increments of concurrent transactions don't conflict, and a read sees the 
   });
   expect([runs, result, (await store.get("n"))?.value]).toEqual([3, 17, 17]);
   expect(await store.secondsLeft("n")).toBeLessThan(602);
+});
+
+test("a function increments, and lists its own writes in either order", async () => {
+  const functions = defineFunctions({
+    async count(tx, order: OrderOptions<"key">) {
+      tx.increment("a");
+      tx.increment("b", 10);
+      const { entries } = await tx.list(RANGE, order);
+      return entries.map(({ key, value }) => `${key}=${value}`);
+    },
+  });
+  await using cluster = await startTestCluster({ functions });
+  const api = functionsOf<typeof functions>(cluster.connect());
+  const sort = { by: "key", order: "descend" } as const;
+  expect(await api.count({ reverse: true })).toEqual(["b=10", "a=1"]);
+  expect(await api.count({ sort })).toEqual(["b=20", "a=2"]);
+  expect(await api.count({ sort, reverse: true })).toEqual(["a=3", "b=30"]);
 });
 
 test("an outbox increments", async () => {

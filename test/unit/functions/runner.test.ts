@@ -24,7 +24,8 @@ const STILL = { now: () => 0, wallClock: () => 0, after: () => () => {} };
 async function hostOf(body: (tx: FunctionTx) => unknown, timers = RUNTIME_TIMERS) {
   const cluster = await startTestCluster({ members: 1 });
   onTestFinished(() => cluster.stop());
-  const store = cluster.connect();
+  // The port's client has the real clock, so its timeout must not end a call while `STILL` stands.
+  const store = cluster.connect(timers === STILL ? { timeoutMilliseconds: 600_000 } : {});
   await store.put("large/1", LARGE);
   const scheduler = new Scheduler();
   const run = vi.fn(body);
