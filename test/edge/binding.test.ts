@@ -99,6 +99,7 @@ test("the store's helpers for one key, many keys and pages by RPC", async () => 
     descending: ["421", "421"],
     pages: [["1", "2"], ["4"]],
     created: "the key exists: nothing was written",
+    code: "keyExists",
     replaced: "the key was changed or deleted: nothing was written",
     left: 600,
     stays: true,

@@ -76,6 +76,7 @@ async function helpers({ STORE }: AppEnv): Promise<object> {
     missing: missing === undefined,
     pages: [first, second].map(({ entries }) => entries.map(({ value }) => value)),
     created: await refusal(STORE.create("h/c", "lost")),
+    code: await STORE.create("h/c", "lost").catch((error: unknown) => Object(error).code),
     replaced: await refusal(STORE.replace(seen, "lost")),
     left,
     stays: (await STORE.secondsLeft("h/a")) === Infinity,
