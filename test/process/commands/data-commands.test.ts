@@ -65,6 +65,10 @@ test("history shows a key through changes, deletion and compaction; restore brin
   ]);
   const compacted = await run(`restore h/a@${first}`);
   expect(compacted.err).toContain("has been compacted");
+  const survivor = await said(`get h/b --rev=${first + 4} --print-value-only`);
+  await said("del h/b");
+  await said(`restore h/b@${first + 3}`);
+  expect(await said("get h/b --print-value-only")).toBe(survivor);
 });
 
 test("export and import keep any bytes and leases; an import may be repeated", async () => {

@@ -2,7 +2,9 @@
  * `history` lists the changes of a key or range since the last compaction, including deletions.
  * `restore` gives a key the value that it had at an earlier revision.
  */
+import { RpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { EMPTY } from "../../../../shared/base/bytes.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { EVENT, EVENT_TYPE } from "../../../network/client/messages.ts";
 import type { KeyValue, WatchEvent } from "../../../network/client/messages.ts";
@@ -128,6 +130,24 @@ function shownValue(value: Bytes): string {
   return `${quote(value.subarray(0, SHOWN_BYTES_MAX))}... (${value.length} bytes)`;
 }
 
+/** Reads a key as it was at a revision. The oldest version that `history` shows may be from a compacted revision. */
+async function versionAt(
+  client: ClusterClient,
+  key: Bytes,
+  revision: bigint,
+): Promise<KeyValue | undefined> {
+  try {
+    return (await client.call("range", { key, revision })).kvs[0];
+  } catch (error) {
+    if (!(error instanceof RpcError) || error.status !== "outOfRange") throw error;
+    const changes = changesOf(client, { key, range_end: EMPTY });
+    const { value: oldest } = await changes.next();
+    await changes.return();
+    if (oldest?.kv?.mod_revision !== revision) throw error;
+    return oldest.kv;
+  }
+}
+
 export const restore: Action = (parsed, output) => {
   const [text = "", ...rest] = parsed.positionals;
   const [, name, digits = ""] = /^(.+)@(\d{1,18})$/s.exec(text) ?? [];
@@ -137,7 +157,7 @@ export const restore: Action = (parsed, output) => {
   const key = bytesOfArgument(name);
   return withClient(parsed, async (client) => {
     await refuseCollectionKeys(client, parsed, [{ key }]);
-    const [old] = (await client.call("range", { key, revision: BigInt(digits) })).kvs;
+    const old = await versionAt(client, key, BigInt(digits));
     if (old === undefined) {
       const text = `there was no ${name} at revision ${digits}: \`quorate history ${shellWord(name)}\` shows when it existed`;
       throw new CommandFailure(text, EXIT.failed);
