@@ -172,7 +172,10 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
       "The TTL is out of range. Pass whole seconds, from 1 on, or leave it out for a key that never expires.",
     ],
     [["leaseRevoked"], "This program has revoked the lease. Stop the work that depends on it."],
-    [["lockHeld"], "Somebody else holds the lock or the barrier. Wait for it, or skip the work."],
+    [
+      ["lockHeld"],
+      "Somebody else has closed the barrier. Wait for it, or skip the work. For a lock, `tryLock` returns undefined instead.",
+    ],
     [
       ["lockReentered"],
       "This session already holds or awaits the lock. Release it first, or use another session.",

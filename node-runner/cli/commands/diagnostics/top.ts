@@ -114,6 +114,8 @@ function reportsOf(samples: readonly (MemberSample | undefined)[]): MemberActivi
   return all.filter((activity) => "member" in activity);
 }
 
+const NO_CALLS = "No calls. A restart or a sleep clears the counts, so run this during the load.\n";
+
 /** Adds up the members' reports, and names the members that have none. */
 function loadText(samples: readonly MemberSample[], by: Measure, ranks: number): string {
   const gaps = samples.flatMap(({ name, activity }) =>
@@ -123,7 +125,7 @@ function loadText(samples: readonly MemberSample[], by: Measure, ranks: number):
   if (reports.length === 0) return gaps.join("");
   const merged = mergeActivity(reports);
   const tables = tablesText(activityTables(merged, by, sizeText), ranks);
-  return `${gaps.join("")}\nthe last ${merged.seconds} s, by ${by}\n${tables}`;
+  return `${gaps.join("")}\nthe last ${merged.seconds} s, by ${by}\n${tables || NO_CALLS}`;
 }
 
 /** Prints the tables that cost too much to refresh. */
