@@ -140,9 +140,10 @@ const HEX_DIGITS = "0123456789abcdef";
 
 /** Returns two lower-case hexadecimal digits per byte. */
 export function hexOf(bytes: Bytes): string {
-  let text = "";
-  for (const byte of bytes) text += `${HEX_DIGITS[byte >> 4]}${HEX_DIGITS[byte & 15]}`;
-  return text;
+  const pairs: string[] = [];
+  for (const byte of bytes) pairs.push(`${HEX_DIGITS[byte >> 4]}${HEX_DIGITS[byte & 15]}`);
+  // A concatenation would keep all its parts, even as the key of a `Map`: 56 bytes of memory for each pair.
+  return pairs.join("");
 }
 
 /** Returns the smallest key after `key`. */

@@ -1,10 +1,10 @@
 /** Memory follows the data and the open connections, never the names and messages of the past. */
 import { getEventListeners } from "node:events";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { throttle } from "../../node-runner/system/logging/throttle.ts";
 import { AuthTable } from "../../shared/auth/auth-table.ts";
 import { MemoryBackend } from "../../shared/backend/memory-backend.ts";
-import { EMPTY, utf8 } from "../../shared/base/bytes.ts";
+import { EMPTY, hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { FadingShares } from "../../shared/base/fading-shares.ts";
 import { shortened } from "../../shared/base/shortened.ts";
 import { TokenBuckets } from "../../shared/base/token-buckets.ts";
@@ -15,6 +15,10 @@ import { LoadTable } from "../../shared/peer/activity/load-table.ts";
 import { CallSequencer } from "../../shared/peer/link/call-sequencer.ts";
 import { SharedLeases } from "../../shared/peer/service/lease/shared-leases.ts";
 import { LeaderWatch } from "../../shared/peer/service/lock/lock-service.ts";
+import { rateLimits } from "../../shared/sdk/adapters/hono-rate-limiter.ts";
+import { type IndexUpkeep, PLANNED } from "../../shared/sdk/client/functions/index-upkeep.ts";
+import { startUpkeepWorker } from "../../shared/sdk/client/functions/upkeep-worker.ts";
+import { connect } from "../../shared/sdk/client/index.ts";
 import { watched } from "../../shared/sdk/client/store/binding-watch.ts";
 import { recordWrite } from "../../shared/sdk/client/store/cache/recent-writes.ts";
 import { takeSlot } from "../../shared/sdk/client/store/cache/slots.ts";
@@ -40,6 +44,11 @@ const TABLES: Record<string, () => (name: string, number: number) => unknown> = 
   "rate limits": () => {
     const buckets = new TokenBuckets(1);
     return (name) => buckets.take(name, 0);
+  },
+  "prefixes of Hono's limiters": () => {
+    const store = connect({ endpoints: ["http://127.0.0.1:1"] });
+    onTestFinished(() => store.close());
+    return (prefix) => rateLimits(store, { prefix }).init({ windowMs: 1000 });
   },
   "fading shares": () => {
     const shares = new FadingShares(1, 2);
@@ -159,6 +168,33 @@ test("reading a lease's `lost` again adds no listener", async () => {
   await Promise.all(lost);
 });
 
+test("the upkeep of indexes adds no callback to its worker when other processes come and go", async () => {
+  const cluster = await startTestCluster({ members: 1 });
+  onTestFinished(() => cluster.stop());
+  const store = cluster.connect();
+  await store.put(PLANNED, "another release");
+  const { promise: done, reject } = Promise.withResolvers<void>();
+  const callbacks = vi.spyOn(done, "then");
+  const lists = vi.spyOn(store, "list");
+  const stop = (): Promise<void> => Promise.resolve();
+  const worker = await startUpkeepWorker({
+    store,
+    upkeep: { fingerprint: "own", plan: stop } as unknown as IndexUpkeep,
+    signal: undefined,
+    work: () => ({ done, stop, [Symbol.asyncDispose]: stop }),
+  });
+  await vi.waitUntil(
+    async () => {
+      await store.put(`${PLANNED}/processes/0`, "another release");
+      return lists.mock.calls.length > 5;
+    },
+    { timeout: 10_000, interval: 5 },
+  );
+  expect(callbacks).toHaveBeenCalledOnce();
+  reject(new Error("the worker has failed"));
+  await expect(worker.done).rejects.toThrow("the worker has failed");
+});
+
 test("users and roles keep no message", async () => {
   const survivors = new Survivors();
   const backend = new MemoryBackend();
@@ -186,6 +222,12 @@ test("the observer of an election keeps no message", async () => {
   campaign();
   expect(await survivors.count()).toBe(0);
   expect(watch.isOver).toBe(false);
+});
+
+test("a hexadecimal name takes little more memory than its digits", () => {
+  const before = heapBytes();
+  const kept = Array.from({ length: 50 }, () => hexOf(new Uint8Array(5000)));
+  expect((heapBytes() - before) / kept.length).toBeLessThan(50_000);
 });
 
 test("a shortened text doesn't keep the long one", () => {

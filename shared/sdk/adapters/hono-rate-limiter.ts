@@ -128,12 +128,19 @@ interface Twins {
   isServing: boolean;
 }
 
+/** An app may have a prefix for each tenant. The next limiter of a forgotten prefix counts as its first. */
+const PREFIXES_MAX = 10_000;
+
 const twinsByClient = new WeakMap<object, Map<string, Twins>>();
 
 function twinsOf({ connection, scope }: Store<string>): Twins {
   const byPrefix = twinsByClient.get(connection) ?? new Map<string, Twins>();
-  const twins = byPrefix.get(hexOf(scope.prefix)) ?? { count: 0, isServing: false };
-  twinsByClient.set(connection, byPrefix.set(hexOf(scope.prefix), twins));
+  const prefix = hexOf(scope.prefix);
+  const twins = byPrefix.get(prefix) ?? { count: 0, isServing: false };
+  // The map is in the order of the latest use.
+  byPrefix.delete(prefix);
+  if (byPrefix.size >= PREFIXES_MAX) byPrefix.delete(byPrefix.keys().next().value as string);
+  twinsByClient.set(connection, byPrefix.set(prefix, twins));
   return twins;
 }
 

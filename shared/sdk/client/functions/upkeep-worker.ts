@@ -56,6 +56,8 @@ class UpkeepWorker {
   readonly #closings: number;
   #presence: Presence | undefined;
   #worker: Schedule | undefined;
+  #hasWorkerEnded = false;
+  #onWorkerEnd = (): void => undefined;
 
   constructor(parts: Parts, startRevision: number) {
     this.#parts = parts;
@@ -125,7 +127,7 @@ class UpkeepWorker {
     const waiting = joinSignals(signal, round.signal);
     const since = { from: revision + 1, signal: waiting.signal };
     const changed = untilChanged(store, { prefix: PLANNED }, since).then(() => "changed");
-    const stopped = this.#worker?.done.then(() => "stopped") ?? changed;
+    const stopped = this.#worker === undefined ? changed : this.#untilStopped(this.#worker);
     const ends = [changed, stopped];
     const peers = entries.filter(
       ({ key, value }) => key !== PLANNED && value === upkeep.fingerprint,
@@ -159,9 +161,21 @@ class UpkeepWorker {
     return "aborted";
   }
 
+  /** A pending promise keeps all its callbacks, so a round awaits `done` only once that has settled. */
+  async #untilStopped(worker: Schedule): Promise<"stopped"> {
+    if (!this.#hasWorkerEnded) await new Promise<void>((resolve) => (this.#onWorkerEnd = resolve));
+    await worker.done;
+    return "stopped";
+  }
+
   #adopt(worker: Schedule): void {
+    const ended = (): void => {
+      this.#hasWorkerEnded = true;
+      this.#onWorkerEnd();
+    };
     // `#follow` reports its error, but may not be waiting at that moment.
-    worker.done.catch(() => undefined);
+    worker.done.then(ended, ended);
+    this.#hasWorkerEnded = false;
     this.#worker = worker;
   }
 
