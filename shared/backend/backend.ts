@@ -32,6 +32,7 @@
  *   unless an installed snapshot put it there.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { Reserve } from "../base/fair-share.ts";
 
 /**
  * The tables, in the order of a snapshot. Stored journals and pages name a table by its position, so
@@ -208,6 +209,8 @@ export interface Backend extends BackendReader {
   readonly pinsAreFull?: boolean;
   /** Provided by an engine whose host has little memory: the bound of the cache of recently written keys. */
   readonly recentKeysBytesMax?: number;
+  /** Provided by an engine that shares its host's memory with other stores. The share is never 0. */
+  readonly reserveForCompaction?: Reserve | undefined;
   /** Provided by an engine whose host restarts too often to keep such knowledge in memory. */
   readonly keyIndex?: KeyIndex | undefined;
   /**

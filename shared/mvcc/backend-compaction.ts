@@ -27,7 +27,7 @@ import { assert } from "../base/assert.ts";
 import { type Bytes, eightBytes, EMPTY, readUint64 } from "../base/bytes.ts";
 import type { OrderedMapCursor } from "../base/ordered-map.ts";
 import { checkStored } from "../base/storage-damage.ts";
-import type { BackendReader, BatchWriter } from "../backend/backend.ts";
+import type { Backend, BackendReader, BatchWriter } from "../backend/backend.ts";
 import { Overlay } from "../backend/overlay.ts";
 import {
   changeOfRevisionRow,
@@ -40,7 +40,8 @@ import {
   revisionRow,
   subOfKeyRow,
 } from "./key-layout.ts";
-import { type StepBudget, StepMeter, type Steps } from "./step-meter.ts";
+import { StepMeter, type Steps } from "./step-meter.ts";
+import type { CompactionBudget } from "./store.ts";
 
 /** The memory of a removal, in bytes. The more rows it sorts at once, the more of them share a page. */
 export interface CompactionMemory {
@@ -54,8 +55,15 @@ export interface CompactionMemory {
 const MEMORY: CompactionMemory = { windowBytes: 6 * 1024 * 1024, obsoleteBytes: 6 * 1024 * 1024 };
 /** What a sorted row takes in memory besides its own bytes. */
 const SORTED_ROW_BYTES = 32;
-/** A lookup or a deletion counts as one row of a step's budget, and a scanned row as this much. */
-const SCANNED_ROW_COST = 1 / 4;
+/** With this part of its memory, a removal frees rows and stores its progress within a few steps. */
+const PROMPT_PART = 1 / 64;
+/**
+ * What a row takes of a step's budget, in which a lookup counts as 1. A version is scanned and deleted in
+ * both tables, so it counts as 1 too, as in etcd's `--compaction-batch-limit`.
+ */
+const ROW_COSTS = { scanned: 1 / 8, deleted: 3 / 8 };
+/** An engine that counts `touchedBytes` decodes pages for these rows, while requests wait. */
+const PAGED_ROW_COSTS = { scanned: 1 / 4, deleted: 1 };
 
 export interface OwedCompaction {
   readonly target: number;
@@ -92,7 +100,8 @@ function rewound({ main, sub }: Position, target: number): Position {
 export class BackendCompaction {
   /** The number of versions that were removed so far. */
   removedRows = 0;
-  readonly #reader: BackendReader;
+  readonly #backend: Backend;
+  readonly #costs: typeof ROW_COSTS;
   readonly #memory: CompactionMemory;
   readonly #meter = new StepMeter();
   /** Equals the stored row. */
@@ -103,11 +112,19 @@ export class BackendCompaction {
   #stepWriter: BatchWriter | undefined;
   /** The backend's `touchedBytes` that are accounted for. */
   #touched = 0;
+  /** The part of `#memory` that the next window asks for. */
+  #wantedPart: number;
+  /** The part that the current window has got. */
+  #reservedPart = 1;
+  #isUrgent = false;
 
-  constructor(reader: BackendReader, memory: CompactionMemory = MEMORY) {
-    this.#reader = reader;
+  constructor(backend: Backend, memory: CompactionMemory = MEMORY) {
+    this.#backend = backend;
+    this.#costs = backend.touchedBytes === undefined ? ROW_COSTS : PAGED_ROW_COSTS;
     this.#memory = memory;
-    this.#owed = readOwedCompaction(reader);
+    this.#owed = readOwedCompaction(backend);
+    // What has interrupted a removal may happen again before a whole window ends, so its windows start small.
+    this.#wantedPart = this.isPending ? PROMPT_PART : 1;
   }
 
   get isPending(): boolean {
@@ -126,9 +143,10 @@ export class BackendCompaction {
   }
 
   /** Works within the budget, and makes progress with any. Returns true if nothing is pending. */
-  step(writer: BatchWriter, budget: StepBudget): boolean {
+  step(writer: BatchWriter, budget: CompactionBudget): boolean {
+    this.#isUrgent = budget.isUrgent === true;
     this.#meter.refill(budget);
-    this.#touched = this.#reader.touchedBytes ?? 0;
+    this.#touched = this.#backend.touchedBytes ?? 0;
     this.#stepWriter = writer;
     this.#steps ??= this.#run();
     if (this.#steps.next().done === true) this.#steps = undefined;
@@ -145,6 +163,7 @@ export class BackendCompaction {
   *#run(): Steps<void> {
     while (this.#owed !== undefined) {
       const { target } = this.#owed;
+      this.#reserveWindow();
       const keys = new SortedRows();
       const end = yield* this.#readWindow(this.#owed, keys);
       yield* this.#cleanKeys(keys, target);
@@ -152,12 +171,26 @@ export class BackendCompaction {
       const next = latest > target ? rewound(end, target) : end;
       this.#store(next.main > latest ? undefined : { target: latest, ...next }, this.#writer);
     }
+    this.#wantedPart = 1;
+    this.#backend.reserveForCompaction?.(0);
+  }
+
+  #reserveWindow(): void {
+    const wholeBytes = this.#memory.windowBytes + this.#memory.obsoleteBytes;
+    const share = this.#backend.reserveForCompaction?.(this.#wantedPart * wholeBytes) ?? Infinity;
+    this.#reservedPart = Math.min(this.#wantedPart, share / wholeBytes);
+    this.#wantedPart = Math.min(2 * this.#wantedPart, 1);
+  }
+
+  /** The part of `#memory` that the running step may fill. */
+  get #part(): number {
+    return Math.min(this.#reservedPart, this.#isUrgent ? PROMPT_PART : 1);
   }
 
   /** Collects the keys of a window. Returns the position after it, which is past the target at the end. */
   *#readWindow({ target, main, sub }: OwedCompaction, keys: SortedRows): Steps<Position> {
     const end = revisionRow({ main: target + 1, sub: 0, tombstone: false });
-    const isFull = (): boolean => keys.bytes >= this.#memory.windowBytes;
+    const isFull = (): boolean => keys.bytes >= this.#part * this.#memory.windowBytes;
     let start: Bytes | undefined = revisionRow({ main, sub, tombstone: false });
     while (start !== undefined && !isFull()) {
       if (this.#meter.isSpent) yield;
@@ -170,7 +203,7 @@ export class BackendCompaction {
   /** Removes all obsolete rows of these keys. */
   *#cleanKeys(keys: SortedRows, target: number): Steps<void> {
     let obsolete = new SortedRows();
-    const isFull = (): boolean => obsolete.bytes >= this.#memory.obsoleteBytes;
+    const isFull = (): boolean => obsolete.bytes >= this.#part * this.#memory.obsoleteBytes;
     for (const cursor = keys.cursor("key"); cursor.next();) {
       let start: Bytes | undefined = keyRowsAtMost(cursor.key, target);
       const end = pastRowsOf(start);
@@ -222,13 +255,13 @@ export class BackendCompaction {
     let rest: Bytes | undefined;
     let isFirst = true;
     const keysOnly = table === "key";
-    this.#reader.scan(table, { start, end, keysOnly, lent: true }, (row, value) => {
+    this.#backend.scan(table, { start, end, keysOnly, lent: true }, (row, value) => {
       if (!isFirst && (this.#meter.isSpent || isFull())) {
         rest = row.slice();
         return false;
       }
       visit(row, value);
-      this.#spend(isFirst ? 1 : SCANNED_ROW_COST, keysOnly ? row.length : value.length);
+      this.#spend(isFirst ? 1 : this.#costs.scanned, keysOnly ? row.length : value.length);
       isFirst = false;
       return true;
     });
@@ -238,11 +271,11 @@ export class BackendCompaction {
   #delete(table: ChangeTable, row: Bytes): void {
     // A backend may keep the array, and a view would keep its whole block in memory.
     this.#writer.delete(table, row.slice());
-    this.#spend(1, row.length);
+    this.#spend(this.#costs.deleted, row.length);
   }
 
   #spend(rows: number, bytes: number): void {
-    const touched = this.#reader.touchedBytes ?? 0;
+    const touched = this.#backend.touchedBytes ?? 0;
     this.#meter.spend(rows, bytes + touched - this.#touched);
     this.#touched = touched;
   }

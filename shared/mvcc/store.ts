@@ -137,6 +137,11 @@ export interface ChangeObserver {
   changed(type: "put" | "delete", kv: KeyValue, previous: KeyValue | undefined): void;
 }
 
+export interface CompactionBudget extends StepBudget {
+  /** Whether a write waits for space. The removal then sorts less, so that it frees rows sooner. */
+  readonly isUrgent?: boolean;
+}
+
 export interface Compaction {
   /** The number of rows that its steps have removed. */
   readonly removedRows: number;
@@ -144,7 +149,7 @@ export interface Compaction {
    * Removes rows within the budget, and returns true when none are left. Open cursors read pins and
    * are unaffected. `catchUp` notifies the watchers that still need compacted revisions.
    */
-  step(writer: BatchWriter, budget: StepBudget): boolean;
+  step(writer: BatchWriter, budget: CompactionBudget): boolean;
 }
 
 export interface MvccStore extends KeyReader {

@@ -12,6 +12,7 @@ import type { SqlBackend } from "../sql/sql-backend.ts";
 import { openSqlRecord } from "../sql/sql-record.ts";
 import { openSqlStorage } from "../sql/sql-storage.ts";
 import type { Sql } from "../sql/sql.ts";
+import { COMPACTION_WINDOWS } from "./isolate-budget.ts";
 import { storedTokens } from "../sql/stored-tokens.ts";
 import { openUndamaged } from "../sql/set-aside.ts";
 
@@ -35,7 +36,9 @@ export function createDurableHost(
   const { sql, timers, capacityBytes, report } = options;
   timers.correctWith(options.plainSql ?? options.sql);
   const record = openSqlRecord(sql, "disk_record");
-  const open = () => openSqlStorage(sql, options.fence, { capacityBytes, report });
+  const reserveForCompaction = COMPACTION_WINDOWS.join();
+  const open = () =>
+    openSqlStorage(sql, options.fence, { capacityBytes, report, reserveForCompaction });
   return {
     ...openUndamaged({ sql, record, wallClock: timers.wallClock() }, open),
     record,

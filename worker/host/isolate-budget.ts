@@ -60,5 +60,10 @@ export const RELAY_CACHES = new IsolateBudget({ totalBytes: 24 * MIB, ttlMillise
 export const RELAY_RESULTS = new IsolateBudget({ totalBytes: 24 * MIB, ttlMilliseconds: 30_000 });
 /** What objects have lately sent on their sockets, and may still buffer. */
 export const UNSENT_BYTES = new IsolateBudget({ totalBytes: 24 * MIB, ttlMilliseconds: 1000 });
+/** The rows that compactions sort. Each window renews its reservation, and takes a few seconds. */
+export const COMPACTION_WINDOWS = new IsolateBudget({
+  totalBytes: 24 * MIB,
+  ttlMilliseconds: 60_000,
+});
 /** The calls of functions, in voters and at the edge. They can't shrink to a share, so they take turns. */
 export const FUNCTION_RUNS = new Scheduler();

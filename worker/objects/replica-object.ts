@@ -17,6 +17,7 @@ import { ReplicaCore } from "../../shared/replica/replica.ts";
 import type { ReplicaStatus } from "../../shared/replica/replica.ts";
 import { REPLICA_TIMING } from "../../shared/replica/replica-host.ts";
 import type { EdgeEnv } from "../upstream/bindings.ts";
+import { COMPACTION_WINDOWS } from "../host/isolate-budget.ts";
 import { serveDurableLink } from "../host/link/durable-link.ts";
 import type { CallGroup, GroupPart } from "../cluster/call-group.ts";
 import { serveGroup } from "../host/link/unary-link.ts";
@@ -88,7 +89,9 @@ export class Replica extends DurableObject<EdgeEnv> {
       context.abort(text);
     };
     const { timers } = this.#room;
-    const backend = new SqlBackend(context.storage.sql);
+    const backend = new SqlBackend(context.storage.sql, {
+      reserveForCompaction: COMPACTION_WINDOWS.join(),
+    });
     backend.startBackground({
       schedule: (milliseconds, run) => timers.after(milliseconds, run),
       fatal,

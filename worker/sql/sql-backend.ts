@@ -19,6 +19,7 @@
  */
 import { assert, assertCount } from "../../shared/base/assert.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
+import type { Reserve } from "../../shared/base/fair-share.ts";
 import {
   BackendError,
   type Backend,
@@ -66,11 +67,14 @@ export interface SqlBackendOptions extends MigrationOptions {
   readonly onWrite?: () => void;
   /** Returns the bytes of the database that the Raft log takes. They don't count as in use. */
   readonly logBytes?: () => number;
+  /** Its share of the isolate's memory for compactions. */
+  readonly reserveForCompaction?: Reserve;
 }
 
 export class SqlBackend implements Backend {
   /** About 20 000 keys. Many stores may share an isolate. */
   readonly recentKeysBytesMax = 1024 * 1024;
+  readonly reserveForCompaction: Reserve | undefined;
   /** The log shares it, because it is in the same database. */
   readonly checksums: Checksums = { coverage: "none" };
   readonly #sql: Sql;
@@ -92,6 +96,7 @@ export class SqlBackend implements Backend {
   constructor(sql: Sql, options: SqlBackendOptions = {}) {
     this.#sql = sql;
     this.#options = options;
+    this.reserveForCompaction = options.reserveForCompaction;
     this.#limits = options.limits ?? PAGE_LIMITS;
     const names = tableNames(sql);
     const tables = names.includes("backend") ? this.#open(names) : this.#create();

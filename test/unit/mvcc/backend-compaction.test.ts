@@ -11,7 +11,9 @@ import { eightBytes, hexOf } from "../../../shared/base/bytes.ts";
 import { Prng } from "../../../shared/base/prng.ts";
 import * as current from "../../../shared/mvcc/backend-compaction.ts";
 import { COMPACT_REVISION_ROW } from "../../../shared/mvcc/key-layout.ts";
+import { openScrub } from "../../../shared/mvcc/scrub.ts";
 import { inOneStep } from "../../../shared/mvcc/step-meter.ts";
+import { COMPACTION_WINDOWS } from "../../../worker/host/isolate-budget.ts";
 import { SqlBackend } from "../../../worker/sql/sql-backend.ts";
 import { numberOfColumn, oneRow } from "../../../worker/sql/sql.ts";
 import { LendingBackend } from "../../support/disks/lent-rows.ts";
@@ -26,7 +28,7 @@ vi.setConfig({ testTimeout: 60_000 });
 
 const SEEDS = 12;
 const STEPS_MAX = 2000;
-const ONE_ROW = { rows: 1, bytes: Infinity };
+const ONE_ROW = { rows: 0.1, bytes: Infinity };
 const UNBOUNDED = { rows: Infinity, bytes: Infinity };
 const KEYS = ["a", "a\0", "aa", "b", "c", "d", "e", "f"];
 
@@ -55,6 +57,7 @@ function outcomeOf(source: Backend, code: EngineCode): unknown {
     while (!hash.advance(UNBOUNDED));
     return [hash.result(), asResult(store.range(query("\0", "\0", { revision }))).kvs.map(kvText)];
   });
+  expect(openScrub(backend).advance(UNBOUNDED)).toBe(true);
   const exported = [...code.storedChanges(backend, UNBOUNDED)].flat(2).map((each) => hexOf(each));
   const sizes = inOneStep(code.storedSizes(backend, UNBOUNDED));
   backend.apply(1, (writer) => store.compaction()?.step(writer, UNBOUNDED));
@@ -93,7 +96,8 @@ function checkEveryStep(subject: typeof current, successor: EngineCode): void {
       const expected = outcomeOf(untouched.backend, successor);
       const steps = target === 28 ? STEPS_MAX : prng.below(70);
       for (let step = 0; step < steps && removal.isPending; step += 1) {
-        backend.apply(1, (writer) => removal.step(writer, ONE_ROW));
+        const budget = { ...ONE_ROW, isUrgent: seed % 3 === 0 && prng.chance(0.2) };
+        backend.apply(1, (writer) => removal.step(writer, budget));
         expect(outcomeOf(backend, successor), `seed ${seed}`).toEqual(expected);
       }
     }
@@ -156,7 +160,8 @@ test("a snapshot that arrives during a removal discards the window", async () =>
   sender.compact(28);
   const receiver = randomHistory(new Prng(1));
   receiver.compact(28);
-  receiver.stepCompaction({ rows: 40, bytes: Infinity });
+  receiver.stepCompaction({ rows: 20, bytes: Infinity });
+  expect(receiver.store.compaction()).toBeDefined();
   const shadow = receiver.backend.shadow();
   shadow.apply((writer) => copyRows(sender.backend, writer));
   await shadow.install(receiver.backend.visibleIndex, () => receiver.store.reload());
@@ -217,6 +222,48 @@ test.for([1, 1500])(
     expect(Math.max(...sizes)).toBeLessThan(4000);
   },
 );
+
+/** Returns a store that owes the compaction of 3000 puts. */
+function overwritten(keys: number, backend?: Backend): TestStore {
+  const history = new TestStore(backend);
+  putAll(history, 3000, (number) => `k${number % keys}`.padEnd(200, "."));
+  history.compact(history.store.revision);
+  return history;
+}
+
+test.for([10, 1500])("a step handles as many changes as its budget has rows (%i keys)", (keys) => {
+  const history = overwritten(keys);
+  for (let step = 0; step < 33; step += 1) history.stepCompaction({ rows: 100, bytes: Infinity });
+  expect(history.store.compaction()).toBeUndefined();
+});
+
+test("a removal ends although its store restarts after every ten steps", () => {
+  const history = overwritten(1500);
+  for (let step = 0; step < 200; step += 1) {
+    if (step % 10 === 0) history.store.reload();
+    history.stepCompaction({ rows: 100, bytes: Infinity });
+  }
+  expect(history.store.compaction()).toBeUndefined();
+});
+
+test("the stores of an isolate share the memory of two windows, and return it", () => {
+  const stores = [1, 2, 3, 4].map(() =>
+    overwritten(
+      1500,
+      new SqlBackend(new NodeSql(), { reserveForCompaction: COMPACTION_WINDOWS.join() }),
+    ),
+  );
+  const hasWholeWindow = (history: TestStore): boolean => {
+    const compaction = history.store.compaction();
+    history.apply((writer) => compaction?.step(writer, { rows: 1500, bytes: Infinity }));
+    return compaction?.removedRows === 0;
+  };
+  const together = stores.splice(0, 3);
+  onTestFinished(() => stores.forEach((each) => each.finishCompaction(UNBOUNDED)));
+  expect(together.map(hasWholeWindow)).toEqual([true, true, false]);
+  for (const each of together) each.finishCompaction(UNBOUNDED);
+  expect(stores.map(hasWholeWindow)).toEqual([true]);
+});
 
 test("scattered versions share the pages that their removal writes", () => {
   const sql = new NodeSql();

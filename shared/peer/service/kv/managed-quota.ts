@@ -150,7 +150,7 @@ export class ManagedQuota implements Quota {
       }
       needsRoom = true;
     }
-    if (needsRoom) this.#compactor.halveHistory();
+    if (needsRoom) this.#compactor.makeRoom();
   }
 
   #admit(write: WaitingWrite): void {

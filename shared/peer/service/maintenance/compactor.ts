@@ -20,6 +20,7 @@ export class Compactor implements Duty {
   #cancel: (() => void) | undefined;
   #paused = false;
   #seen = -1;
+  #isUrgent = false;
   #waiting: (() => void)[] = [];
   /** Called after every step that may have removed rows, and when none are left to remove. */
   onStep: (() => void) | undefined;
@@ -39,6 +40,11 @@ export class Compactor implements Duty {
   start(): void {
     if (this.#paused) return;
     this.#cancel ??= this.#host.schedule(0, () => this.#step());
+  }
+
+  /** Tells the next step that a write waits for space. */
+  hurry(): void {
+    this.#isUrgent = true;
   }
 
   /** Called after entries were applied, since one may have been a compaction. */
@@ -88,7 +94,12 @@ export class Compactor implements Duty {
       let done = false;
       const { removedRows } = compaction;
       const startedAt = this.#host.now();
-      const budget = { rows: this.#upkeep.compactionRowsPerStep, bytes: LIMITS.stepBytesMax };
+      const budget = {
+        rows: this.#upkeep.compactionRowsPerStep,
+        bytes: LIMITS.stepBytesMax,
+        isUrgent: this.#isUrgent,
+      };
+      this.#isUrgent = false;
       backend.apply(backend.visibleIndex, (writer) => {
         done = compaction.step(writer, budget);
       });

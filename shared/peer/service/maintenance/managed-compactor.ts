@@ -123,8 +123,14 @@ export class ManagedCompactor implements Duty {
     this.onReviewed();
   }
 
+  /** Frees space for a write that doesn't fit. The quota calls it at each review, until the write fits. */
+  makeRoom(): void {
+    this.#compactor.hurry();
+    this.#halveHistory();
+  }
+
   /** Compacts the older half of the revisions, unless a compaction is in progress. */
-  halveHistory(): boolean {
+  #halveHistory(): boolean {
     const { revision, compactRevision } = this.#context.state.store;
     const oldest = Math.max(compactRevision, 1);
     if (this.isCompacting || revision <= oldest) return false;
@@ -170,7 +176,7 @@ export class ManagedCompactor implements Duty {
     const { limitBytes, usedBytes } = this.#gauge;
     this.#baselineBytes = Math.min(this.#baselineBytes, usedBytes);
     const isDue = usedBytes >= (this.#baselineBytes + limitBytes) / 2;
-    const isHalved = isDue && this.halveHistory();
+    const isHalved = isDue && this.#halveHistory();
     if (isHalved) this.#baselineBytes = usedBytes;
     const drop = this.#stored.baselineBytes - this.#baselineBytes;
     if (isHalved || drop > Math.abs(limitBytes - this.#baselineBytes) * BASELINE_STEP)

@@ -125,6 +125,20 @@ test("a write larger than the quota is refused without costing history", async (
   expect(store.compactRevision).toBe(-1);
 });
 
+test("a write that needs space doesn't wait until a compaction has sorted a whole window", async () => {
+  const store = await new StoredVoters(1).start({ quotaBytes: 100_000_000 });
+  for (let batch = 0; batch < 240; batch += 1) {
+    const keys = Array.from({ length: 100 }, (_, each) => `${batch >> 1}/${each}`.padEnd(60, "."));
+    const puts = keys.map((key) => putOp(key, ""));
+    await settled(store.services.kv.txn(txnOp([], puts), { serializable: false }, OWN_CALL));
+  }
+  await store.start({ quotaBytes: 100_000_000 });
+  await store.start({ quotaBytes: (await store.status()).dbSizeInUse });
+  const beganAt = Date.now();
+  const put = store.services.kv.put(putOp("key", ""), OWN_CALL);
+  expect(await settled(put.then(() => Date.now() - beganAt))).toBeLessThan(40);
+});
+
 test("the tombstones of one large delete don't keep the store full", async () => {
   const store = await new StoredVoters(1).start(SMALL);
   for (let batch = 0; batch < 20; batch += 1) {
