@@ -38,6 +38,8 @@ const ELECTION_MILLISECONDS = 4000;
 const EARLY_RENEWAL_MILLISECONDS_MIN = 1000;
 /** The least time before a renewal in flight gets a second one. It exceeds the time that gathers renewals. */
 const OVERLAP_MILLISECONDS_MIN = 250;
+/** The least pause after a failed renewal. A retry that was due within the gathering time would leave at once. */
+const RETRY_MILLISECONDS_MIN = RENEW_GATHER_MILLISECONDS + 10;
 
 /** Options of `Store.lease`. */
 export interface LeaseOptions extends CallOptions {
@@ -353,6 +355,7 @@ export class HeldLease extends Opaque implements Lease, Confirmable {
 
   /** Schedules a retry of a failed renewal after a tenth of the remaining time. */
   postpone(): void {
-    this.renewAt = this.#platform.now() + Math.max(50, this.remainingMilliseconds() / 10);
+    this.renewAt =
+      this.#platform.now() + Math.max(RETRY_MILLISECONDS_MIN, this.remainingMilliseconds() / 10);
   }
 }
