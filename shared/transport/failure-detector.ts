@@ -44,6 +44,14 @@ const BACKOFF_MILLISECONDS_MAX = 400_000;
 /** A socket that works for this long beyond the added patience ends the backoff. */
 const STABLE_MILLISECONDS = 60_000;
 
+/** An edge's other sockets to the same member. They spare each other pings and races. */
+interface Siblings {
+  hearMember(): boolean;
+  haveGivenUp(): boolean;
+  /** Returns whether this socket is the one to race now. */
+  claimRace(): boolean;
+}
+
 export interface MonitoredLink {
   readonly endpoint: Endpoint;
   readonly socket: Pick<SocketLike, "receivedBytes">;
@@ -52,8 +60,7 @@ export interface MonitoredLink {
   readonly backoff: { addedPatienceMilliseconds: number };
   /** The endpoints that could take over. */
   others(): readonly Endpoint[];
-  /** Whether the member has lately talked to another socket, so that an idle one needn't ping it yet. */
-  isHeardElsewhere?(): boolean;
+  readonly siblings?: Siblings;
   /** Whether a call may be in flight. */
   hasCalls(): boolean;
   /** Whether one of those may be a large message, or get one, whose progress this runtime doesn't show. */
@@ -190,17 +197,22 @@ export class FailureDetector {
         this.#giveUp(state);
     } else if (state.kind !== "stopped") {
       const left = this.#patience(state) - this.#silence;
-      // Each race costs the member a connection. Without other endpoints, an early one could change nothing.
-      const isWorthRacing = left <= PONG_MILLISECONDS_MIN || this.#link.others().length > 0;
-      if (state.kind === "held" && left <= 0) this.#giveUp(state);
-      else if (this.#silence >= state.raceAt && isWorthRacing) void this.#race(state);
+      if (state.kind === "held" && left <= 0) return this.#giveUp(state);
+      if (this.#silence < state.raceAt) return;
+      if (this.#link.siblings?.haveGivenUp() === true) this.#fail();
+      else if (left <= PONG_MILLISECONDS_MIN || this.#claimEarlyRace()) void this.#race(state);
     }
+  }
+
+  /** Each race costs the member a connection. Without other endpoints, an early one could change nothing. */
+  #claimEarlyRace(): boolean {
+    return this.#link.others().length > 0 && (this.#link.siblings?.claimRace() ?? true);
   }
 
   /** Only a ping shows that this very socket lives, so one is sent well before the patience ends. */
   #maySkipPing(): boolean {
     const hasTime = this.#silence < BULK_PATIENCE_MILLISECONDS - PONG_MILLISECONDS_MAX;
-    return hasTime && !this.#link.hasCalls() && this.#link.isHeardElsewhere?.() === true;
+    return hasTime && !this.#link.hasCalls() && this.#link.siblings?.hearMember() === true;
   }
 
   /** The platform responds to a sleeping voter's pings, so they don't wake it. */

@@ -12,6 +12,9 @@ import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
 import type { Endpoint } from "./platform.ts";
 
+/** An edge that has accepted a socket is alive, and a second one would only queue there too. So it gets more time. */
+const ACCEPTED_MILLISECONDS = 20_000;
+
 export class Handshakes {
   /** Between two dials, it has at most one for each endpoint: the oldest. */
   readonly #pending = new Set<LinkConnection>();
@@ -32,7 +35,8 @@ export class Handshakes {
   waitIfDialedSince(endpoint: Endpoint, time: number): Promise<LinkConnection> | undefined {
     this.#dropClosed();
     const oldest = this.#pendingAt(endpoint);
-    const isRecent = oldest && (this.#dialedAt.get(oldest) ?? time) > time;
+    const since = oldest?.isAccepted ? time - ACCEPTED_MILLISECONDS : time;
+    const isRecent = oldest && (this.#dialedAt.get(oldest) ?? since) > since;
     return isRecent ? this.#first(endpoint) : undefined;
   }
 

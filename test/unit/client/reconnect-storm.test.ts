@@ -49,6 +49,15 @@ test("a call with much time, such as a long lease's renewal, adds few sockets", 
   expect(sockets.mock.calls.length).toBeLessThanOrEqual(2);
 });
 
+test("no call adds a socket soon after the edge has accepted one", async () => {
+  const { store, sockets } = await cutOff("silent");
+  await pass(1);
+  Object.assign(await sockets.mock.results[0]?.value, { readyState: 1 });
+  store.get("k").catch(() => undefined);
+  await pass(11);
+  expect(sockets).toHaveBeenCalledTimes(1);
+});
+
 test.each([5, 11, 12, 13])(
   "a call after %i seconds doesn't wait for the watch's handshake",
   async (seconds) => {

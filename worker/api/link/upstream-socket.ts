@@ -7,7 +7,8 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
+import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
+import { pause, runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -33,7 +34,7 @@ import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
-import { hasPulse, notePulse, patientTimer } from "../../upstream/members/member-pulse.ts";
+import { patientTimer, pulseOf } from "../../upstream/members/member-pulse.ts";
 import { WatchCredit } from "./watch-credit.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
@@ -43,8 +44,8 @@ const TRY_AGAIN_LATER = 1013;
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
 const UNADMITTED_BATCHES_MAX = 4;
-/** A late pong starts no race if another socket has heard from the member within this time. */
-const RACE_PULSE_MILLISECONDS = 900;
+/** A Worker's requests can't share a promise, so a socket polls for its turn to dial, at these intervals. */
+const TURN_POLL_MILLISECONDS = { first: 20, max: 2000 };
 
 export interface UpstreamListener {
   batch(batch: Bytes): void;
@@ -89,12 +90,22 @@ export class UpstreamSocket {
 
   /** Connects. Nothing has been sent yet, so it is safe to try every member. */
   async open(): Promise<void> {
+    const claim = (): (() => void) | undefined => pulseOf(this.#members.current.name).claimDial();
+    let release = claim();
+    // The wait ends at the latest when the client gives up its handshake.
+    for (let polls = 0; release === undefined; polls += 1) {
+      await pause(withJitter(doubledDelay(polls, TURN_POLL_MILLISECONDS), Math.random()));
+      if (this.#isClosed) return;
+      release = claim();
+    }
     try {
       // Each attempt has a timeout of its own.
       await withMember(this.#members, Infinity, (member) => this.#dial(member));
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
       this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
+    } finally {
+      release();
     }
   }
 
@@ -165,7 +176,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     this.#detector?.received();
     if (data === LINK_PONG) {
-      if (this.#carriesPulse) notePulse(member.name);
+      if (this.#carriesPulse) pulseOf(member.name).heard();
       if (this.#ownPings > 0) this.#ownPings -= 1;
       else this.#listener.pong();
     }
@@ -173,7 +184,7 @@ export class UpstreamSocket {
     const batch = new Uint8Array(data);
     if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
-    if (this.#carriesPulse) notePulse(member.name);
+    if (this.#carriesPulse) pulseOf(member.name).heard();
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
     // A client waits for its welcome before it calls, so little can arrive meanwhile.
@@ -236,11 +247,12 @@ export class UpstreamSocket {
       socket: this.#socket as SocketLike,
       schedule: runtimeTimer,
       backoff: { addedPatienceMilliseconds: 0 },
-      isHeardElsewhere: () => hasPulse(member.name, WATCH_TICK_MILLISECONDS),
-      others: () =>
-        hasPulse(member.name, RACE_PULSE_MILLISECONDS)
-          ? []
-          : endpointsOf(this.#members).filter(({ name }) => name !== member.name),
+      siblings: {
+        hearMember: () => pulseOf(member.name).wasHeardWithin(WATCH_TICK_MILLISECONDS),
+        haveGivenUp: () => pulseOf(member.name).hasFailed,
+        claimRace: () => pulseOf(member.name).claimRace(),
+      },
+      others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
       hasCalls: () => this.#hasCalledSincePing,
       // Responses pass undecoded, so any of them may be large.
       hasBulk: () => true,
@@ -253,6 +265,7 @@ export class UpstreamSocket {
         this.ping();
       },
       failed: () => {
+        pulseOf(member.name).socketFailed();
         this.#members.leave(member);
         this.#listener.end(SERVICE_RESTART, "the member stopped responding");
       },

@@ -1,26 +1,84 @@
 /**
- * When any socket of this isolate has last heard from each member. A member that talks to one socket is
- * alive, so the others needn't ping it, nor leave it because it is slow. Without that, thousands of sockets
- * would each test a busy member with new connections, and so keep it busy.
+ * What the sockets of this isolate know together about each member. A new connection costs both sides a TLS
+ * handshake. If thousands of sockets each dialled or tested a busy member, they would keep it busy. So:
+ *
+ * - A member that talks to one socket is alive. The others needn't ping it, nor leave it because it is slow.
+ * - One socket at a time tests a silent member, and the others take its verdict.
+ * - Only a few sockets dial at once.
+ *
+ * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
+import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, type Schedule } from "../../../shared/base/time/timers.ts";
 
-/** Each named store has its own voters. Forgetting a member costs only a ping. */
+/** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
 /** Twenty timeouts of a dial still end before its client gives the handshake up. */
 const TIMEOUTS_MAX = 20;
+/** A member counts as silent after this time, which is less than any socket waits before it starts a race. */
+const SILENCE_MILLISECONDS = 900;
+const RACES_APART_MILLISECONDS = 1000;
+/** At a round trip of 100 ms, this many dials in flight still open 200 sockets a second. */
+const DIALS_MAX = 64;
 
-const heardAt = new Map<string, number>();
-
-export function notePulse(member: string): void {
-  if (heardAt.size >= MEMBERS_MAX) heardAt.clear();
-  heardAt.set(member, Date.now());
+/** A clock that was set back must not keep a silent member alive. */
+function isRecent(time: number, milliseconds: number): boolean {
+  const age = Date.now() - time;
+  return age >= 0 && age < milliseconds;
 }
 
-export function hasPulse(member: string, withinMilliseconds: number): boolean {
-  const age = Date.now() - (heardAt.get(member) ?? -Infinity);
-  // A clock that was set back must not keep a silent member alive.
-  return age >= 0 && age < withinMilliseconds;
+class MemberPulse {
+  /** Whether a socket has given the member up since it was last heard. */
+  hasFailed = false;
+  #heardAt = -Infinity;
+  #racedAt = -Infinity;
+  /** The dials in flight, oldest first. */
+  readonly #dials = new Set<{ readonly beganAt: number }>();
+
+  heard(): void {
+    this.#heardAt = Date.now();
+    this.hasFailed = false;
+  }
+
+  /** If other sockets hear the member, then only this socket has failed. */
+  socketFailed(): void {
+    this.hasFailed = !this.wasHeardWithin(SILENCE_MILLISECONDS);
+  }
+
+  wasHeardWithin(milliseconds: number): boolean {
+    return isRecent(this.#heardAt, milliseconds);
+  }
+
+  /** Returns whether the caller is the one to test the member now. */
+  claimRace(): boolean {
+    if (this.wasHeardWithin(SILENCE_MILLISECONDS)) return false;
+    if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
+    this.#racedAt = Date.now();
+    return true;
+  }
+
+  /** Returns the function that ends the claim, or undefined if too many dials are in flight. */
+  claimDial(): (() => void) | undefined {
+    for (const dial of this.#dials) {
+      if (isRecent(dial.beganAt, LIMITS.clientTimeoutMilliseconds)) break;
+      this.#dials.delete(dial);
+    }
+    if (this.#dials.size >= DIALS_MAX) return undefined;
+    const dial = { beganAt: Date.now() };
+    this.#dials.add(dial);
+    return () => void this.#dials.delete(dial);
+  }
+}
+
+const pulses = new Map<string, MemberPulse>();
+
+export function pulseOf(member: string): MemberPulse {
+  const known = pulses.get(member);
+  if (known !== undefined) return known;
+  if (pulses.size >= MEMBERS_MAX) pulses.clear();
+  const pulse = new MemberPulse();
+  pulses.set(member, pulse);
+  return pulse;
 }
 
 /** Returns a timer for a timeout, which starts again if the member was heard meanwhile. */
@@ -29,7 +87,7 @@ export function patientTimer(member: string): Schedule {
     let timeouts = 0;
     const due = (): void => {
       timeouts += 1;
-      const isBusy = timeouts < TIMEOUTS_MAX && hasPulse(member, milliseconds);
+      const isBusy = timeouts < TIMEOUTS_MAX && pulseOf(member).wasHeardWithin(milliseconds);
       if (isBusy) cancel = runtimeTimer(milliseconds, due);
       else run();
     };

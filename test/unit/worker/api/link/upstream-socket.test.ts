@@ -95,13 +95,24 @@ async function edgeWith(watchers: number) {
 }
 
 test("idle watchers ping rarely, and all leave a silent member within ten seconds", async () => {
-  const { near, end } = await edgeWith(100);
+  const { near, other, end } = await edgeWith(100);
   await vi.advanceTimersByTimeAsync(60_000);
   expect(near.pings).toBeLessThan(250);
   expect(end).not.toHaveBeenCalled();
   near.isSilent = true;
   await vi.advanceTimersByTimeAsync(10_000);
   expect(end).toHaveBeenCalledTimes(100);
+  expect(other.sockets.length).toBeLessThan(3);
+});
+
+test("of many new sockets only a few dial at once, and all get their turn", async () => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = 500;
+  const sockets = Array.from({ length: 200 }, open);
+  await vi.advanceTimersByTimeAsync(400);
+  expect(near.sockets).toHaveLength(64);
+  await vi.advanceTimersByTimeAsync(6000);
+  expect(sockets.filter(({ member }) => member === undefined)).toEqual([]);
 });
 
 test("one silent socket of a talking member starts no early race, and ends within 45 seconds", async () => {
