@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
-import { pause, runtimeTimer, within } from "../../../shared/base/time/timers.ts";
+import { pause, runtimeTimer, within, type Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -34,7 +34,7 @@ import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
-import { patientTimer, pulseOf } from "../../upstream/members/member-pulse.ts";
+import type { MemberPulses } from "../../upstream/members/member-pulse.ts";
 import { WatchCredit } from "./watch-credit.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
@@ -59,6 +59,7 @@ export class UpstreamSocket {
   /** The member that was dialled, once the socket is open. */
   member: Member | undefined;
   readonly #members: Members;
+  readonly #pulses: MemberPulses;
   readonly #listener: UpstreamListener;
   readonly #credit: WatchCredit;
   /** The socket, once it is open. Until then batches wait. */
@@ -81,16 +82,23 @@ export class UpstreamSocket {
   #carriesPulse = false;
   #cancelDetourCheck = (): void => undefined;
 
-  constructor(members: Members, listener: UpstreamListener, window: ClientWindow, isUser = false) {
+  constructor(
+    { members, pulses }: { readonly members: Members; readonly pulses: MemberPulses },
+    listener: UpstreamListener,
+    window: ClientWindow,
+    isUser = false,
+  ) {
     this.#isUser = isUser;
     this.#credit = new WatchCredit(window, (frame) => this.send([frame]));
     this.#members = members;
+    this.#pulses = pulses;
     this.#listener = listener;
   }
 
   /** Connects. Nothing has been sent yet, so it is safe to try every member. */
   async open(): Promise<void> {
-    const claim = (): (() => void) | undefined => pulseOf(this.#members.current.name).claimDial();
+    const claim = (): (() => void) | undefined =>
+      this.#pulses.of(this.#members.current).claimDial();
     let release = claim();
     // The wait ends at the latest when the client gives up its handshake.
     for (let polls = 0; release === undefined; polls += 1) {
@@ -146,7 +154,9 @@ export class UpstreamSocket {
   /** Resolves once the member's socket is open. */
   async #dial(member: Member): Promise<void> {
     if (this.#isClosed) return;
-    const socket = await member.dial();
+    const schedule: Schedule = (milliseconds, run) =>
+      this.#pulses.of(member).patientTimeout(milliseconds, run);
+    const socket = await member.dial(undefined, schedule);
     const broke = (code = SERVICE_RESTART, reason = "the link to the member broke"): void => {
       if (this.#socket === socket) this.#listener.end(code, reason);
     };
@@ -155,7 +165,6 @@ export class UpstreamSocket {
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
     try {
-      const schedule = patientTimer(member.name);
       await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds, schedule });
     } catch (error) {
       socket.close();
@@ -176,7 +185,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     this.#detector?.received();
     if (data === LINK_PONG) {
-      if (this.#carriesPulse) pulseOf(member.name).heard();
+      if (this.#carriesPulse) this.#pulses.of(member).heard();
       if (this.#ownPings > 0) this.#ownPings -= 1;
       else this.#listener.pong();
     }
@@ -184,7 +193,7 @@ export class UpstreamSocket {
     const batch = new Uint8Array(data);
     if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
-    if (this.#carriesPulse) pulseOf(member.name).heard();
+    if (this.#carriesPulse) this.#pulses.of(member).heard();
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
     // A client waits for its welcome before it calls, so little can arrive meanwhile.
@@ -248,9 +257,9 @@ export class UpstreamSocket {
       schedule: runtimeTimer,
       backoff: { addedPatienceMilliseconds: 0 },
       siblings: {
-        hearMember: () => pulseOf(member.name).wasHeardWithin(WATCH_TICK_MILLISECONDS),
-        haveGivenUp: () => pulseOf(member.name).hasFailed,
-        claimRace: () => pulseOf(member.name).claimRace(),
+        hearMember: () => this.#pulses.of(member).wasHeardWithin(WATCH_TICK_MILLISECONDS),
+        haveGivenUp: () => this.#pulses.of(member).hasFailed,
+        claimRace: () => this.#pulses.of(member).claimRace(),
       },
       others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
       hasCalls: () => this.#hasCalledSincePing,
@@ -265,7 +274,7 @@ export class UpstreamSocket {
         this.ping();
       },
       failed: () => {
-        pulseOf(member.name).socketFailed();
+        this.#pulses.of(member).socketFailed();
         this.#members.leave(member);
         this.#listener.end(SERVICE_RESTART, "the member stopped responding");
       },

@@ -98,9 +98,9 @@ export class ListedMembers {
     return {
       ...memberOver(direct.name, (path, init) => this.#sendToCluster(state, path, init)),
       fetch: (path, init) => this.#forward(state, path, init),
-      dial: async (signal) => {
+      dial: async (signal, schedule) => {
         try {
-          return await direct.dial(signal);
+          return await direct.dial(signal, schedule);
         } catch (error) {
           throw signal?.aborted ? error : this.#broken(state, error);
         }

@@ -9,7 +9,7 @@
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { runtimeTimer, type Schedule } from "../../../shared/base/time/timers.ts";
+import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 
 /** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
@@ -68,30 +68,30 @@ class MemberPulse {
     this.#dials.add(dial);
     return () => void this.#dials.delete(dial);
   }
-}
 
-const pulses = new Map<string, MemberPulse>();
-
-export function pulseOf(member: string): MemberPulse {
-  const known = pulses.get(member);
-  if (known !== undefined) return known;
-  if (pulses.size >= MEMBERS_MAX) pulses.clear();
-  const pulse = new MemberPulse();
-  pulses.set(member, pulse);
-  return pulse;
-}
-
-/** Returns a timer for a timeout, which starts again if the member was heard meanwhile. */
-export function patientTimer(member: string): Schedule {
-  return (milliseconds, run) => {
+  /** Sets a timeout that starts again if the member was heard meanwhile. The returned function cancels it. */
+  patientTimeout(milliseconds: number, run: () => void): () => void {
     let timeouts = 0;
     const due = (): void => {
       timeouts += 1;
-      const isBusy = timeouts < TIMEOUTS_MAX && pulseOf(member).wasHeardWithin(milliseconds);
+      const isBusy = timeouts < TIMEOUTS_MAX && this.wasHeardWithin(milliseconds);
       if (isBusy) cancel = runtimeTimer(milliseconds, due);
       else run();
     };
     let cancel = runtimeTimer(milliseconds, due);
     return () => cancel();
-  };
+  }
+}
+
+export class MemberPulses {
+  readonly #byName = new Map<string, MemberPulse>();
+
+  of({ name }: { readonly name: string }): MemberPulse {
+    const known = this.#byName.get(name);
+    if (known !== undefined) return known;
+    if (this.#byName.size >= MEMBERS_MAX) this.#byName.clear();
+    const pulse = new MemberPulse();
+    this.#byName.set(name, pulse);
+    return pulse;
+  }
 }

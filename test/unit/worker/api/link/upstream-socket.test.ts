@@ -12,6 +12,7 @@ import {
 } from "../../../../../shared/wire/link.ts";
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
+import { MemberPulses } from "../../../../../worker/upstream/members/member-pulse.ts";
 import type { Member } from "../../../../../worker/upstream/members/members.ts";
 
 beforeEach(() => void vi.useFakeTimers());
@@ -78,9 +79,14 @@ async function edgeWith(watchers: number) {
   const near = fakeMember();
   const other = fakeMember();
   const ring = new FixedRing([near, other] as unknown as Member[]);
+  const pulses = new MemberPulses();
   const end = vi.fn();
   const open = (): UpstreamSocket => {
-    const socket = new UpstreamSocket(ring, { batch() {}, pong() {}, end }, new ClientWindow());
+    const socket = new UpstreamSocket(
+      { members: ring, pulses },
+      { batch() {}, pong() {}, end },
+      new ClientWindow(),
+    );
     socket.send([WATCH]);
     void socket.open();
     return socket;
