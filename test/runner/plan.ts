@@ -56,7 +56,7 @@ const CORE_FOLDERS =
 /** Whether a file can run after another in one process, which saves starting Node and loading the core. */
 export function sharesProcess(file: string): boolean {
   if (!CORE_FOLDERS.test(file)) return false;
-  return !/\b(vi|process|globalThis)\./.test(readFileSync(join(ROOT, file), "utf8"));
+  return !/\b(vi|process|globalThis)\.|useVirtualTime/.test(readFileSync(join(ROOT, file), "utf8"));
 }
 
 export function startsProcesses(suite: string): boolean {

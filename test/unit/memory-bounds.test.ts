@@ -1,4 +1,7 @@
-/** Memory follows the data and the open connections, never the names and messages of the past. */
+/**
+ * Memory follows the data and the open connections, never the names and messages of the past.
+ * It runs in real time, because virtual time keeps cancelled timers in the heap that it measures.
+ */
 import { getEventListeners } from "node:events";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { throttle } from "../../node-runner/system/logging/throttle.ts";

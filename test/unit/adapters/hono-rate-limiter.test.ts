@@ -8,6 +8,9 @@ import { rateLimits } from "../../../shared/sdk/adapters/hono-rate-limiter.ts";
 import { RpcError } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 /** A window that doesn't end during a test. */
 const CENTURY_MILLISECONDS = 100 * 365 * 24 * 3_600_000;

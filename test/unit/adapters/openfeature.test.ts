@@ -6,6 +6,9 @@ import { QuorateProvider } from "../../../shared/sdk/adapters/openfeature.ts";
 import { takeSlot } from "../../../shared/sdk/client/store/cache/slots.ts";
 import { RpcError } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 test("flags are JSON values that follow the store; a missing or invalid flag yields the default", async () => {
   await using cluster = await startTestCluster();

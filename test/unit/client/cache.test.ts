@@ -4,6 +4,9 @@ import { expect, test, vi } from "vitest";
 import { bytes, collection, json, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const CALM = { seed: 1, faults: [] };
 const within = (maxAgeMilliseconds: number) => ({ consistency: { maxAgeMilliseconds } });

@@ -17,6 +17,9 @@ import type { Store } from "../../../shared/sdk/client/index.ts";
 import { memoryOutbox, openOutbox } from "../../../shared/sdk/replica/outbox/outbox.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const traced = { traceparent };

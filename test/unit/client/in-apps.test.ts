@@ -1,7 +1,11 @@
 /** The client in an app's surroundings: entries that are copied, and an edge at the page's origin. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { Entry, connect, json } from "../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 afterEach(() => void vi.unstubAllGlobals());
@@ -46,19 +50,17 @@ test.each(["socket", "post"] as const)(
 );
 
 test("an upgrade that a binding never answers is dialed again, and closed if it comes late", async () => {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
   const upgrades: ((response: never) => void)[] = [];
   const fetch = () => new Promise<never>((resolve) => upgrades.push(resolve));
   const store = connect({ fetcher: { fetch }, transport: "socket" });
   onTestFinished(() => store.close());
   const failure = store.get("a", { timeoutMilliseconds: 15_000 }).catch((error: unknown) => error);
-  await vi.advanceTimersByTimeAsync(15_000);
+  await sleep(15_000);
   expect(await failure).toMatchObject({ outcome: "none" });
   expect(upgrades).toHaveLength(2);
 
   const close = vi.fn<() => void>();
   upgrades[0]?.({ status: 101, webSocket: { close } } as never);
-  await vi.advanceTimersByTimeAsync(0);
+  await sleep(0);
   expect(close).toHaveBeenCalledOnce();
 });

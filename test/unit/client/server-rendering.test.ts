@@ -22,6 +22,9 @@ import { Outbox } from "../../../shared/sdk/replica/outbox/outbox.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
 import { ResponseError } from "../../../shared/transport/unary-call.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const functions = defineFunctions({
   read: defineFunction({ readOnly: true, run: (tx) => tx.get("a") }),

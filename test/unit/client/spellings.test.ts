@@ -13,6 +13,9 @@ import type { OrderOptions } from "../../../shared/sdk/client/index.ts";
 import { memoryOutbox, openOutbox, replicate } from "../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 const RANGE = { from: "a", to: "d" };

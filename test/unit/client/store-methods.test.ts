@@ -12,6 +12,9 @@ import {
   json,
 } from "../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 

@@ -15,6 +15,9 @@ import {
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { memoryOutbox, openOutbox } from "../../../shared/sdk/replica/outbox/outbox.ts";
 import { caseStores } from "../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 interface Booking {
   readonly guest: string;

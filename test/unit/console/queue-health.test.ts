@@ -9,8 +9,11 @@ import {
 import { JobQueue, RpcError, bytes } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
 
-afterEach(() => void vi.restoreAllMocks());
+useVirtualTime();
+
+afterEach(() => void vi.useRealTimers());
 
 /** Returns a function that gives the findings as they are this many seconds from now. */
 function watch(store: Store<string>, readable?: string) {
@@ -23,9 +26,9 @@ function watch(store: Store<string>, readable?: string) {
   };
   const start = Date.now();
   return async (seconds: number): Promise<string[]> => {
-    vi.spyOn(Date, "now").mockReturnValue(start + 1000 * seconds);
+    vi.useFakeTimers({ toFake: ["Date"], now: start + 1000 * seconds });
     const queues = await monitor.survey(read, readable === undefined ? [] : [readable]);
-    vi.restoreAllMocks();
+    vi.useRealTimers();
     return findQueueProblems(queues).map(({ text }) => text);
   };
 }

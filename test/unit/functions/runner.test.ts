@@ -16,6 +16,9 @@ import { RateLimiter, bytes, functionsOf, json, schema } from "../../../shared/s
 import type { FunctionTx } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { LinkRequest, LinkResponse } from "../../../shared/wire/link.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const LARGE = "x".repeat(1_200_000);
 /** A clock that stands still, so that no call times out on a slow machine. */
@@ -24,7 +27,7 @@ const STILL = { now: () => 0, wallClock: () => 0, after: () => () => {} };
 async function hostOf(body: (tx: FunctionTx) => unknown, timers = RUNTIME_TIMERS) {
   const cluster = await startTestCluster({ members: 1 });
   onTestFinished(() => cluster.stop());
-  // The port's client has the real clock, so its timeout must not end a call while `STILL` stands.
+  // The port's client has a clock that runs, so its timeout must not end a call while `STILL` stands.
   const store = cluster.connect(timers === STILL ? { timeoutMilliseconds: 600_000 } : {});
   await store.put("large/1", LARGE);
   const scheduler = new Scheduler();
@@ -256,9 +259,9 @@ test.each([
     const { call, store } = await hostOf((tx) =>
       new RateLimiter(tx, "api", { limit: 1, windowMilliseconds: 60_000 }).take("ada"),
     );
-    const clock = vi.spyOn(Date, "now").mockReturnValueOnce(new Date().getTime() + ahead);
+    vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + ahead });
     const taking = new RateLimiter(store, "api", { limit: 1, windowMilliseconds }).take("ada");
-    clock.mockRestore();
+    vi.useRealTimers();
     await taking;
     expect(await call()).toMatchObject({ allowed: isAllowed });
   },

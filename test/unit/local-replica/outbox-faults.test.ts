@@ -13,6 +13,9 @@ import type { Outbox, OutboxStorage } from "../../../shared/sdk/replica/outbox/o
 import { Prng } from "../../../shared/base/prng.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 /** A hook that is awaited before and after each I/O step of an outbox. */
 type Fault = (when: "before" | "after", call: string) => Promise<void>;

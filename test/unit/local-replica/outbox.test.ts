@@ -12,6 +12,9 @@ import type {
 } from "../../../shared/sdk/replica/outbox/outbox.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 let cluster: TestCluster;
 let root: Store<string>;
@@ -144,7 +147,7 @@ describe("writes", () => {
   });
 });
 
-test("the documented example runs as written", async () => {
+async function importExample(): Promise<(parts: object) => Promise<Outbox<string>>> {
   const readme = readFileSync(new URL("../../../docs/client/offline.md", import.meta.url), "utf8");
   const example = /```ts\nimport [^\n]*\n([^]*?)```/.exec(readme)?.[1] ?? "";
   const names = "openOutbox, store, user, note, show, console";
@@ -152,12 +155,19 @@ test("the documented example runs as written", async () => {
   const { run } = (await import(`data:text/javascript,${encodeURIComponent(module)}`)) as {
     run: (parts: object) => Promise<Outbox<string>>;
   };
+  return run;
+}
+
+// An import does real I/O, so it must end before virtual time begins.
+const runExample = await importExample();
+
+test("the documented example runs as written", async () => {
   await store.put("notes/1", "seen");
   const note = await store.get("notes/1");
   await store.put("notes/1", "their text");
   const logged: unknown[] = [];
   const shown: number[] = [];
-  const outbox = await run({
+  const outbox = await runExample({
     openOutbox: (over: Store<string>, options: OutboxOptions) =>
       openOutbox(over, { ...options, storage }),
     store,

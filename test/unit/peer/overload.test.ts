@@ -1,4 +1,7 @@
-/** A store with more writes than it can finish refuses them unapplied, and the client retries them. */
+/**
+ * A store with more writes than it can finish refuses them unapplied, and the client retries them.
+ * Its member runs in real time, because some tests set the clocks with vitest's fakes.
+ */
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { type RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { type Budgets, OBJECT_BUDGETS } from "../../../shared/peer/budgets.ts";

@@ -1,4 +1,8 @@
-/** The React hooks on an in-memory cluster, in happy-dom and in server rendering. */
+/**
+ * The React hooks on an in-memory cluster, in happy-dom and in server rendering.
+ * It runs in real time, because React delays the end of a Suspense with a timer that it took when it was
+ * loaded.
+ */
 import { Window } from "happy-dom";
 import { StrictMode, Suspense, createElement, useState } from "react";
 import { flushSync } from "react-dom";

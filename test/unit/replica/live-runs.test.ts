@@ -4,6 +4,9 @@ import { LiveFunction, LiveValue, functionsOf } from "../../../shared/sdk/client
 import { defineFunction, defineFunctions, json } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import { putRelayBefore } from "../../support/peers/memory-relay.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const WAIT = { timeout: 10_000, interval: 10 };
 

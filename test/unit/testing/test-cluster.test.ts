@@ -1,5 +1,6 @@
 /**
  * The in-memory test cluster, and the faults that it offers.
+ * It runs in real time, because that is how an app's tests use the cluster.
  *
  * @module-tag slow
  */

@@ -14,22 +14,27 @@ import { Upstream } from "../../../worker/upstream/upstream.ts";
 import { carry } from "../../../worker/api/watch/watch-carrier.ts";
 import { watchRequest } from "../../support/clients/watch-request.ts";
 import { startInProcessCluster } from "../../support/peers/in-process-cluster.ts";
+import type { InProcessCluster } from "../../support/peers/in-process-cluster.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
+import { useVirtualTime } from "../../support/virtual-time.ts";
 import { deleteOp, putOp } from "../peer/driven-cluster.ts";
 import { configOver } from "../../support/peers/edge-config.ts";
 import { READERS_BYTES_MAX } from "../../../worker/http/slow-readers.ts";
+
+useVirtualTime();
 
 /** With their previous values, their deletions exceed a link's response and the edge's budget. */
 const KEYS = Array.from({ length: 26 }, (_, at) => `k${10 + at}`);
 const VALUE = "v".repeat(1_400_000);
 const PATIENCE = { timeout: 20_000 };
 
-const cluster = startInProcessCluster({ members: 1 });
+let cluster: InProcessCluster;
 let services: Services;
 let revision: number;
 
 beforeAll(async () => {
   expect(KEYS.length * VALUE.length).toBeGreaterThan(READERS_BYTES_MAX);
+  cluster = startInProcessCluster({ members: 1 });
   await cluster.ready();
   ({ services } = cluster.member(0).peer);
   for (const key of KEYS) await services.kv.put(putOp(key, VALUE), OWN_CALL);

@@ -10,6 +10,9 @@ import { expect, test } from "vitest";
 import { atomically, collection, json } from "../../../../shared/sdk/client/index.ts";
 import type { Records, TxRecords } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 type Row = { readonly team: string; readonly score: number | null; readonly mail: string | null };
 type Index = "byScore" | "byMail";

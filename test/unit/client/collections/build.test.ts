@@ -1,5 +1,6 @@
 /**
  * Building, dropping and checking the indexes of a collection that has records.
+ * It runs in real time, because a writer that never pauses would keep virtual time from advancing.
  *
  * @module-tag slow
  */

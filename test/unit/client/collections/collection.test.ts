@@ -1,5 +1,6 @@
 /** Collections on an in-memory cluster: writes, queries, TTLs, transactions and mistakes. */
-import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
+import { setTimeout as sleep } from "node:timers/promises";
+import { beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { z } from "zod";
 import {
   ConflictError,
@@ -15,6 +16,9 @@ import {
 import type { Entry, Store } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const Task = z.object({
   owner: z.string().trim(),
@@ -38,7 +42,6 @@ let store: Store<string>;
 beforeEach(() => {
   store = cases.connect();
 });
-afterEach(() => vi.useRealTimers());
 
 const ada = (due: number, more: Partial<Task> = {}): Task => ({ owner: "ada", due, ...more });
 const ids = async (query: { list(): Promise<{ entries: readonly Entry<Task>[] }> }) =>
@@ -197,7 +200,6 @@ describe("expiry", () => {
   };
 
   test("updates keep the TTL, and a record expires with all its keys", async () => {
-    vi.useFakeTimers();
     await using cluster = await startTestCluster();
     const own = cluster.connect();
     const records = tasks.in(own);
@@ -206,13 +208,13 @@ describe("expiry", () => {
     await records.update("1", () => ada(0, { slug: "x", tags: [] }));
     expect(await leases(own)).toEqual(first);
     for (let due = 1; due <= 20; due += 1) {
-      await vi.advanceTimersByTimeAsync(450);
+      await sleep(450);
       await records.update("1", (task) => task && { ...task, due });
       expect(await leases(own)).toHaveLength(1);
     }
-    await vi.advanceTimersByTimeAsync(900);
+    await sleep(900);
     expect((await records.get("1"))?.due).toBe(20);
-    await vi.advanceTimersByTimeAsync(2100);
+    await sleep(2100);
     expect(await leases(own)).toEqual([]);
     await records.put("2", ada(0, { slug: "x" }), { ttl: 10 });
     await records.put("2", ada(0, { slug: "x" }));

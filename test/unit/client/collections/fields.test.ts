@@ -3,6 +3,9 @@ import { expect, test } from "vitest";
 import { z } from "zod";
 import { collection, json, schema } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 

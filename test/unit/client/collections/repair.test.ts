@@ -15,6 +15,9 @@ import {
 } from "../../../../shared/sdk/client/index.ts";
 import type { StandardSchema, Store } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const Task = z.object({ title: z.string(), status: z.string().optional() });
 type Task = z.infer<typeof Task>;

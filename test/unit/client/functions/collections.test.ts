@@ -3,6 +3,7 @@
  *
  * @module-tag slow
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { cbor } from "../../../../shared/sdk/client/cbor.ts";
 import type { Admin } from "../../../../shared/sdk/client/functions/admin.ts";
@@ -20,6 +21,9 @@ import type { Functions } from "../../../../shared/sdk/client/index.ts";
 import { Places } from "../../../../shared/sdk/client/collections/places.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { newRelease, oldRelease, oldTasks, tasks } from "../../../support/task-releases.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const QUIET = { onError: () => undefined };
 const WAIT = { timeout: 50_000 };
@@ -105,29 +109,20 @@ describe("a deploy", { timeout: 60_000 }, () => {
   });
 
   test("makes a function wait for its index, but not for ever", async () => {
-    vi.useFakeTimers();
     const { store, api } = await start();
-    onTestFinished(() => void vi.useRealTimers());
     await oldTasks.in(store).put("1", { title: "Milk" });
-    // The members use real timers, so each step waits for a call of its own behind the function's reads.
-    const advance = async (milliseconds: number): Promise<void> => {
-      for (let passed = 0; passed < milliseconds; passed += 100) {
-        await store.put("step", "");
-        await vi.advanceTimersByTimeAsync(100);
-      }
-    };
     const failing = api.countSlugs().catch((error: unknown) => error);
-    await advance(8000);
-    expect(await failing).toMatchObject({
+    await sleep(8000);
+    expect(await Promise.race([failing, sleep(1, "still waits")])).toMatchObject({
       status: "unavailable",
       message: expect.stringContaining("is being built"),
     });
     const calls = Promise.all([api.countSlugs(), api.save("1", "Tea")]);
-    await advance(500);
+    await sleep(500);
     await tasks.in(store).dropIndex("byPoints");
     await tasks.in(store).build();
-    await advance(2000);
-    expect(await calls).toEqual([1, undefined]);
+    await sleep(2000);
+    expect(await Promise.race([calls, sleep(1, "still wait")])).toEqual([1, undefined]);
   });
 });
 

@@ -17,6 +17,9 @@ import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import { performLinkCall } from "../../../../shared/peer/link/link-calls.ts";
 import { OPENING_BALANCE, bank, notes } from "../../../support/bank-functions.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 async function start<Declared extends Definitions>(functions: Functions<Declared>, members = 1) {
   const cluster = await startTestCluster({ functions, members });

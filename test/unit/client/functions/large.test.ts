@@ -3,7 +3,7 @@
  *
  * @module-tag slow
  */
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import {
   atomically,
   defineFunctions,
@@ -15,6 +15,9 @@ import type { Store } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { cardFunctions, cards } from "../../../support/card-functions.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 
@@ -25,9 +28,6 @@ async function withSeats(count: number): Promise<Store<string>> {
 }
 
 test("a function adds, moves and deletes a thousand indexed records, each at one revision", async () => {
-  // The time limits must not depend on the machine's load.
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
   await using cluster = await startTestCluster({ functions: cardFunctions });
   const store = cluster.connect();
   const api = functionsOf<typeof cardFunctions>(store);

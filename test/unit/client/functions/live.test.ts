@@ -1,5 +1,6 @@
 /**
  * Live functions as their users see them, in the members of an in-memory cluster.
+ * Virtual time covers only the first group, because transfers without a pause would keep it from advancing.
  *
  * @module-tag slow
  */
@@ -25,6 +26,7 @@ import { decodeReplyBatch } from "../../../../shared/wire/link-codec.ts";
 import { encodeLiveRange } from "../../../../shared/wire/live-range.ts";
 import { OPENING_BALANCE, bank } from "../../../support/bank-functions.ts";
 import { club } from "../../../support/club-functions.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
 
 const WAIT = { timeout: 10_000, interval: 10 };
 
@@ -52,6 +54,8 @@ async function follow<Value>(body: (tx: FunctionTx) => Value, timeoutMillisecond
 }
 
 describe("a live function", () => {
+  useVirtualTime();
+
   test("gives and takes access, and sends nothing but its results", async () => {
     await using cluster = await startTestCluster({ functions: club });
     const staff = cluster.connect();

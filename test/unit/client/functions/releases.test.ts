@@ -1,5 +1,7 @@
 /**
  * Indexes while releases of an app overlap, and under steady writes.
+ * The tests outside `simulate` run in real time, because the file bundles and imports code, which is real
+ * I/O.
  *
  * @module-tag slow
  */

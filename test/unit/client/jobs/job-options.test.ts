@@ -5,6 +5,9 @@ import { JobQueue } from "../../../../shared/sdk/client/index.ts";
 import type { Job, Store } from "../../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import type { Scenario } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const EMPTY = { ready: 0, later: 0, running: 0, dead: 0 };
 const quiet = { onError: () => undefined };

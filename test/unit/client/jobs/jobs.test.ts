@@ -5,6 +5,9 @@ import { JobError, JobQueue, json, key, put } from "../../../../shared/sdk/clien
 import type { Job, Store, WorkOptions } from "../../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 const connect = (): Store<string> => cases.connect();
@@ -145,7 +148,7 @@ describe("jobs", () => {
     async (hours) => {
       const page = connect();
       const real = Date.now;
-      const wrong = vi.spyOn(Date, "now").mockImplementation(() => real() + hours * 3_600_000);
+      vi.useFakeTimers({ toFake: ["Date"], now: real() + hours * 3_600_000 });
       // The members run in this process, and would have the wrong clock, too.
       const { timeMilliseconds, ...status } = await page.status();
       expect(Math.abs(Number(timeMilliseconds) - Date.now())).toBeLessThan(60_000);
@@ -153,7 +156,7 @@ describe("jobs", () => {
         return { ...status, timeMilliseconds: real() };
       });
       const { key: place } = await new JobQueue(page, "q").add("soon", { delaySeconds: 60 });
-      wrong.mockRestore();
+      vi.useRealTimers();
       const due = Number(/later\/(\d+)/.exec(place)?.[1]) / 1000;
       expect(Math.abs(due - real() - 60_000)).toBeLessThan(60_000);
     },

@@ -6,6 +6,9 @@ import { expect, test, vi } from "vitest";
 import { Mutex, json, schedule } from "../../../../shared/sdk/client/index.ts";
 import type { Store, Tick, Ticks } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 const connect = (): Store<string> => cases.connect();

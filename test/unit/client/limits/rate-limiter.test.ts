@@ -4,6 +4,9 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { RateLimiter, RpcError, atomically } from "../../../../shared/sdk/client/index.ts";
 import type { RateLimiterOptions, Store } from "../../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const HOUR = 3_600_000;
 const CALM = { seed: 1, faults: [] };

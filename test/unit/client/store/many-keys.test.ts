@@ -12,6 +12,9 @@ import {
 import type { Store } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
 import { untyped } from "../../../support/untyped.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 let store: Store<string>;

@@ -4,6 +4,9 @@ import { LIMITS } from "../../../../shared/base/limits.ts";
 import { bytes, listPage, listPages } from "../../../../shared/sdk/client/index.ts";
 import type { Page, PageOptions, Selector, Store } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 let store: Store<string>;

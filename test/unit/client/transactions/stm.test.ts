@@ -4,6 +4,9 @@ import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { atomically, connect, get, json, put } from "../../../../shared/sdk/client/index.ts";
 import type { FetchLike, Store, StmRun } from "../../../../shared/sdk/client/index.ts";
 import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const cases = caseStores();
 let store: Store<string>;

@@ -1,5 +1,6 @@
 /**
  * Many large live results on one link, with a real runner and a client that reads when it likes.
+ * It runs in real time, because its bound on unread bytes holds only if runs take time.
  *
  * @module-tag slow
  */

@@ -11,6 +11,7 @@ import type { TestMember } from "../../../../shared/sdk/testing/index.ts";
 import { decodeCbor, encodeCbor } from "../../../../shared/wire/cbor.ts";
 import * as current from "../../../support/clients/live-code.ts";
 import { hasLastRelease, importReleased } from "../../../workerd-cluster/scripts.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
 
 const WAIT = { timeout: 10_000, interval: 5 };
 /** An edge numbers its own calls and streams from here. */
@@ -37,11 +38,14 @@ function linkTo(member: TestMember, subject: string, port: LinkPort): LinkSessio
 
 const note = (tx: SharedTx) => tx.get("note");
 
+let released: typeof current;
+// Bundling does real I/O, so it must end before virtual time begins.
+beforeAll(async () => {
+  if (hasLastRelease()) released = await importReleased("test/support/clients/live-code.ts");
+}, 120_000);
+
 describe.skipIf(!hasLastRelease())("viewers get changes and lose access", () => {
-  let released: typeof current;
-  beforeAll(async () => {
-    released = await importReleased("test/support/clients/live-code.ts");
-  }, 120_000);
+  useVirtualTime();
 
   test.for(["page", "edge", "store"])("with the last release's %s", async (old) => {
     const codeOf = (part: string) => (part === old ? released : current);

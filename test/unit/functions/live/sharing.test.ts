@@ -22,6 +22,9 @@ import type {
   LinkResponse,
   LinkWatchResponse,
 } from "../../../../shared/wire/link.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const WAIT = { timeout: 10_000, interval: 5 };
 /** No shared run expires, however slow the machine is. */

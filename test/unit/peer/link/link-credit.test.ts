@@ -9,7 +9,10 @@ import { joinFrames } from "../../../../shared/wire/link-codec.ts";
 import { PROMPT_PROGRESS_ID } from "../../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame } from "../../../../shared/wire/link.ts";
 import { watchRequest } from "../../../support/clients/watch-request.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
 import { putOp } from "../driven-cluster.ts";
+
+useVirtualTime();
 
 const PATIENT = { timeout: 10_000 };
 const CALL = { kind: "call", timeoutMilliseconds: 0, requireLeader: false } as const;

@@ -1,4 +1,7 @@
-/** The memory of relays is bounded for their whole isolate, whatever their number and their callers. */
+/**
+ * The memory of relays is bounded for their whole isolate, whatever their number and their callers.
+ * Its member runs in real time, because some tests set the clocks with vitest's fakes.
+ */
 import * as fc from "fast-check";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";

@@ -1,5 +1,6 @@
 /**
  * The gRPC proxy's watches and calls over a link that breaks, against a real member in memory.
+ * The member runs in real time, because tests advance the proxy's timers with vitest's fakes.
  *
  * @module-tag slow
  */

@@ -1,5 +1,6 @@
 /**
  * Bulk reads on a line of 10 Mbit/s with a round trip of 100 ms, through the edge, in virtual time.
+ * The member runs in real time, because the line has its own clock, which counts turns of the event loop.
  *
  * @module-tag slow
  */

@@ -19,6 +19,9 @@ import { startInProcessCluster } from "../../../../support/peers/in-process-clus
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { MemoryServices } from "../../../../support/peers/memory-services.ts";
 import { watchRequest } from "../../../../support/clients/watch-request.ts";
+import { useVirtualTime } from "../../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const PATIENT = { timeout: 30_000 };
 

@@ -1,5 +1,6 @@
 /**
  * The steps of `check consistency`, beside another writer and with clients that break a promise, and their report.
+ * Its member runs in real time, because some tests set the clocks with vitest's fakes.
  *
  * @module-tag slow
  */
