@@ -12,8 +12,21 @@ import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
 import type { Endpoint } from "./platform.ts";
 
+/** A call adds a socket to a slow handshake after this share of its remaining time: by default at each dial. */
+const SPARE_DIAL_SHARE = 1 / 6;
+/** A watch that has lost its socket has no deadline, and adds one after this time. */
+const SPARE_DIAL_MILLISECONDS_MAX = 30_000;
 /** An edge that has accepted a socket is alive, and a second one would only queue there too. So it gets more time. */
 const ACCEPTED_MILLISECONDS = 20_000;
+
+/** Returns how long a caller with this much time waits for a handshake before it adds a socket. */
+function patience({ isAccepted }: LinkConnection, millisecondsLeft: number): number {
+  const usual = Math.min(millisecondsLeft * SPARE_DIAL_SHARE, SPARE_DIAL_MILLISECONDS_MAX);
+  if (!isAccepted) return usual;
+  // An accepted socket may stall too, so a call keeps a default timeout for other sockets.
+  const surplus = Math.max(0, millisecondsLeft - LIMITS.clientTimeoutMilliseconds);
+  return usual + Math.min(surplus, ACCEPTED_MILLISECONDS);
+}
 
 export class Handshakes {
   /** Between two dials, it has at most one for each endpoint: the oldest. */
@@ -31,13 +44,17 @@ export class Handshakes {
     return connection && this.#choose(connection);
   }
 
-  /** Waits for the handshakes in flight, if the endpoint has one and was dialled after `time`. */
-  waitIfDialedSince(endpoint: Endpoint, time: number): Promise<LinkConnection> | undefined {
+  /** Waits for the handshakes in flight, if the endpoint has one and it is too early for a second socket. */
+  waitIfRecent(
+    endpoint: Endpoint,
+    now: number,
+    millisecondsLeft: number,
+  ): Promise<LinkConnection> | undefined {
     this.#dropClosed();
     const oldest = this.#pendingAt(endpoint);
-    const since = oldest?.isAccepted ? time - ACCEPTED_MILLISECONDS : time;
-    const isRecent = oldest && (this.#dialedAt.get(oldest) ?? since) > since;
-    return isRecent ? this.#first(endpoint) : undefined;
+    if (oldest === undefined) return undefined;
+    const age = now - (this.#dialedAt.get(oldest) ?? -Infinity);
+    return age < patience(oldest, millisecondsLeft) ? this.#first(endpoint) : undefined;
   }
 
   /** Resolves to the first connection that opens, which may be an earlier one. */

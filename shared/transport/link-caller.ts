@@ -91,10 +91,6 @@ interface Placed {
 
 /** The dials that fit into a default timeout. */
 const WATCH_DIALS_MAX = 5;
-/** A call adds a socket to a slow handshake after this share of its remaining time: by default at each dial. */
-const SPARE_DIAL_SHARE = 1 / 6;
-/** A watch that has lost its socket has no deadline, and adds one after this time. */
-const SPARE_DIAL_MILLISECONDS_MAX = 30_000;
 /** An edge that has served a socket is asked whether it has any only once in this many failed dials. */
 const DIALS_PER_PROBE = 10;
 
@@ -147,6 +143,8 @@ export class LinkCaller implements Caller {
   #outage: RpcError | undefined;
   #backoffUntil = 0;
   #hasConnected = false;
+  /** The least time that a caller of the latest dial had left. The next dial serves it too, whoever starts that. */
+  #leastMillisecondsLeft = Infinity;
   readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
     this.#retry(EMPTY_WRITE, { identity });
   readonly #writes = new WriteSender(this.#sendEmpty);
@@ -383,7 +381,10 @@ export class LinkCaller implements Caller {
   ): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
-    this.#connection ??= this.#dial(isPatient ? Infinity : milliseconds).catch((error: unknown) => {
+    const left = isPatient ? Infinity : milliseconds;
+    const least = Math.min(left, this.#leastMillisecondsLeft);
+    this.#leastMillisecondsLeft = this.#connection ? least : left;
+    this.#connection ??= this.#dial(least).catch((error: unknown) => {
       this.#connection = undefined;
       throw error;
     });
@@ -404,14 +405,13 @@ export class LinkCaller implements Caller {
     const { endpoints, platform, role, token, schedule, fallback } = this.#options;
     const { ring } = endpoints;
     const reasons: string[] = [];
-    const spareAfter = Math.min(millisecondsLeft * SPARE_DIAL_SHARE, SPARE_DIAL_MILLISECONDS_MAX);
     const locating = ring.locate?.(this.timeoutMilliseconds);
     if (locating) await locating;
     for (let attempt = 0; attempt < ring.count; attempt += 1) {
       const endpoint = ring.current;
       try {
         // A token may cost a request to the app, so a dial that only waits gets none.
-        const waiting = this.#handshakes.waitIfDialedSince(endpoint, platform.now() - spareAfter);
+        const waiting = this.#handshakes.waitIfRecent(endpoint, platform.now(), millisecondsLeft);
         const earlier = waiting && (await waiting.catch(ignoreRejectedToken));
         const connection =
           earlier ??

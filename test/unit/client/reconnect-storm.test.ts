@@ -19,6 +19,7 @@ async function cutOff(state: Endpoint["state"]) {
   const edge = new Endpoint(new MemoryServices());
   const platform = memoryPlatform({ "http://a": edge });
   const sockets = vi.spyOn(platform, "openSocket");
+  vi.spyOn(platform, "random").mockReturnValue(0.5);
   const posts = vi.spyOn(platform, "fetch");
   const token = vi.fn(() => "right");
   const store = connect({ edge: "http://a", token, platform });
@@ -49,13 +50,42 @@ test("a call with much time, such as a long lease's renewal, adds few sockets", 
   expect(sockets.mock.calls.length).toBeLessThanOrEqual(2);
 });
 
-test("no call adds a socket soon after the edge has accepted one", async () => {
+test("a call with much time adds no socket soon after the edge has accepted one", async () => {
   const { store, sockets } = await cutOff("silent");
   await pass(1);
   Object.assign(await sockets.mock.results[0]?.value, { readyState: 1 });
-  store.get("k").catch(() => undefined);
-  await pass(11);
+  store.get("k", { timeoutMilliseconds: 60_000 }).catch(() => undefined);
+  await pass(22);
   expect(sockets).toHaveBeenCalledTimes(1);
+});
+
+test.each([
+  { timeoutMilliseconds: 4000, seconds: 2 },
+  { timeoutMilliseconds: 10_000, seconds: 2 },
+  { timeoutMilliseconds: 20_000, seconds: 10 },
+])(
+  "a call with $timeoutMilliseconds ms gets past a socket that was accepted and then stalls",
+  async ({ timeoutMilliseconds, seconds }) => {
+    const { edge, store, sockets } = await cutOff("silent");
+    await pass(1);
+    Object.assign(await sockets.mock.results[0]?.value, { readyState: 1 });
+    edge.state = "up";
+    const written = store.put("k", "v", { timeoutMilliseconds });
+    await pass(seconds);
+    expect(store.connection.state).toBe("connected");
+    await written;
+  },
+);
+
+test("a call gets its second socket although a neighbour with more time starts each dial", async () => {
+  const { edge, store } = await cutOff("silent");
+  await pass(1);
+  store.get("other", { timeoutMilliseconds: 300_000 }).catch(() => undefined);
+  const read = store.get("k");
+  edge.state = "up";
+  await pass(2);
+  expect(store.connection.state).toBe("connected");
+  await read;
 });
 
 test.each([5, 11, 12, 13])(
