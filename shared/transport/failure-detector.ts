@@ -50,6 +50,8 @@ interface Siblings {
   haveGivenUp(): boolean;
   /** Returns whether this socket is the one to race now. */
   claimRace(): boolean;
+  /** Reports that the member has not responded to a new connection either. */
+  raceLost(): void;
 }
 
 export interface MonitoredLink {
@@ -274,6 +276,7 @@ export class FailureDetector {
   }
 
   #fail(): void {
+    if (this.#state.kind === "racing") this.#link.siblings?.raceLost();
     this.stop();
     this.#link.failed();
   }

@@ -81,6 +81,7 @@ export class UpstreamSocket {
   /** Whether messages count as the member's pulse. A relay's must not hide a failed voter that has a substitute. */
   #carriesPulse = false;
   #cancelDetourCheck = (): void => undefined;
+  #releaseDial = (): void => undefined;
 
   constructor(
     { members, pulses }: { readonly members: Members; readonly pulses: MemberPulses },
@@ -106,6 +107,7 @@ export class UpstreamSocket {
       if (this.#isClosed) return;
       release = claim();
     }
+    this.#releaseDial = release;
     try {
       // Each attempt has a timeout of its own.
       await withMember(this.#members, Infinity, (member) => this.#dial(member));
@@ -140,6 +142,8 @@ export class UpstreamSocket {
     this.#waiting = [];
     this.#detector?.stop();
     this.#cancelDetourCheck();
+    // The request may end with its client's socket, and then `open` never resumes.
+    this.#releaseDial();
     this.#socket?.close(1000, "");
   }
 
@@ -170,6 +174,7 @@ export class UpstreamSocket {
       socket.close();
       throw error;
     }
+    this.#pulses.of(member).accepted();
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
     this.member = member;
@@ -260,6 +265,7 @@ export class UpstreamSocket {
         hearMember: () => this.#pulses.of(member).wasHeardWithin(WATCH_TICK_MILLISECONDS),
         haveGivenUp: () => this.#pulses.of(member).hasFailed,
         claimRace: () => this.#pulses.of(member).claimRace(),
+        raceLost: () => this.#pulses.of(member).raceLost(),
       },
       others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
       hasCalls: () => this.#hasCalledSincePing,
@@ -274,7 +280,6 @@ export class UpstreamSocket {
         this.ping();
       },
       failed: () => {
-        this.#pulses.of(member).socketFailed();
         this.#members.leave(member);
         this.#listener.end(SERVICE_RESTART, "the member stopped responding");
       },

@@ -15,22 +15,26 @@ import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 const MEMBERS_MAX = 1000;
 /** Twenty timeouts of a dial still end before its client gives the handshake up. */
 const TIMEOUTS_MAX = 20;
+/** A member may talk but accept no new socket. After this many timeouts, a call still has time for the next one. */
+const STALLED_TIMEOUTS_MAX = 3;
 /** A member counts as silent after this time, which is less than any socket waits before it starts a race. */
 const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
 /** At a round trip of 100 ms, this many dials in flight still open 200 sockets a second. */
 const DIALS_MAX = 64;
+/** The claim of a canceled request must expire well within the default timeout of the calls that wait. */
+const DIAL_CLAIM_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
 
-/** A clock that was set back must not keep a silent member alive. */
+/** Another request's clock may be a little ahead. But one that jumped back must not keep a silent member alive. */
 function isRecent(time: number, milliseconds: number): boolean {
-  const age = Date.now() - time;
-  return age >= 0 && age < milliseconds;
+  return Math.abs(Date.now() - time) < milliseconds;
 }
 
 class MemberPulse {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   #heardAt = -Infinity;
+  #acceptedAt = -Infinity;
   #racedAt = -Infinity;
   /** The dials in flight, oldest first. */
   readonly #dials = new Set<{ readonly beganAt: number }>();
@@ -40,8 +44,12 @@ class MemberPulse {
     this.hasFailed = false;
   }
 
+  accepted(): void {
+    this.#acceptedAt = Date.now();
+  }
+
   /** If other sockets hear the member, then only this socket has failed. */
-  socketFailed(): void {
+  raceLost(): void {
     this.hasFailed = !this.wasHeardWithin(SILENCE_MILLISECONDS);
   }
 
@@ -60,7 +68,7 @@ class MemberPulse {
   /** Returns the function that ends the claim, or undefined if too many dials are in flight. */
   claimDial(): (() => void) | undefined {
     for (const dial of this.#dials) {
-      if (isRecent(dial.beganAt, LIMITS.clientTimeoutMilliseconds)) break;
+      if (isRecent(dial.beganAt, DIAL_CLAIM_MILLISECONDS)) break;
       this.#dials.delete(dial);
     }
     if (this.#dials.size >= DIALS_MAX) return undefined;
@@ -74,7 +82,9 @@ class MemberPulse {
     let timeouts = 0;
     const due = (): void => {
       timeouts += 1;
-      const isBusy = timeouts < TIMEOUTS_MAX && this.wasHeardWithin(milliseconds);
+      const isAccepting = isRecent(this.#acceptedAt, STALLED_TIMEOUTS_MAX * milliseconds);
+      const timeoutsMax = isAccepting ? TIMEOUTS_MAX : STALLED_TIMEOUTS_MAX;
+      const isBusy = timeouts < timeoutsMax && this.wasHeardWithin(milliseconds);
       if (isBusy) cancel = runtimeTimer(milliseconds, due);
       else run();
     };

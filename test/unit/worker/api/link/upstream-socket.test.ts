@@ -48,6 +48,7 @@ function fakeMember() {
     name: randomUUID(),
     isSilent: false,
     openMilliseconds: 1,
+    pongMilliseconds: 1,
     pings: 0,
     sockets: [] as { isDead: boolean }[],
     dial(): SocketLike {
@@ -62,7 +63,7 @@ function fakeMember() {
         send(data: unknown): void {
           if (data !== LINK_PING) return;
           member.pings += 1;
-          emit(new MessageEvent("message", { data: LINK_PONG }), 1);
+          emit(new MessageEvent("message", { data: LINK_PONG }), member.pongMilliseconds);
         },
       });
       const data = Uint8Array.from(joinFrames([WELCOME])).buffer;
@@ -81,13 +82,13 @@ async function edgeWith(watchers: number) {
   const ring = new FixedRing([near, other] as unknown as Member[]);
   const pulses = new MemberPulses();
   const end = vi.fn();
-  const open = (): UpstreamSocket => {
+  const open = ({ watches = true } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
       { members: ring, pulses },
       { batch() {}, pong() {}, end },
       new ClientWindow(),
     );
-    socket.send([WATCH]);
+    if (watches) socket.send([WATCH]);
     void socket.open();
     return socket;
   };
@@ -114,7 +115,7 @@ test("idle watchers ping rarely, and all leave a silent member within ten second
 test("of many new sockets only a few dial at once, and all get their turn", async () => {
   const { near, open } = await edgeWith(0);
   near.openMilliseconds = 500;
-  const sockets = Array.from({ length: 200 }, open);
+  const sockets = Array.from({ length: 200 }, () => open());
   await vi.advanceTimersByTimeAsync(400);
   expect(near.sockets).toHaveLength(64);
   await vi.advanceTimersByTimeAsync(6000);
@@ -142,3 +143,60 @@ test.each([false, true])(
     expect(socket.member).toBe(isSilent ? other : near);
   },
 );
+
+test("a member that talks but accepts no socket is left within a call's default timeout", async () => {
+  const { near, other, open, keepFirstBusy } = await edgeWith(1);
+  keepFirstBusy();
+  near.openMilliseconds = 100_000;
+  const socket = open();
+  await vi.advanceTimersByTimeAsync(6100);
+  expect(socket.member).toBe(other);
+});
+
+test("a slow dial waits on while the member accepts other sockets", async () => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = 15_000;
+  const socket = open();
+  near.openMilliseconds = 1;
+  setInterval(open, 1000);
+  await vi.advanceTimersByTimeAsync(15_100);
+  expect(socket.member).toBe(near);
+});
+
+test.each([
+  { isClosed: true, milliseconds: 10 },
+  { isClosed: false, milliseconds: 7000 },
+])(
+  "the dials of canceled requests don't use up a call's time (closed first: $isClosed)",
+  async ({ isClosed, milliseconds }) => {
+    const { near, open } = await edgeWith(0);
+    const canceled = Array.from({ length: 64 }, () => open());
+    await vi.advanceTimersByTimeAsync(0);
+    if (isClosed) for (const each of canceled) each.close();
+    // A canceled request gets no more events. Clearing the timers also resets the clock, which hasn't moved.
+    vi.clearAllTimers();
+    const socket = open();
+    await vi.advanceTimersByTimeAsync(milliseconds);
+    expect(socket.member).toBe(near);
+  },
+);
+
+test("a request whose clock lags respects the dials of the others", async () => {
+  const { near, open } = await edgeWith(0);
+  Array.from({ length: 64 }, () => open());
+  vi.setSystemTime(Date.now() - 50);
+  open();
+  expect(near.sockets).toHaveLength(64);
+});
+
+test("a socket that has died alone doesn't make another give up at a late pong", async () => {
+  const { near, end, open } = await edgeWith(1);
+  const quiet = open({ watches: false });
+  Object.assign(near.sockets[0] ?? {}, { isDead: true });
+  await vi.advanceTimersByTimeAsync(60_000);
+  expect(end).toHaveBeenCalledTimes(1);
+  near.pongMilliseconds = 800;
+  quiet.send([WATCH]);
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(end).toHaveBeenCalledTimes(1);
+});
