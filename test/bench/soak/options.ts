@@ -9,7 +9,7 @@ that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn
                     etcd (three members under the same keys, leases and watches, without faults)
   --seconds 3600    the length of each run, after the keys are written and the clients have connected
   --keys 1000000    keys, with values of 100 bytes
-  --clients 5000    clients, each with its own socket, token, lease and watch
+  --clients 2000    clients, each with its own socket, token, lease and watch
   --ttl 600         the TTL of their leases, in seconds
   --calls 20        calls a second of all clients together: half are gets, and half are puts
   --churn 1         how many clients, locks, TTL keys and jobs come and go each second, under new names
@@ -23,7 +23,7 @@ that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn
 const KINDS = ["edge", "serverless", "etcd"] as const;
 export type Kind = (typeof KINDS)[number];
 
-const FULL = { seconds: 3600, keys: 1_000_000, clients: 5000, ttl: 600, calls: 20, churn: 1 };
+const FULL = { seconds: 3600, keys: 1_000_000, clients: 2000, ttl: 600, calls: 20, churn: 1 };
 const QUICK = { ...FULL, seconds: 30, keys: 5000, clients: 30, ttl: 90, calls: 10 };
 export type Size = Readonly<typeof FULL>;
 

@@ -3,11 +3,9 @@
  * come first, so that the calm half also shows what they leave behind, and finds the history at its full length.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { eventually } from "../../support/processes/eventually.ts";
-import { fetchText } from "./deployments/gauges.ts";
-import { SECRETS, type Deployment, type Fault, type Setting } from "./deployments/deployment.ts";
+import { startChecker } from "./checker.ts";
+import type { Deployment, Fault, Setting } from "./deployments/deployment.ts";
 import { LoadProcesses } from "./load/load-processes.ts";
-import { runPacked } from "./packed.ts";
 import type { RunRecord } from "./record.ts";
 import { checkRestore } from "./restore.ts";
 import { takeSample } from "./sampler.ts";
@@ -17,8 +15,6 @@ const SAMPLES = 60;
 const POLL_MILLISECONDS = 500;
 /** A few clients are always between two tokens. */
 const RECOVERED_SHARE = 0.999;
-/** The time in which the checker finishes its last steps, and deletes its keys. */
-const CHECKER_FINISH_SECONDS = 300;
 
 const secondsSince = (time: number): number => Math.round((performance.now() - time) / 1000);
 
@@ -39,12 +35,13 @@ export class SoakRun {
 
   async run(): Promise<void> {
     const { size, project } = this.#setting;
-    const { backup } = this.#deployment;
+    const { backup, target } = this.#deployment;
     const record = this.#record;
     await this.#prepare(`${size.keys} keys`, () => this.#load.fill());
     await this.#prepare(`${size.clients} clients`, () => this.#load.all("connect"));
-    const checked = this.#checkConsistency();
-    await this.#untilCheckerHasBegun();
+    const [edge = ""] = target.addresses;
+    const endChecker =
+      target.api === "quorate" ? await startChecker(this.#setting, edge) : undefined;
     await this.#load.all("start");
     record.startClock();
 
@@ -52,7 +49,7 @@ export class SoakRun {
     record.add({ type: "calm" });
     await this.#sampleDuring(sleep(this.#halfSeconds * 1000), CALM_SAMPLES_MIN);
     record.add({ type: "audit" });
-    await checked;
+    if (endChecker !== undefined) await record.check("consistency", endChecker);
 
     await record.check("audit", async () => {
       await this.#load.all("audit");
@@ -76,14 +73,18 @@ export class SoakRun {
   }
 
   async #sampleDuring(phase: Promise<void>, samplesMin: number): Promise<void> {
-    const pause = Math.max(1, this.#setting.size.seconds / SAMPLES) * 1000;
+    const interval = Math.max(1, this.#setting.size.seconds / SAMPLES) * 1000;
+    let pause = interval;
     const ended = phase.then(() => true);
     let isOver = false;
     for (let taken = 1; !isOver; taken += 1) {
       const due = sleep(pause, false, { ref: false });
       // A slow machine extends the phase until it has enough samples.
       isOver = await (taken < samplesMin ? due : Promise.race([ended, due]));
+      const beganAt = performance.now();
       await takeSample(this.#record, this.#deployment, this.#load);
+      // On a busy machine, the garbage collections must leave the servers time for the clients.
+      pause = Math.max(interval, performance.now() - beganAt);
     }
   }
 
@@ -97,6 +98,7 @@ export class SoakRun {
       await this.#record.check(fault.name, () => this.#recoverFrom(fault));
     }
     await until(this.#halfSeconds);
+    await this.#load.all("settle");
   }
 
   async #recoverFrom(fault: Fault): Promise<string> {
@@ -113,36 +115,6 @@ export class SoakRun {
     }
     throw new Error(
       `${serving}, but only ${await this.#load.connected()} clients were connected a TTL later`,
-    );
-  }
-
-  /** The checker gives up if its first write fails, so no fault may come before that. */
-  async #untilCheckerHasBegun(): Promise<void> {
-    const { target } = this.#deployment;
-    if (target.api !== "quorate") return;
-    const url = `${target.addresses[0]}/kv?prefix=/quorate-check-consistency/`;
-    await eventually("the checker has begun", async () => {
-      const keys = await fetchText(url, { authorization: `Bearer ${SECRETS.QUORATE_SECRET}` });
-      if (!keys.includes("/began")) throw new Error(keys);
-    });
-  }
-
-  async #checkConsistency(): Promise<void> {
-    const { target } = this.#deployment;
-    if (target.api !== "quorate") return;
-    const { seconds } = this.#setting.size;
-    const args = [
-      "check",
-      "consistency",
-      `--edge=${target.addresses[0]}`,
-      `--duration=${seconds}s`,
-    ];
-    const how = {
-      env: { ETCDCTL_TOKEN: SECRETS.QUORATE_SECRET },
-      milliseconds: (seconds + CHECKER_FINISH_SECONDS) * 1000,
-    };
-    await this.#record.check("consistency", async () =>
-      (await runPacked(target.project, args, how)).trimEnd(),
     );
   }
 }

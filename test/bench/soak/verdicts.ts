@@ -12,6 +12,8 @@ export const CALM_SAMPLES_MIN = 12;
 /** In a shorter calm half, V8 still compiles code and sizes its heap, so only a gross leak can show. */
 const WARM_SECONDS = 300;
 const COLD_ALLOWANCE_FACTOR = 4;
+/** In a short run, many clients are between two tokens. */
+const CONNECTED_SHARE_MIN = 0.9;
 const FAILED_CALLS_SHARE_MAX = 0.001;
 
 /** From one quarter to the next, a gauge may rise by `share` of itself, or by `least` units if that is more. */
@@ -67,7 +69,7 @@ function growthVerdicts(calm: readonly Timed<Sample>[], process: string): Verdic
 
 /** A store that refuses its calls would have flat gauges too. */
 function callsVerdict(calm: readonly Sample[]): Verdict {
-  // Calls that began during the last fault may end in the first quarter.
+  // In the first quarter, sockets may still return to a member that had failed.
   const settled = calm.slice(calm.length / 4);
   const calls = settled.reduce((sum, sample) => sum + sample.calls, 0);
   const failures = settled.flatMap((sample) => Object.entries(sample.failures));
@@ -75,6 +77,14 @@ function callsVerdict(calm: readonly Sample[]): Verdict {
   const example = failures[0] === undefined ? "" : `, the first with ${failures[0][0]}`;
   const isOk = calls > 0 && failed <= calls * FAILED_CALLS_SHARE_MAX;
   return { name: "calls without faults", isOk, text: `${failed} of ${calls} failed${example}` };
+}
+
+function connectedVerdict(record: readonly Timed[], calm: readonly Sample[]): Verdict {
+  const clients = record.find((entry) => entry.type === "start")?.size.clients ?? Infinity;
+  const late = calm.slice(0.75 * calm.length);
+  const connected = Math.max(0, ...late.map((sample) => sample.connected));
+  const isOk = connected >= clients * CONNECTED_SHARE_MIN;
+  return { name: "connected", isOk, text: `${connected} of ${clients} clients near the end` };
 }
 
 export function verdictsOf(record: readonly Timed[]): Verdict[] {
@@ -85,6 +95,7 @@ export function verdictsOf(record: readonly Timed[]): Verdict[] {
     ...record.filter((entry) => entry.type === "verdict"),
     ...processes.flatMap((process) => growthVerdicts(calm, process)),
     callsVerdict(calm),
+    connectedVerdict(record, calm),
     { name: "record", isOk: isComplete, text: isComplete ? "complete" : "incomplete" },
   ];
 }

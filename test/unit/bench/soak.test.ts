@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { openResident } from "../../bench/soak/load/resident.ts";
 import type { Session, SessionOptions } from "../../bench/soak/load/session.ts";
+import { readOptions } from "../../bench/soak/options.ts";
 import { plotOf } from "../../bench/soak/plot.ts";
 import type { Gauges, Sample, Timed } from "../../bench/soak/record.ts";
 import { GAUGES, MIB, verdictsOf } from "../../bench/soak/verdicts.ts";
@@ -16,6 +17,7 @@ const FLAT: Gauges = {
 
 /** Returns the record of an hour, with a sample each minute. The calm half begins at minute 30. */
 function hourWith(change: (minute: number) => Partial<Sample>): Timed[] {
+  const { size } = readOptions(["--soak=edge", "--clients=10"]);
   const samples = Array.from({ length: 60 }, (_, minute): Timed => ({
     type: "sample",
     seconds: minute * 60,
@@ -28,6 +30,7 @@ function hourWith(change: (minute: number) => Partial<Sample>): Timed[] {
     ...change(minute),
   }));
   return [
+    { type: "start", seconds: 0, kind: "edge", size, machine: "" },
     ...samples.slice(0, 30),
     { type: "calm", seconds: 1800 },
     ...samples.slice(30),
@@ -69,6 +72,12 @@ describe("a flat run", () => {
   test("fails if a process doesn't come back", () => {
     expect(failuresOf(hourWith((minute) => (minute > 20 ? { processes: {} } : {})))).toEqual([
       "m1",
+    ]);
+  });
+
+  test("fails if its clients don't stay connected", () => {
+    expect(failuresOf(hourWith((minute) => ({ connected: minute < 40 ? 10 : 5 })))).toEqual([
+      "connected",
     ]);
   });
 

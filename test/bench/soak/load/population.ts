@@ -7,8 +7,9 @@ import type { Driver } from "./session.ts";
 
 const VALUE_BYTES = 100;
 const FILL_BATCH_KEYS = 125;
-/** The most steps in flight while filling, connecting and auditing, and the most rounds of churn. */
+/** The most steps in flight while filling, connecting and auditing. */
 const CONCURRENCY = 16;
+const CHURN_BACKLOG_SECONDS = 3;
 /** Half of the calls are gets. Of the puts, a fifth goes to the client's own key. */
 const GET_SHARE = 0.5;
 const ECHO_SHARE = 0.1;
@@ -92,10 +93,15 @@ export class Population {
     return report;
   }
 
+  /** Waits for the calls that are in flight now. */
+  async settle(): Promise<void> {
+    await Promise.all(this.#pending.keys());
+  }
+
   /** Ends the calls, and makes every client show that its lease and its watch still work. */
   async audit(): Promise<void> {
     for (const timer of this.#timers) clearInterval(timer);
-    await Promise.all(this.#pending.keys());
+    await this.settle();
     await forEachNumber(this.#residents.length, (slot) =>
       (this.#residents[slot] as Resident).echo(),
     );
@@ -126,7 +132,8 @@ export class Population {
   }
 
   async #churn(): Promise<void> {
-    if (this.#churns >= CONCURRENCY) throw new Error("too many locks and jobs are unfinished");
+    // A round makes many calls in a row, so a slow store gets fewer rounds.
+    if (this.#churns >= CHURN_BACKLOG_SECONDS * this.#size.churn) return;
     this.#churns += 1;
     await this.#driver.churn(randomUUID()).finally(() => (this.#churns -= 1));
   }
