@@ -1,5 +1,5 @@
-# Runs the simulator on fresh seeds. A failure prints the command that replays it.
-name: Nightly seeds
+# Runs the simulator on fresh seeds, and each soak run for an hour. A failed seed prints the command that replays it.
+name: Nightly
 
 on:
   schedule:
@@ -38,3 +38,24 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm run sim -- ${{ matrix.options }}
+
+  soak:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        deployment: [edge, serverless]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: npm run bench -- --soak ${{ matrix.deployment }} --churn 10
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: soak-${{ matrix.deployment }}
+          path: soak-results
