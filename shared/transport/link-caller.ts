@@ -306,7 +306,7 @@ export class LinkCaller implements Caller {
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined, this.#hasConnected));
+      : this.#connect(this.timeoutMilliseconds, undefined, listener.isPatient));
     return connection.watch(
       create,
       {

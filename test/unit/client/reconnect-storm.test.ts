@@ -1,6 +1,6 @@
 /** What a client adds to the load of an edge that is too busy to respond, as when all clients reconnect. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { connect } from "../../../shared/sdk/client/index.ts";
+import { connect, type WatchOptions } from "../../../shared/sdk/client/index.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 
@@ -15,7 +15,7 @@ async function pass(seconds: number): Promise<void> {
 }
 
 /** Returns a watching client whose socket was just cut. The spies count from then on. */
-async function cutOff(state: Endpoint["state"]) {
+async function cutOff(state: Endpoint["state"], options: WatchOptions = {}) {
   const edge = new Endpoint(new MemoryServices());
   const platform = memoryPlatform({ "http://a": edge });
   const sockets = vi.spyOn(platform, "openSocket");
@@ -24,7 +24,7 @@ async function cutOff(state: Endpoint["state"]) {
   const token = vi.fn(() => "right");
   const store = connect({ edge: "http://a", token, platform });
   onTestFinished(() => store.close());
-  await store.watch("k").ready;
+  await store.watch("k", options).ready;
   sockets.mockClear();
   token.mockClear();
   edge.state = state;
@@ -41,6 +41,23 @@ test("a watch waits for its handshake, and gets past one that hangs", async () =
   edge.state = "up";
   await pass(12);
   expect(store.connection.state).toBe("connected");
+});
+
+test("a watch that bounds its outage gets past a hanging handshake in time", async () => {
+  const { edge, store } = await cutOff("silent", { outageMillisecondsMax: 10_000 });
+  await pass(1);
+  edge.state = "up";
+  await pass(4);
+  expect(store.connection.state).toBe("connected");
+});
+
+test("a new watch gets ready although an older one waits for its handshake", async () => {
+  const { edge, store } = await cutOff("silent");
+  await pass(1);
+  edge.state = "up";
+  const { ready } = store.watch("other");
+  await pass(11);
+  await expect(ready).resolves.toBeGreaterThan(0);
 });
 
 test("a call with much time, such as a long lease's renewal, adds few sockets", async () => {
