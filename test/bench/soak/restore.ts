@@ -34,6 +34,8 @@ export async function checkRestore(project: string, { url, access }: Backup): Pr
     return { revision: header.revision, live: hashes };
   });
   const compacted = live[0].compact_revision;
+  // A restore of the newest revision includes later compactions, so the hashed one must not be the newest.
+  await run(access, "put after hash");
 
   await using stack = new AsyncDisposableStack();
   const cluster = stack.adopt(new Cluster(programOf(project), {}), (each) => each.stop());
