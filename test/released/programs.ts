@@ -73,7 +73,9 @@ function fieldsOf(type: unknown): string[] {
 function typesOf(entry: string, path: string): string[] {
   const text = readFileSync(join(ROOT, path), "utf8");
   const lists = [...text.matchAll(/^export (?:type )?\{([^}]*)\}/gm)];
-  const named = lists.flatMap(([, list = ""]) => list.split(",")).map((each) => each.trim());
+  const named = lists
+    .flatMap(([, list = ""]) => list.replace(/\/\*[^]*?\*\//g, "").split(","))
+    .map((each) => each.trim());
   named.push(...(text.match(/(?<=^export function )\w+/gm) ?? []));
   const further = [...text.matchAll(/^export \* from "([^"]+)"/gm)].map(([, from = ""]) =>
     join(dirname(path), from),

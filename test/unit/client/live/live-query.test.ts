@@ -131,7 +131,7 @@ test.each([
   [{ limit: 1.5 }, "limit must be an integer"],
   [{ sort: { by: "age", order: "ascend" } }, 'sort.by must be "key"'],
   [{ sort: { by: "key", order: "desc" } }, 'sort.order must be "ascend" or "descend"'],
-  [{ reverse: true }, 'unknown option "reverse"'],
+  [{ backwards: true }, 'unknown option "backwards"'],
 ])("the options %j are refused", (options, text) => {
   expect(() => new LiveRange(store, { all: true }, options as never)).toThrow(text);
 });
