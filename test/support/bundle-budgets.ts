@@ -1,4 +1,4 @@
-/** The most bytes that the client's bundles may have, minified and gzipped. Whoever sets one leaves a tenth to spare for later work. */
+/** The most bytes that the client's bundles may have, minified and gzipped. Each is set with a tenth to spare. */
 
 /** Keys, transactions, watches, leases and both transports. */
 export const CORE_BYTES_MAX = 38 * 1024;
