@@ -34,14 +34,14 @@ export const SNIPPETS: Record<string, Snippet> = {
     fresh: true,
   },
   services: {
-    block: ["locks", 2],
+    block: ["locks", 3],
     use: `const { address } = services.pick(); return address === "10.0.0.7:8080";`,
     ...ENDS_WITH_REQUEST,
   },
   watch: { block: ["watches", 0], use: "", atLoad: REFUSED, fresh: "config/color" },
-  liveValue: { block: ["watches", 1], use: "return color.current !== '';", ...ENDS_WITH_REQUEST },
+  liveValue: { block: ["watches", 2], use: "return color.current !== '';", ...ENDS_WITH_REQUEST },
   liveRange: {
-    block: ["watches", 2],
+    block: ["watches", 3],
     use: "await newest.ready; return newest.current.size === 0;",
     ...ENDS_WITH_REQUEST,
   },
