@@ -149,14 +149,19 @@ export class CallMeter {
 
   #chargeTo(range: Touched, load: Load): void {
     const { keys, prefixes } = this.#current;
-    keys.add(rangeName(range), load);
-    for (const name of prefixesOf(keyName(range.key))) prefixes.add(name, load);
+    const start = keyName(range.key);
+    keys.add(rangeName(range, start), load);
+    for (const name of prefixesOf(start)) prefixes.add(name, load);
   }
 
   /** The keys of a transaction share its bytes and rows evenly. */
   #shareAmong(ranges: readonly Touched[], load: Load): void {
     const { keys, prefixes } = this.#current;
-    const starts = new Map(ranges.map((range) => [rangeName(range), keyName(range.key)]));
+    const starts = new Map<string, string>();
+    for (const range of ranges) {
+      const start = keyName(range.key);
+      starts.set(rangeName(range, start), start);
+    }
     const share = { ...load, bytes: load.bytes / starts.size, rows: load.rows / starts.size };
     for (const name of starts.keys()) keys.add(name, share);
     // However many of its keys have a prefix, it is one call of that prefix.

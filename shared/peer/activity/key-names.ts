@@ -19,12 +19,12 @@ export function keyName(key: Bytes): string {
   return String.fromCharCode.apply(undefined, key as unknown as number[]);
 }
 
-/** Names a range as `PREFIX*` or `FROM .. TO`. */
-export function rangeName({ key, rangeEnd }: Touched): string {
-  if (rangeEnd === undefined || rangeEnd.length === 0) return keyName(key);
+/** Names a range as `PREFIX*` or `FROM .. TO`. A caller that has named the range's key may pass that name. */
+export function rangeName({ key, rangeEnd }: Touched, start: string = keyName(key)): string {
+  if (rangeEnd === undefined || rangeEnd.length === 0) return start;
   const end = prefixEnd(key);
   const isPrefix = end !== undefined && equalBytes(end, rangeEnd);
-  return isPrefix ? `${keyName(key)}*` : `${keyName(key)} .. ${keyName(rangeEnd)}`;
+  return isPrefix ? `${start}*` : `${start} .. ${keyName(rangeEnd)}`;
 }
 
 /** Returns a name's first segment, and its first two. A segment ends with a slash or a colon. */

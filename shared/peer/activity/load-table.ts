@@ -2,7 +2,7 @@
  * Counts load by name in bounded memory. A full table keeps its leading names and forgets the others, so
  * a count may be too low, but no name is blamed for another's load.
  */
-import { MEASURES, leading } from "../../api/activity.ts";
+import { MEASURES, leading, noLoad } from "../../api/activity.ts";
 import type { Load, NamedLoad } from "../../api/activity.ts";
 
 const NAMES_MAX = 256;
@@ -34,16 +34,7 @@ export class LoadTable {
 
   #addRow(name: string): Row {
     if (this.#rows.size >= NAMES_MAX) this.#prune();
-    const row = {
-      name,
-      calls: 0,
-      bytes: 0,
-      conflicts: 0,
-      refusals: 0,
-      rows: 0,
-      newCalls: 0,
-      newBytes: 0,
-    };
+    const row = { name, ...noLoad(), newCalls: 0, newBytes: 0 };
     this.#rows.set(name, row);
     return row;
   }
