@@ -207,7 +207,7 @@ export interface Backend extends BackendReader {
    * physical compaction waits. If other writes grow a pin much further, its reads throw.
    */
   readonly pinsAreFull?: boolean;
-  /** Provided by an engine whose host has little memory: the bound of the cache of recently written keys. */
+  /** Provided by an engine whose host has little memory: the bound of the cache of recently used keys. */
   readonly recentKeysBytesMax?: number;
   /** Provided by an engine that shares its host's memory with other stores. The share is never 0. */
   readonly reserveForCompaction?: Reserve | undefined;

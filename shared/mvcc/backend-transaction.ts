@@ -214,7 +214,7 @@ export class BackendTransaction implements WriteTransaction {
     writer.put("key", keyRow(kv.key, change, slab), value);
     // The key is copied: it may be a view of a large message, which the row would keep alive.
     writer.put("revision", revisionRow(change, slab), slab.copyOf(kv.key));
-    if (type === "put") this.#owner.recent.put(kv.key, kv);
+    if (type === "put") this.#owner.recent.put(kv.key, kv, change.sub);
     else this.#owner.recent.delete(kv.key);
     this.#events.push({ type, kv });
   }

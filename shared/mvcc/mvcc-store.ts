@@ -15,10 +15,15 @@ import {
   type ChangeId,
   changeOfRevisionRow,
   COMPACT_REVISION_ROW,
+  decodeKeyValue,
   findKeyValue,
+  findRow,
   FIRST_REVISION,
+  isTombstoneRow,
+  keyRow,
   KEYS_ALIVE_ROW,
   revisionRow,
+  subOfKeyRow,
   UNPUBLISHED_ROW,
 } from "./key-layout.ts";
 import { KeyCounts } from "./key-counts.ts";
@@ -146,7 +151,24 @@ class BackendStore implements MvccStore, TransactionOwner {
   }
 
   getWritten(key: Bytes): KeyValue | undefined {
-    return this.#filter.mayHave(key) ? findKeyValue(this.#backend, key) : undefined;
+    if (!this.#filter.mayHave(key)) return undefined;
+    return this.#lookUpRecent(key) ?? this.#searchAndRemember(key);
+  }
+
+  #lookUpRecent(key: Bytes): KeyValue | undefined {
+    const change = this.#recent.changeOf(key);
+    if (change === undefined) return undefined;
+    const row = keyRow(key, change);
+    const value = this.#backend.get("key", row);
+    return value && decodeKeyValue(row, value, key);
+  }
+
+  #searchAndRemember(key: Bytes): KeyValue | undefined {
+    const found = findRow(this.#backend, key);
+    if (found === undefined || isTombstoneRow(found.row)) return undefined;
+    const kv = decodeKeyValue(found.row, found.value, key);
+    this.#recent.put(key, kv, subOfKeyRow(found.row));
+    return kv;
   }
 
   range(query: RangeQuery): RangeResult | MvccRefusal {

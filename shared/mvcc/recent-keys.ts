@@ -1,7 +1,10 @@
 /**
- * A cache of the revisions, version and lease of recently written keys, without their values. A put
+ * A cache of the revisions, version and lease of recently used keys, without their values. A put
  * needs no more of the previous version, nor do most transaction conditions. Looking it up in the
  * backend took a fifth of the CPU time of overwriting keys.
+ *
+ * A get learns here which row is the newest, and looks up exactly that one. A search for it costs
+ * LMDB two seeks, because it must also verify the row before.
  *
  * Each key has a record. Records are packed into blocks and never move: an object per key would
  * take three times the memory, and time in every garbage collection. A hash table with linear
@@ -10,10 +13,11 @@
  */
 import type { Bytes } from "../base/bytes.ts";
 import { keyHash } from "./key-hash.ts";
+import type { ChangeId } from "./key-layout.ts";
 import type { KeyState } from "./types.ts";
 
 /**
- * The cache of recently written keys: its initial capacity (a power of two), its total bytes (33
+ * The cache of recently used keys: its initial capacity (a power of two), its total bytes (37
  * per key, plus the key), and its longest key, whose length must fit in a byte. Longer keys are
  * looked up in the backend.
  */
@@ -26,8 +30,9 @@ const CREATE_REVISION = 0;
 const MOD_REVISION = 8;
 const VERSION = 16;
 const LEASE = 24;
-const KEY_LENGTH = 32;
-const KEY = 33;
+const SUB = 32;
+const KEY_LENGTH = 36;
+const KEY = 37;
 
 /** A record's address is a byte offset across all blocks. */
 const BLOCK_BITS = 16;
@@ -70,8 +75,19 @@ export class RecentKeys {
     };
   }
 
-  /** Must be called for every put. */
-  put(key: Bytes, state: KeyState): void {
+  /** Returns the change that wrote the version which `get` describes. */
+  changeOf(key: Bytes): ChangeId | undefined {
+    const address = this.#find(key, keyHash(key));
+    if (address === NONE) return undefined;
+    const block = this.#blockOf(address);
+    const at = address % BLOCK_BYTES;
+    if (countAt(block, at + VERSION) === 0) return undefined;
+    const main = countAt(block, at + MOD_REVISION);
+    return { main, sub: block.getInt32(at + SUB), tombstone: false };
+  }
+
+  /** Must be called for every put. `sub` is its position among the changes of its revision. */
+  put(key: Bytes, state: KeyState, sub: number): void {
     if (key.length > RECENT_KEY_BYTES_MAX) return;
     const hash = keyHash(key);
     let address = this.#find(key, hash);
@@ -82,6 +98,7 @@ export class RecentKeys {
     block.setFloat64(at + MOD_REVISION, state.modRevision);
     block.setFloat64(at + VERSION, state.version);
     block.setBigInt64(at + LEASE, state.lease);
+    block.setInt32(at + SUB, sub);
   }
 
   /** Must be called for every delete. */

@@ -1,7 +1,8 @@
-/** The cache of recently written keys spares a write its lookup, and always agrees with the backend. */
+/** The cache of recently used keys spares a write its lookup, and always agrees with the backend. */
 import { expect, test } from "vitest";
 import { Prng } from "../../../shared/base/prng.ts";
 import { keyHash, spread } from "../../../shared/mvcc/key-hash.ts";
+import { findKeyValue } from "../../../shared/mvcc/key-layout.ts";
 import {
   RECENT_KEYS_BYTES_MAX,
   RECENT_KEYS_MIN,
@@ -59,7 +60,7 @@ test("past its memory the oldest keys are forgotten, and none gets another's sta
   const bytesMax = RECENT_KEYS_BYTES_MAX / 4;
   const recent = new RecentKeys(bytesMax);
   const names = namesOf("k".repeat(240), bytesMax / 256);
-  for (const [number, name] of names.entries()) recent.put(utf8(name), stateAt(number + 1));
+  for (const [number, name] of names.entries()) recent.put(utf8(name), stateAt(number + 1), 0);
   const versions = names.map((name) => recent.get(utf8(name))?.version);
   expect(versions[0]).toBeUndefined();
   expect(versions.at(-1)).toBe(names.length);
@@ -75,7 +76,9 @@ test("of many keys with one hash some are known, each with its newest state", ()
   );
   expect(new Set(keys.map(keyHash)).size).toBe(1);
   for (let round = 0; round <= 50; round += 1) {
-    for (const [number, key] of keys.entries()) recent.put(key, stateAt(1000 * round + number + 1));
+    for (const [number, key] of keys.entries()) {
+      recent.put(key, stateAt(1000 * round + number + 1), 0);
+    }
   }
   const known = [...keys.entries()].filter(([, key]) => recent.get(key) !== undefined);
   expect(known).toHaveLength(32);
@@ -98,15 +101,19 @@ test("it is always what the backend has", () => {
   // There are more keys than the initial capacity, so that the table grows.
   const names = namesOf("", 2 * RECENT_KEYS_MIN);
   const check = (name: string): void => {
-    const [kv, state] = [store.store.get(utf8(name)), store.store.stateOf(utf8(name))];
-    if (versionText(state) === versionText(kv)) return;
-    expect(versionText(state), `${name}; ${replay}`).toBe(versionText(kv));
+    const key = utf8(name);
+    const stored = versionText(findKeyValue(store.backend, key));
+    for (const cached of [store.store.stateOf(key), store.store.get(key)].map(versionText)) {
+      if (cached !== stored) expect(cached, `${name}; ${replay}`).toBe(stored);
+    }
   };
   for (let step = 0; step < 10_000; step += 1) {
     const name = prng.pick(names);
     if (prng.chance(0.8)) store.put(name, "v", BigInt(prng.below(3)) - 1n);
     else if (prng.chance(0.95)) store.delete(name);
     else store.write((txn) => deleteAll(txn, [name, `${name}9`]));
+    // After a reload, the gets fill the cache.
+    if (step === 5000) store.store.reload();
     check(name);
     check(prng.pick(names));
   }

@@ -67,6 +67,11 @@ export class CountedBackend extends LendingBackend {
 export class SearchedBackend extends LendingBackend {
   searches = 0;
 
+  override get(...[table, key]: Parameters<BackendReader["get"]>): Uint8Array | undefined {
+    if (table === "key") this.searches += 1;
+    return super.get(table, key);
+  }
+
   override scan(...[table, options, visit]: Parameters<BackendReader["scan"]>): void {
     if (table === "key") this.searches += 1;
     super.scan(table, options, visit);

@@ -5,12 +5,14 @@ import { readBatchFile } from "../../../../../node-runner/storage/lmdb/batch-fil
 import { Environment } from "../../../../../node-runner/storage/lmdb/environment.ts";
 import { PLAIN_FORMAT } from "../../../../../node-runner/storage/lmdb/formats.ts";
 import { LmdbBackend } from "../../../../../node-runner/storage/lmdb/lmdb-backend.ts";
-import { nextOf } from "../../../../../node-runner/storage/lmdb/tree.ts";
+import { nextOf, TreeScans } from "../../../../../node-runner/storage/lmdb/tree.ts";
 import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
 import type { BackendReader, ScanOptions } from "../../../../../shared/backend/backend.ts";
 import { textOf, utf8 } from "../../../../../shared/base/bytes.ts";
 import { findDamage } from "../../../../../shared/base/storage-damage.ts";
+import { keyRow } from "../../../../../shared/mvcc/key-layout.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+import { TestStore } from "../../../mvcc/support.ts";
 
 // Writers wait for a copy that is 64 KiB behind them.
 vi.mock(import("../../../../../node-runner/storage/lmdb/limits.ts"), async (original) => ({
@@ -112,6 +114,53 @@ test("no flipped bit of a key, in a leaf or a branch, or of a value changes or h
       }
     }
   }
+});
+
+/** Returns a store whose file has two versions of each key. */
+async function committedStore(keys: readonly string[]) {
+  const directory = makeTempDir("checksums");
+  onTestFinished(() => removeTempDir(directory));
+  const backend = open(directory);
+  const writer = new TestStore(backend);
+  for (const value of ["older", "newer"]) {
+    writer.write((txn) => {
+      for (const key of keys) txn.put(utf8(key), utf8(value), 0n);
+    });
+  }
+  backend.flush();
+  await expect.poll(() => backend.durableIndex, { timeout: 30_000 }).toBe(backend.visibleIndex);
+  return { store: writer.store, path: `${directory}/1/data.mdb` };
+}
+
+test("a get opens two cursors for a key that is new to the process, and otherwise none", async () => {
+  const keys = Array.from({ length: 100 }, (_, number) => keyOf(number));
+  const { store } = await committedStore(keys);
+  const opened = vi.spyOn(TreeScans.prototype, "open");
+  onTestFinished(() => opened.mockRestore());
+  const cursorsPerGet = (): number => {
+    opened.mockClear();
+    for (const key of keys) expect(store.get(utf8(key))?.value).toEqual(utf8("newer"));
+    return opened.mock.calls.length / keys.length;
+  };
+  expect(cursorsPerGet()).toBe(0);
+  store.reload();
+  expect(cursorsPerGet()).toBeCloseTo(2, 0);
+  expect(cursorsPerGet()).toBe(0);
+});
+
+test("a get of a recently used key notices every flipped bit of its newest row", async () => {
+  const { store, path } = await committedStore(["a", "b", "c"]);
+  const file = readFileSync(path);
+  const start = file.indexOf(keyRow(utf8("b"), { main: 3, sub: 1, tombstone: false }));
+  const end = file.indexOf("newer", start) + "newer".length;
+  const read = (): string => outcome(() => store.get(utf8("b"))?.version);
+  for (let bit = 8 * start; bit < 8 * end; bit += 1) {
+    const at = bit >> 3;
+    overwrite(path, at, Uint8Array.of((file[at] as number) ^ (1 << (bit & 7))));
+    expect(read(), `bit ${bit}`).toBe(DAMAGED);
+    overwrite(path, at, file.subarray(at, at + 1));
+  }
+  expect(read()).toBe("2");
 });
 
 test("a zeroed row isn't taken for the end of the table", async () => {
