@@ -41,8 +41,6 @@ export function pickCallOptions(options: CallOptions): CallOptions {
 
 /** Receives a watch's responses. It must be a plain object, because transports spread it. */
 export interface WatchListener {
-  /** @internal Whether the watch has no deadline, so that it can wait for a slow handshake. */
-  readonly isPatient?: boolean | undefined;
   response(response: LinkWatchResponse): void;
   /** Called once, after the last response. */
   end(error: RpcError): void;

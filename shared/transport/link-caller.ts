@@ -44,6 +44,8 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly platform: ClientPlatform;
   /** The default timeout of a call. */
   readonly timeoutMilliseconds: number;
+  /** @internal The least time between two sockets to an endpoint whose handshake is in flight. */
+  readonly redialMilliseconds?: number | undefined;
   readonly lanes: Lanes;
   /**
    * Which calls keep their order: a socket's single writes, or all writes and function calls on any
@@ -143,8 +145,6 @@ export class LinkCaller implements Caller {
   #outage: RpcError | undefined;
   #backoffUntil = 0;
   #hasConnected = false;
-  /** The least time that a caller of the latest dial had left. The next dial serves it too, whoever starts that. */
-  #leastMillisecondsLeft = Infinity;
   readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
     this.#retry(EMPTY_WRITE, { identity });
   readonly #writes = new WriteSender(this.#sendEmpty);
@@ -306,7 +306,7 @@ export class LinkCaller implements Caller {
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined, listener.isPatient));
+      : this.#connect(this.timeoutMilliseconds, undefined));
     return connection.watch(
       create,
       {
@@ -374,17 +374,10 @@ export class LinkCaller implements Caller {
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
   }
 
-  #connect(
-    milliseconds: number,
-    signal: AbortSignal | undefined,
-    isPatient = false,
-  ): Promise<LinkConnection> {
+  #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
-    const left = isPatient ? Infinity : milliseconds;
-    const least = Math.min(left, this.#leastMillisecondsLeft);
-    this.#leastMillisecondsLeft = this.#connection ? least : left;
-    this.#connection ??= this.#dial(least).catch((error: unknown) => {
+    this.#connection ??= this.#dial().catch((error: unknown) => {
       this.#connection = undefined;
       throw error;
     });
@@ -401,8 +394,9 @@ export class LinkCaller implements Caller {
   }
 
   /** Tries each endpoint once, starting with the current one. */
-  async #dial(millisecondsLeft: number): Promise<LinkConnection> {
+  async #dial(): Promise<LinkConnection> {
     const { endpoints, platform, role, token, schedule, fallback } = this.#options;
+    const redialMilliseconds = this.#options.redialMilliseconds ?? 0;
     const { ring } = endpoints;
     const reasons: string[] = [];
     const locating = ring.locate?.(this.timeoutMilliseconds);
@@ -411,7 +405,10 @@ export class LinkCaller implements Caller {
       const endpoint = ring.current;
       try {
         // A token may cost a request to the app, so a dial that only waits gets none.
-        const waiting = this.#handshakes.waitIfRecent(endpoint, platform.now(), millisecondsLeft);
+        const waiting = this.#handshakes.waitIfRecent(endpoint, platform.now(), {
+          redialMilliseconds,
+          isSole: ring.count === 1,
+        });
         const earlier = waiting && (await waiting.catch(ignoreRejectedToken));
         const connection =
           earlier ??

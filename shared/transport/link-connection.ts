@@ -126,11 +126,6 @@ export class LinkConnection {
     return this.#state.kind === "draining" || this.isDrained;
   }
 
-  /** Whether the server has accepted the socket. Its welcome may still be missing. */
-  get isAccepted(): boolean {
-    return this.#socket.readyState === 1;
-  }
-
   /** Whether a call has timed out and a probe is overdue, so that new calls are better off on a new connection. */
   get isStalled(): boolean {
     return this.#isDoubted && this.#detector?.isOverdue === true;

@@ -62,6 +62,7 @@ export function StoreProvider(props: StoreProviderProps): Rendered {
       namespace,
       transport,
       options.timeoutMilliseconds,
+      options.redialMilliseconds,
       options.ordered,
       options.warnBeforeUnload,
     ],

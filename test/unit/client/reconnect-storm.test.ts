@@ -1,6 +1,6 @@
 /** What a client adds to the load of an edge that is too busy to respond, as when all clients reconnect. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { connect, type WatchOptions } from "../../../shared/sdk/client/index.ts";
+import { connect } from "../../../shared/sdk/client/index.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 
@@ -15,16 +15,16 @@ async function pass(seconds: number): Promise<void> {
 }
 
 /** Returns a watching client whose socket was just cut. The spies count from then on. */
-async function cutOff(state: Endpoint["state"], options: WatchOptions = {}) {
+async function cutOff(state: Endpoint["state"], redialMilliseconds?: number) {
   const edge = new Endpoint(new MemoryServices());
   const platform = memoryPlatform({ "http://a": edge });
   const sockets = vi.spyOn(platform, "openSocket");
   vi.spyOn(platform, "random").mockReturnValue(0.5);
   const posts = vi.spyOn(platform, "fetch");
   const token = vi.fn(() => "right");
-  const store = connect({ edge: "http://a", token, platform });
+  const store = connect({ edge: "http://a", token, platform, redialMilliseconds });
   onTestFinished(() => store.close());
-  await store.watch("k", options).ready;
+  await store.watch("k").ready;
   sockets.mockClear();
   token.mockClear();
   edge.state = state;
@@ -32,63 +32,50 @@ async function cutOff(state: Endpoint["state"], options: WatchOptions = {}) {
   return { edge, store, sockets, posts, token };
 }
 
-test("a watch waits for its handshake, and gets past one that hangs", async () => {
-  const { edge, store, sockets, posts, token } = await cutOff("silent");
-  await pass(25);
+test("by default, a watch gets past a hanging handshake within seconds", async () => {
+  const { edge, store } = await cutOff("silent");
+  await pass(1);
+  edge.state = "up";
+  await pass(3);
+  expect(store.connection.state).toBe("connected");
+});
+
+test("with redialMilliseconds, neither a watch nor a call adds a socket before that time", async () => {
+  const { edge, store, sockets, posts, token } = await cutOff("silent", 30_000);
+  const failure = store.get("k").catch((error: unknown) => error);
+  await pass(28);
+  expect(await failure).toMatchObject({ code: "unreachable" });
   expect(sockets).toHaveBeenCalledTimes(1);
   expect(token).toHaveBeenCalledTimes(1);
   expect(posts).not.toHaveBeenCalled();
   edge.state = "up";
-  await pass(12);
+  await pass(9);
   expect(store.connection.state).toBe("connected");
 });
 
-test("a watch that bounds its outage gets past a hanging handshake in time", async () => {
-  const { edge, store } = await cutOff("silent", { outageMillisecondsMax: 10_000 });
+test("redialMilliseconds doesn't delay the dial after a refused one", async () => {
+  const { edge, store } = await cutOff("down", 30_000);
   await pass(1);
   edge.state = "up";
-  await pass(4);
+  await pass(3);
   expect(store.connection.state).toBe("connected");
 });
 
-test("a new watch gets ready although an older one waits for its handshake", async () => {
-  const { edge, store } = await cutOff("silent");
-  await pass(1);
-  edge.state = "up";
-  const { ready } = store.watch("other");
-  await pass(11);
-  await expect(ready).resolves.toBeGreaterThan(0);
+test.each([-1, Number.NaN, Infinity, "30s"])("a redialMilliseconds of %s is refused", (value) => {
+  expect(() => connect({ edge: "http://a", redialMilliseconds: value as number })).toThrow(
+    /redialMilliseconds.*a finite number/,
+  );
 });
 
-test("a call with much time, such as a long lease's renewal, adds few sockets", async () => {
-  const { store, sockets } = await cutOff("silent");
-  store.get("k", { timeoutMilliseconds: 100_000 }).catch(() => undefined);
-  await pass(25);
-  expect(sockets.mock.calls.length).toBeLessThanOrEqual(2);
-});
-
-test("a call with much time adds no socket soon after the edge has accepted one", async () => {
-  const { store, sockets } = await cutOff("silent");
-  await pass(1);
-  Object.assign(await sockets.mock.results[0]?.value, { readyState: 1 });
-  store.get("k", { timeoutMilliseconds: 60_000 }).catch(() => undefined);
-  await pass(22);
-  expect(sockets).toHaveBeenCalledTimes(1);
-});
-
-test.each([
-  { timeoutMilliseconds: 4000, seconds: 2 },
-  { timeoutMilliseconds: 10_000, seconds: 2 },
-  { timeoutMilliseconds: 20_000, seconds: 10 },
-])(
-  "a call with $timeoutMilliseconds ms gets past a socket that was accepted and then stalls",
-  async ({ timeoutMilliseconds, seconds }) => {
+test.each([4000, 10_000, 20_000, 300_000])(
+  "a call with %i ms gets past a socket that was accepted and then stalls",
+  async (timeoutMilliseconds) => {
     const { edge, store, sockets } = await cutOff("silent");
     await pass(1);
     Object.assign(await sockets.mock.results[0]?.value, { readyState: 1 });
     edge.state = "up";
     const written = store.put("k", "v", { timeoutMilliseconds });
-    await pass(seconds);
+    await pass(2);
     expect(store.connection.state).toBe("connected");
     await written;
   },

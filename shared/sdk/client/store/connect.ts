@@ -37,6 +37,12 @@ export interface ConnectOptions extends Credentials {
   readonly namespace?: Key | undefined;
   /** The default timeout of a call, retries included; 10 000 by default. */
   readonly timeoutMilliseconds?: number | undefined;
+  /**
+   * How long a slow WebSocket handshake may last before the client opens another socket to the same address. The
+   * default and the minimum in effect is 2000. With thousands of clients, 30 000 spares a server that they all
+   * reconnect to. But a handshake that hangs then delays the client for that long.
+   */
+  readonly redialMilliseconds?: number | undefined;
   /** Closes the client when it aborts. */
   readonly signal?: AbortSignal | undefined;
   /** The default W3C `traceparent` of calls and watches, for a client that serves one request. */
@@ -78,6 +84,7 @@ const OPTIONS = [
   "password",
   "namespace",
   "transport",
+  "redialMilliseconds",
   "ordered",
   "warnBeforeUnload",
   "sessionToken",
@@ -106,6 +113,9 @@ export function connect(options: ConnectOptions): Store<string> {
   if (typeof ordered !== "boolean") refuse("ordered", "true or false", ordered);
   const { warnBeforeUnload: warns = true } = options;
   if (typeof warns !== "boolean") refuse("warnBeforeUnload", "true or false", warns);
+  const redialMilliseconds = options.redialMilliseconds ?? 0;
+  if (!Number.isFinite(redialMilliseconds) || redialMilliseconds < 0)
+    refuse("redialMilliseconds", "a finite number that isn't negative", redialMilliseconds);
   const binding = fetcher && fetcherPlatform(fetcher);
   const usual = isWorkerd() ? "post" : "socket";
   const located = edgeOf(edge);
@@ -122,6 +132,7 @@ export function connect(options: ConnectOptions): Store<string> {
     platform,
     transport,
     ordered,
+    redialMilliseconds,
     fallback: options.transport === "socket" ? undefined : new HttpFallback({ isEdge: !!edge }),
     timeoutMilliseconds: options.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds,
   });

@@ -44,7 +44,7 @@ export interface ClientCore {
 
 interface Settings extends Pick<
   CallerOptions,
-  "endpoints" | "platform" | "timeoutMilliseconds" | "fallback"
+  "endpoints" | "platform" | "timeoutMilliseconds" | "redialMilliseconds" | "fallback"
 > {
   readonly transport: "socket" | "post";
   readonly ordered: boolean;

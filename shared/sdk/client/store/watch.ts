@@ -303,7 +303,6 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     if (milliseconds)
       this.#cancelOutage ??= limit({ milliseconds }, () => this.#end(this.#outageError()));
     const listener: WatchListener = {
-      isPatient: this.#cancelTimeout === undefined && milliseconds === undefined,
       response: (response) => this.#take(response),
       end: (error) => this.#lost(error),
     };
