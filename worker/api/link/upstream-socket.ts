@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
-import { pause, runtimeTimer, within, type Schedule } from "../../../shared/base/time/timers.ts";
+import { pause, runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -29,6 +29,7 @@ import {
   type LinkCallFrame,
   type LinkWelcome,
 } from "../../../shared/wire/link.ts";
+import type { DialWindow, Place } from "../../upstream/members/dial-window.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
@@ -46,6 +47,8 @@ const DETOUR_CHECK_MILLISECONDS = 5000;
 const UNADMITTED_BATCHES_MAX = 4;
 /** A Worker's requests can't share a promise, so a socket polls for its turn to dial, at these intervals. */
 const TURN_POLL_MILLISECONDS = { first: 20, max: 2000 };
+/** The polls of thousands of sockets would keep the isolate busy, so a pause is at least this share of the wait so far. */
+const LONG_WAIT_POLL_SHARE = 1 / 3;
 
 export interface UpstreamListener {
   batch(batch: Bytes): void;
@@ -98,24 +101,20 @@ export class UpstreamSocket {
 
   /** Connects. Nothing has been sent yet, so it is safe to try every member. */
   async open(): Promise<void> {
-    const claim = (): (() => void) | undefined =>
-      this.#pulses.of(this.#members.current).claimDial();
-    let release = claim();
-    // The wait ends at the latest when the client gives up its handshake.
-    for (let polls = 0; release === undefined; polls += 1) {
-      await pause(withJitter(doubledDelay(polls, TURN_POLL_MILLISECONDS), Math.random()));
-      if (this.#isClosed) return;
-      release = claim();
-    }
-    this.#releaseDial = release;
+    const dials = this.#pulses.dialsTo(this.#members);
+    const place = dials.enter() ?? (await this.#waitForPlace(dials));
+    if (place === undefined) return;
+    this.#releaseDial = () => dials.leave(place);
     try {
       // Each attempt has a timeout of its own.
-      await withMember(this.#members, Infinity, (member) => this.#dial(member));
+      await withMember(this.#members, Infinity, async (member) => {
+        if (!this.#isClosed) await dials.timed(place, member.name, () => this.#dial(member));
+      });
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
       this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
     } finally {
-      release();
+      dials.leave(place);
     }
   }
 
@@ -155,12 +154,23 @@ export class UpstreamSocket {
     }
   }
 
+  /** Returns undefined if the link ends first, at the latest when the client gives up its handshake. */
+  async #waitForPlace(dials: DialWindow): Promise<Place | undefined> {
+    let waited = 0;
+    for (let polls = 0; ; polls += 1) {
+      const usual = doubledDelay(polls, TURN_POLL_MILLISECONDS);
+      const delay = withJitter(Math.max(usual, waited * LONG_WAIT_POLL_SHARE), Math.random());
+      await pause(delay);
+      waited += delay;
+      if (this.#isClosed) return undefined;
+      const place = dials.enter();
+      if (place !== undefined) return place;
+    }
+  }
+
   /** Resolves once the member's socket is open. */
   async #dial(member: Member): Promise<void> {
-    if (this.#isClosed) return;
-    const schedule: Schedule = (milliseconds, run) =>
-      this.#pulses.of(member).patientTimeout(milliseconds, run);
-    const socket = await member.dial(undefined, schedule);
+    const socket = await member.dial();
     const broke = (code = SERVICE_RESTART, reason = "the link to the member broke"): void => {
       if (this.#socket === socket) this.#listener.end(code, reason);
     };
@@ -169,12 +179,11 @@ export class UpstreamSocket {
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
     try {
-      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds, schedule });
+      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds });
     } catch (error) {
       socket.close();
       throw error;
     }
-    this.#pulses.of(member).accepted();
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
     this.member = member;
@@ -294,6 +303,9 @@ export class UpstreamSocket {
         // This socket may be the isolate's only request, and then no other probes the failed member.
         void members.locate?.(0);
         this.#checkDetourAfter(2 * milliseconds, member);
+      } else if (this.#pulses.dialsTo(members).hasQueue) {
+        // This socket works, and its client would have to queue for the next one.
+        this.#checkDetourAfter(withJitter(2 * milliseconds, Math.random()), member);
       } else if (members.current.name !== member.name) {
         this.#listener.end(SERVICE_RESTART, "a nearer member is back");
       }

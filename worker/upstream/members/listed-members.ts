@@ -98,9 +98,9 @@ export class ListedMembers {
     return {
       ...memberOver(direct.name, (path, init) => this.#sendToCluster(state, path, init)),
       fetch: (path, init) => this.#forward(state, path, init),
-      dial: async (signal, schedule) => {
+      dial: async (signal) => {
         try {
-          return await direct.dial(signal, schedule);
+          return await direct.dial(signal);
         } catch (error) {
           throw signal?.aborted ? error : this.#broken(state, error);
         }

@@ -8,7 +8,6 @@ import { readableNames } from "../../../shared/api/stores.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { isOriginFailure } from "../../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { baseUrls, socketUrl } from "../../../shared/transport/endpoints.ts";
 import type { Ring } from "../../../shared/transport/endpoints.ts";
 import { acceptedSocket } from "../../../shared/transport/fetcher.ts";
@@ -29,8 +28,8 @@ import type { MemberNetwork } from "../bindings.ts";
 export interface Member extends Endpoint {
   /** Only replicas and the voters of a serverless store have it. */
   readonly rpc?: LinkRpc | undefined;
-  /** Without a signal, the dial has a timeout, which `schedule` sets. */
-  dial(signal?: AbortSignal, schedule?: Schedule): ReturnType<Endpoint["dial"]>;
+  /** Without a signal, the dial has a timeout. */
+  dial(signal?: AbortSignal): ReturnType<Endpoint["dial"]>;
   /** Sends an HTTP request. `path` includes the query. */
   fetch(path: string, init: MemberInit): Promise<Response>;
 }
@@ -70,11 +69,11 @@ export function memberOver(fullName: string, fetch: Member["fetch"], rpc?: LinkR
       const init = { method: "POST", headers, body, signal: aborter.signal };
       return postedReplies(name, await fetch("/link", init));
     },
-    async dial(signal, schedule) {
+    async dial(signal) {
       const init = { headers: { upgrade: "websocket" } };
       // A member that hangs must not block callers that could fail over.
       const response = await (signal === undefined
-        ? headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds, schedule)
+        ? headWithin({ fetch }, "/link", init, LIMITS.clientConnectMilliseconds)
         : fetch("/link", { ...init, signal }));
       return acceptedSocket(name, response);
     },

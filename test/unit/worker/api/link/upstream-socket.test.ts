@@ -98,7 +98,7 @@ async function edgeWith(watchers: number) {
     await vi.advanceTimersByTimeAsync(70);
   }
   const keepFirstBusy = (): void => void setInterval(() => sockets[0]?.ping(), 100);
-  return { near, other, end, open, keepFirstBusy };
+  return { near, other, ring, end, open, keepFirstBusy };
 }
 
 test("idle watchers ping rarely, and all leave a silent member within ten seconds", async () => {
@@ -133,34 +133,73 @@ test("one silent socket of a talking member starts no early race, and ends withi
 });
 
 test.each([false, true])(
-  "a slow dial moves on only from a silent member (silent: %s)",
+  "a slow dial moves on after two seconds (silent: %s)",
   async (isSilent) => {
     const { near, other, open, keepFirstBusy } = await edgeWith(1);
     keepFirstBusy();
     Object.assign(near, { isSilent, openMilliseconds: 5000 });
     const socket = open();
-    await vi.advanceTimersByTimeAsync(isSilent ? 2100 : 5100);
-    expect(socket.member).toBe(isSilent ? other : near);
+    await vi.advanceTimersByTimeAsync(2100);
+    expect(socket.member).toBe(other);
   },
 );
 
-test("a member that talks but accepts no socket is left within a call's default timeout", async () => {
-  const { near, other, open, keepFirstBusy } = await edgeWith(1);
-  keepFirstBusy();
-  near.openMilliseconds = 100_000;
-  const socket = open();
-  await vi.advanceTimersByTimeAsync(6100);
-  expect(socket.member).toBe(other);
+/** Gives the members one processor, which works on all their handshakes at once. */
+function shareProcessor(members: ReturnType<typeof fakeMember>[], handshakeMilliseconds: number) {
+  const handshakes = new Set<{ left: number; socket: EventTarget }>();
+  for (const member of members) {
+    member.dial = () => {
+      const socket = Object.assign(new EventTarget(), {
+        send() {},
+        close: () => void handshakes.delete(handshake),
+      });
+      const handshake = { left: handshakeMilliseconds, socket: socket as EventTarget };
+      handshakes.add(handshake);
+      return socket as unknown as SocketLike;
+    };
+  }
+  setInterval(() => {
+    const share = 20 / handshakes.size;
+    for (const each of handshakes) {
+      each.left -= share;
+      if (each.left > 0) continue;
+      handshakes.delete(each);
+      each.socket.dispatchEvent(new Event("open"));
+    }
+  }, 20);
+}
+
+test("all clients connect although a full window of handshakes outlasts a dial's timeout", async () => {
+  const { near, other, open, end } = await edgeWith(0);
+  shareProcessor([near, other], 50);
+  const sockets = Array.from({ length: 400 }, () => open());
+  end.mockImplementation(() => setTimeout(() => sockets.push(open()), 100));
+  await vi.advanceTimersByTimeAsync(45_000);
+  expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(400);
+  expect(end.mock.calls.length).toBeLessThanOrEqual(64);
 });
 
-test("a slow dial waits on while the member accepts other sockets", async () => {
-  const { near, open } = await edgeWith(0);
-  near.openMilliseconds = 15_000;
-  const socket = open();
-  near.openMilliseconds = 1;
-  setInterval(open, 1000);
-  await vi.advanceTimersByTimeAsync(15_100);
-  expect(socket.member).toBe(near);
+test("a far member that replaces a silent one gets the full window", async () => {
+  const { near, other, open } = await edgeWith(1);
+  near.isSilent = true;
+  other.openMilliseconds = 1000;
+  const sockets = Array.from({ length: 300 }, () => open());
+  await vi.advanceTimersByTimeAsync(14_000);
+  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
+});
+
+test("a socket ends its detour only once no other waits to dial", async () => {
+  const { near, other, ring, open, end } = await edgeWith(0);
+  Object.assign(ring, { isOnDetour: true });
+  open();
+  await vi.advanceTimersByTimeAsync(4500);
+  Object.assign(ring, { isOnDetour: false }).leave(near as unknown as Member);
+  other.openMilliseconds = 1000;
+  Array.from({ length: 100 }, () => open());
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(end).not.toHaveBeenCalled();
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(end.mock.calls).toEqual([[1012, "a nearer member is back"]]);
 });
 
 test.each([
