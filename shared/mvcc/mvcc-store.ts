@@ -1,6 +1,6 @@
 /**
  * The multi-version store on top of a backend. In memory it holds only two revisions, the pending
- * compaction, key counts, a Bloom filter, a cache of recently written keys, and the watchers. Keys
+ * compaction, key counts, a Bloom filter, a cache of recently used keys, and the watchers. Keys
  * and values stay in the backend (key-layout.ts), so a start takes a few reads, however large the
  * store is.
  */

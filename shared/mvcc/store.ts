@@ -75,7 +75,7 @@ export interface RangeReading {
 /** Reads single keys at the newest revision. */
 export interface KeyReader {
   get(key: Bytes): KeyValue | undefined;
-  /** Like `get` without the value, which is much cheaper for recently written keys. */
+  /** Like `get` without the value, which is much cheaper for recently used keys. */
   stateOf(key: Bytes): KeyState | undefined;
 }
 
