@@ -12,8 +12,12 @@ import { isRecent } from "./is-recent.ts";
 
 /** At a round trip of 100 ms, the full window opens 200 sockets a second. */
 const WINDOW = { min: 8, max: 64 };
-/** A dial has queued if it took this much longer than the fastest recent one to its member. */
+/** A dial has queued only if it took this much longer than the fastest recent one to its member. */
 const QUEUED_MILLISECONDS = 300;
+/** The fastest dial may have reused a connection and taken one round trip. A new one takes up to this many. */
+const ROUND_TRIPS_MAX = 4;
+/** The fastest dial may also have queued itself, so those round trips excuse only half of a dial's timeout. */
+const EXCUSED_MILLISECONDS_MAX = LIMITS.clientConnectMilliseconds / 2;
 /** The route to a member may get longer, so its fastest dial counts only for this time. */
 const FASTEST_KEPT_MILLISECONDS = 60_000;
 /** The place of a canceled request must expire well within the default timeout of the calls that wait. */
@@ -24,6 +28,11 @@ const QUEUE_MILLISECONDS = 1000;
 /** A socket keeps its place while it tries one member after another. */
 export interface Place {
   dialedAt: number;
+}
+
+function hasQueued(milliseconds: number, fastest: number): boolean {
+  const excused = Math.min(ROUND_TRIPS_MAX * fastest, EXCUSED_MILLISECONDS_MAX);
+  return milliseconds > Math.max(excused, fastest + QUEUED_MILLISECONDS);
 }
 
 export class DialWindow {
@@ -65,19 +74,20 @@ export class DialWindow {
       if (!isRecent(place.dialedAt, QUEUED_MILLISECONDS)) this.#resize(-1);
       throw error;
     }
-    const delay = this.#delayOf(memberName, Date.now() - place.dialedAt);
-    this.#resize(delay > QUEUED_MILLISECONDS ? -1 : 1);
+    const milliseconds = Date.now() - place.dialedAt;
+    const fastest = this.#record(memberName, milliseconds);
+    this.#resize(hasQueued(milliseconds, fastest) ? -1 : 1);
   }
 
-  /** Records a dial's duration, and returns its excess over the fastest one. */
-  #delayOf(memberName: string, milliseconds: number): number {
+  /** Records a dial's duration, and returns that of the member's fastest recent dial. */
+  #record(memberName: string, milliseconds: number): number {
     for (const [name, { at }] of this.#fastest) {
       if (!isRecent(at, FASTEST_KEPT_MILLISECONDS)) this.#fastest.delete(name);
     }
     const fastest = this.#fastest.get(memberName)?.milliseconds ?? Infinity;
-    if (milliseconds > fastest) return milliseconds - fastest;
+    if (milliseconds > fastest) return fastest;
     this.#fastest.set(memberName, { milliseconds, at: Date.now() });
-    return 0;
+    return milliseconds;
   }
 
   #resize(change: number): void {

@@ -188,6 +188,31 @@ test("a far member that replaces a silent one gets the full window", async () =>
   expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
 });
 
+test("a far member keeps the full window after a dial that reused a connection", async () => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = 250;
+  open();
+  await vi.advanceTimersByTimeAsync(1000);
+  near.openMilliseconds = 3 * 250;
+  const sockets = Array.from({ length: 200 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(9000);
+  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
+});
+
+test.each([
+  { fastest: 1, later: 400 },
+  { fastest: 500, later: 1100 },
+])("dials that slow from $fastest to $later ms shrink the window", async ({ fastest, later }) => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = fastest;
+  open();
+  near.openMilliseconds = later;
+  Array.from({ length: 63 }, () => open());
+  await vi.advanceTimersByTimeAsync(later);
+  Array.from({ length: 20 }, () => open());
+  expect(near.sockets).toHaveLength(64 + 8);
+});
+
 test("a socket ends its detour only once no other waits to dial", async () => {
   const { near, other, ring, open, end } = await edgeWith(0);
   Object.assign(ring, { isOnDetour: true });
