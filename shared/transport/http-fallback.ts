@@ -27,18 +27,19 @@ export class HttpFallback {
     return this.#isEdge || /[ (]501\b/.test(reason);
   }
 
-  /** Resolves within two seconds. On a slow network the probe continues, and sets `isOn` later. */
-  async probe(platform: ClientPlatform, endpoint: string): Promise<void> {
+  /** Resolves within two seconds. On a slow network the probe continues, and may call `turnedOn` later. */
+  async probe(platform: ClientPlatform, endpoint: string, turnedOn: () => void): Promise<void> {
     if (this.#aborter) return;
     const bounds = { milliseconds: LIMITS.clientConnectMilliseconds };
-    await within(this.#ask(platform, endpoint), bounds, () => new Error()).catch(() => undefined);
+    const asked = this.#ask(platform, endpoint, turnedOn);
+    await within(asked, bounds, () => new Error()).catch(() => undefined);
   }
 
   cancel(): void {
     this.#aborter?.abort();
   }
 
-  async #ask(platform: ClientPlatform, endpoint: string): Promise<void> {
+  async #ask(platform: ClientPlatform, endpoint: string, turnedOn: () => void): Promise<void> {
     const aborter = (this.#aborter = new AbortController());
     const off = limit({ milliseconds: LIMITS.clientHandshakeMilliseconds }, () => aborter.abort());
     try {
@@ -49,6 +50,7 @@ export class HttpFallback {
         signal: aborter.signal,
       });
       this.isOn ||= response.status === 501;
+      if (this.isOn) turnedOn();
       await response.arrayBuffer();
     } catch {
       // The edge is unreachable, which the WebSocket's error reports.

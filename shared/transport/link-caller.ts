@@ -22,7 +22,7 @@ import type {
 } from "../wire/link.ts";
 import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
-import { closedError, deadlineError, isEndpointFailure } from "./caller.ts";
+import { closedError, deadlineError, isClosed, isEndpointFailure } from "./caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
@@ -433,6 +433,11 @@ export class LinkCaller implements Caller {
         heard(this.#options, welcome);
         return connection;
       } catch (cause) {
+        // The fallback has closed the handshakes, so that the calls which wait go on by POST.
+        if (fallback?.isOn && isClosed(cause)) {
+          reasons.push(`${endpoint.name} serves no WebSockets`);
+          break;
+        }
         const error = (cause instanceof RpcError && endpoint.refused?.(cause)) || cause;
         // A rejected token or protocol version would be rejected by the next endpoint too.
         if (error instanceof RpcError && error.status !== "unavailable") throw error;
@@ -441,7 +446,7 @@ export class LinkCaller implements Caller {
         const probed =
           this.#mayLackSockets() &&
           fallback?.suspects(messageOf(error)) &&
-          fallback.probe(platform, endpoint.name);
+          fallback.probe(platform, endpoint.name, () => this.#handshakes.close());
         // A handshake that is still in flight may complete first.
         if (!this.#handshakes.isPending) await probed;
         if (fallback?.isOn) break;

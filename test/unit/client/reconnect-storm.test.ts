@@ -1,5 +1,6 @@
 /** What a client adds to the load of an edge that is too busy to respond, as when all clients reconnect. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
@@ -59,6 +60,33 @@ test("redialMilliseconds doesn't delay the dial after a refused one", async () =
   edge.state = "up";
   await pass(3);
   expect(store.connection.state).toBe("connected");
+});
+
+test("redialMilliseconds doesn't hold a call once the edge is known to serve no sockets", async () => {
+  const edge = new Endpoint(new MemoryServices());
+  const hanging = Object.assign(new Endpoint(new MemoryServices()), { state: "silent" });
+  const working = memoryPlatform({ "http://a": edge });
+  const platform = memoryPlatform({ "http://a": hanging });
+  vi.spyOn(platform, "fetch").mockImplementation(async (url, init) => {
+    if (!url.endsWith("?sockets")) return working.fetch(url, init);
+    await pause(1000);
+    return { status: 501, arrayBuffer: async () => new ArrayBuffer(0) };
+  });
+  const store = connect({ edge: "http://a", platform, redialMilliseconds: 30_000 });
+  onTestFinished(() => store.close());
+  const result = store.get("k").catch((error: unknown) => error);
+  await pass(11);
+  expect(await result).toBeUndefined();
+});
+
+test("closing a client ends its long wait for a handshake", async () => {
+  const { store } = await cutOff("silent", Number.MAX_SAFE_INTEGER);
+  const failure = store.get("k").catch((error: unknown) => error);
+  await pass(5);
+  void store.close();
+  await pass(1);
+  expect(vi.getTimerCount()).toBe(0);
+  expect(await failure).toMatchObject({ code: "clientClosed" });
 });
 
 test.each([-1, Number.NaN, Infinity, "30s"])("a redialMilliseconds of %s is refused", (value) => {

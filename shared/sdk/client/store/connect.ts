@@ -39,8 +39,8 @@ export interface ConnectOptions extends Credentials {
   readonly timeoutMilliseconds?: number | undefined;
   /**
    * How long a slow WebSocket handshake may last before the client opens another socket to the same address. The
-   * default and the minimum in effect is 2000. With thousands of clients, 30 000 spares a server that they all
-   * reconnect to. But a handshake that hangs then delays the client for that long.
+   * default is 2000, and the wait is always between that and 60 000. With thousands of clients, 30 000 spares a
+   * server that they all reconnect to. But a handshake that hangs then delays the client for that long.
    */
   readonly redialMilliseconds?: number | undefined;
   /** Closes the client when it aborts. */
