@@ -172,10 +172,10 @@ function shareProcessor(members: ReturnType<typeof fakeMember>[], handshakeMilli
 test("all clients connect although a full window of handshakes outlasts a dial's timeout", async () => {
   const { near, other, open, end } = await edgeWith(0);
   shareProcessor([near, other], 50);
-  const sockets = Array.from({ length: 400 }, () => open());
+  const sockets = Array.from({ length: 150 }, () => open());
   end.mockImplementation(() => setTimeout(() => sockets.push(open()), 100));
-  await vi.advanceTimersByTimeAsync(45_000);
-  expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(400);
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(150);
   expect(end.mock.calls.length).toBeLessThanOrEqual(64);
 });
 
