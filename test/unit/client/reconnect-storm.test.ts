@@ -83,7 +83,7 @@ test("closing a client ends its long wait for a handshake", async () => {
   const { store } = await cutOff("silent", Number.MAX_SAFE_INTEGER);
   const failure = store.get("k").catch((error: unknown) => error);
   await pass(5);
-  void store.close();
+  store.close();
   await pass(1);
   expect(vi.getTimerCount()).toBe(0);
   expect(await failure).toMatchObject({ code: "clientClosed" });
