@@ -47,7 +47,7 @@ const DETOUR_CHECK_MILLISECONDS = 5000;
 const UNADMITTED_BATCHES_MAX = 4;
 /** A Worker's requests can't share a promise, so a socket polls for its turn to dial, at these intervals. */
 const TURN_POLL_MILLISECONDS = { first: 20, max: 2000 };
-/** The polls of thousands of sockets would keep the isolate busy, so a pause is at least this share of the wait so far. */
+/** Thousands of polls would keep the isolate busy, so a pause is at least this share of the wait so far. */
 const LONG_WAIT_POLL_SHARE = 1 / 3;
 
 export interface UpstreamListener {
