@@ -5,6 +5,7 @@
  *
  * A Durable Object can keep a watch, but workerd doesn't say whether code runs in one. So there the watch
  * starts from a timer, which an ordinary request doesn't live to see, and serves only its own request.
+ * A watch keeps the object from hibernating, so it starts only if the app handles changes.
  */
 import { deferred } from "../../base/deferred.ts";
 import type { Deferred } from "../../base/deferred.ts";
@@ -16,6 +17,7 @@ import { closedError } from "../../transport/caller.ts";
 import { LiveRange, text } from "../client/index.ts";
 import type { CallOptions, Entry, Store } from "../client/index.ts";
 import { markRequest } from "../../transport/platform.ts";
+import { hasChangeHandler } from "./openfeature-audience.ts";
 import { ProviderEvents } from "./openfeature-events.ts";
 import { FlagReads } from "./openfeature-reads.ts";
 import type { Flags, FlagsRead } from "./openfeature-reads.ts";
@@ -53,6 +55,8 @@ interface Run {
   readonly isHere: () => boolean;
   /** In workerd, the read that precedes the watch, while it is in flight. */
   opening?: Promise<FlagsRead> | undefined;
+  /** In workerd, the request has lasted long enough for a watch, but nobody handles changes yet. */
+  awaitsHandler?: boolean;
   /** Undefined until the watch has read the flags. */
   flags?: Flags;
 }
@@ -66,7 +70,7 @@ export interface QuorateProviderOptions extends Pick<
   readonly prefix?: string | undefined;
   /**
    * Reads the flags when they are this old, and keeps no watch. Set it wherever the process is frozen
-   * between requests, or to let a Durable Object hibernate. A Worker's requests use 5000 by default.
+   * between requests. A Worker's requests use 5000 by default.
    */
   readonly maxAgeMilliseconds?: number | undefined;
 }
@@ -157,7 +161,13 @@ export class QuorateProvider {
     await run.opening;
     run.opening = undefined;
     await pause(WATCH_DELAY_MILLISECONDS, run.stop.signal);
-    if (this.#run === run && !this.#store.scope.client.closed) await this.#follow(run);
+    this.#followIfHandled(run);
+  }
+
+  #followIfHandled(run: Run): void {
+    if (this.#run !== run || this.#store.scope.client.closed) return;
+    run.awaitsHandler = !hasChangeHandler(this);
+    if (!run.awaitsHandler) void this.#follow(run);
   }
 
   async #follow(run: Run): Promise<void> {
@@ -248,6 +258,7 @@ export class QuorateProvider {
 
   #current(): FlagsRead | Promise<FlagsRead> {
     const run = this.#run?.isHere() ? this.#run : undefined;
+    if (run?.awaitsHandler) this.#followIfHandled(run);
     const flags = run?.flags;
     if (flags === undefined && this.#reads !== undefined)
       return run?.opening ?? this.#read(this.#reads);

@@ -74,6 +74,7 @@ test("OpenFeature sees a failed start, the recovery, changed flags and an outage
     ["size"],
     "PROVIDER_STALE",
   ]);
+  OpenFeature.clearHandlers();
   await OpenFeature.close();
 });
 
@@ -145,3 +146,38 @@ test("after an eviction, a provider doesn't go back to flags older than those it
     await sleep(5001);
     expect([await isOn(first), await isOn(second)]).toEqual([false, false]);
   }));
+
+const CHANGED = ProviderEvents.ConfigurationChanged;
+const LISTENERS = {
+  "the SDK": () => OpenFeature,
+  "a client": () => OpenFeature.getClient("room"),
+  "the provider": (provider: QuorateProvider) => provider.events,
+};
+
+test.each(Object.entries(LISTENERS))(
+  "a Durable Object keeps no watch until %s has a handler of changes",
+  async (_, emitterOf) => {
+    await using cluster = await startTestCluster({ members: 1 });
+    const store = cluster.connect();
+    const watch = vi.spyOn(store.scope.client, "watch");
+    vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+    const provider = new QuorateProvider(store);
+    vi.unstubAllGlobals();
+    await OpenFeature.setProviderAndWait("room", provider);
+    const evaluate = () => OpenFeature.getClient("room").getBooleanValue("on", false);
+    await sleep(5000);
+    await evaluate();
+    await sleep(5000);
+    expect(watch).not.toHaveBeenCalled();
+
+    const handler = vi.fn<() => void>();
+    emitterOf(provider).addHandler(CHANGED, handler);
+    await evaluate();
+    await store.put("flags/on", "true");
+    await sleep(1000);
+    expect(watch).toHaveBeenCalledOnce();
+    expect(handler).toHaveBeenCalled();
+    emitterOf(provider).removeHandler(CHANGED, handler);
+    await OpenFeature.clearProviders();
+  },
+);
