@@ -59,6 +59,7 @@ const ADDED = new Set([
   "migrate",
   "QUORATE_CHECKSUMS",
   "QUORATE_CLUSTER_ID",
+  "QUORATE_PROBE_EACH_WRITE",
   // These are internal, but other declarations name them, and would not compile without them.
   "origin",
   "identity",

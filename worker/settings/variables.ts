@@ -139,6 +139,12 @@ const MEMBERS = {
     parse: (text: string, name: string) => (text === "off" ? undefined : milliseconds(text, name)),
     help: "the minimum delay before a slow read is also sent to a second member; `off` disables hedging",
   },
+  probesEachWrite: {
+    name: "QUORATE_PROBE_EACH_WRITE",
+    usual: "on",
+    parse: onOrOff,
+    help: "`off` saves [a write through the JSON gateway](../features.md#the-edges-entry-points) one round trip, but the first write after a member has stopped may fail",
+  },
 } as const satisfies Table;
 
 const SERVERLESS = {

@@ -1,6 +1,6 @@
 /**
  * Proxies one HTTP request to a member. A read fails over to the next member. A write is sent once,
- * and if that request breaks, its outcome is unknown. So a member that hasn't responded lately gets a probe first.
+ * and if that request breaks, its outcome is unknown. So its member gets a probe first.
  * This serves etcd's JSON gateway and the operator's routes.
  * Calls in the link's form take `path/call-path.ts`.
  */
@@ -13,7 +13,10 @@ import type { Member } from "./members/members.ts";
 /** The status of a member that can't serve right now. */
 const UNAVAILABLE = 503;
 
-/** A member counts as healthy for this long after a response. It covers Patroni's loop of ten seconds. */
+/**
+ * With `QUORATE_PROBE_EACH_WRITE=off`, a member gets no probe for this long after a response.
+ * It covers Patroni's loop of ten seconds.
+ */
 const HEALTHY_MILLISECONDS = 15_000;
 /** Each named store has members of its own. */
 const MEMBERS_MAX = 1024;
@@ -74,11 +77,13 @@ export function requestPeer(
  * A sole voter starts with any call, and no other could take over. A sole Node member may be down, and only
  * a probe lets its writes fail with a known outcome.
  */
-function isTrusted({ members, respondedAt }: Route, { name, isServerless }: Member): boolean {
-  return (
-    (members.count === 1 && isServerless === true) ||
-    Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS
-  );
+function isTrusted(
+  { members, settings, respondedAt }: Route,
+  { name, isServerless }: Member,
+): boolean {
+  if (members.count === 1 && isServerless === true) return true;
+  if (settings.probesEachWrite) return false;
+  return Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS;
 }
 
 async function noteHealth(

@@ -7,7 +7,7 @@ import { useVirtualTime } from "../../../support/virtual-time.ts";
 
 useVirtualTime();
 
-function ringOf(count: number, isServerless = false) {
+function ringOf(count: number, { isServerless = false, probesEachWrite = true }) {
   const paths: string[] = [];
   let status = 200;
   const current = memberOver(`one of ${count}`, async (path) => {
@@ -17,7 +17,7 @@ function ringOf(count: number, isServerless = false) {
   const route = {
     members: { count, current: { ...current, isServerless }, leave: () => undefined },
     respondedAt: new Map(),
-    settings: { timeoutMilliseconds: 5000 },
+    settings: { timeoutMilliseconds: 5000, probesEachWrite },
   };
   /** Returns the paths of the requests that one write takes. */
   return async (responding = 200): Promise<string[]> => {
@@ -28,9 +28,9 @@ function ringOf(count: number, isServerless = false) {
 }
 
 test.each([1, 3])(
-  "a write probes one of %i members only if that is new, has failed, or was idle",
+  "with QUORATE_PROBE_EACH_WRITE=off, a write probes one of %i members only if that is new, has failed, or was idle",
   async (count) => {
-    const write = ringOf(count);
+    const write = ringOf(count, { probesEachWrite: false });
     expect(await write()).toEqual(["/version", "/put"]);
     expect(await write()).toEqual(["/put"]);
     await write(503);
@@ -41,5 +41,5 @@ test.each([1, 3])(
 );
 
 test("a sole voter gets no probe", async () => {
-  expect(await ringOf(1, true)()).toEqual(["/put"]);
+  expect(await ringOf(1, { isServerless: true })()).toEqual(["/put"]);
 });

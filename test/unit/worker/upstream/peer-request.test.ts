@@ -44,3 +44,16 @@ test("a write that gets Cloudflare's 520 may have arrived, and is not sent again
   });
   await expect(sent).rejects.toMatchObject({ status: "unavailable", outcome: "unknown" });
 });
+
+test("a write fails over from a member that has stopped just after a response", async () => {
+  let isStopped = false;
+  const fetch = async (url: string): Promise<Response> => {
+    if (isStopped && url.startsWith("http://127.0.0.1:1/")) throw new Error("connection lost");
+    return new Response("{}");
+  };
+  const config = configOver(PEERS, { fetch });
+  const write = { ...read, path: "/v3/kv/put", write: true };
+  await sendToPeer(config, write);
+  isStopped = true;
+  expect((await sendToPeer(config, write)).status).toBe(200);
+});
