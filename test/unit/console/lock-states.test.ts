@@ -14,7 +14,7 @@ test.each([
   [`a/read=${MUTEX} a/read= a/write=${MUTEX}`, "holds waits holds", "mutex"],
   [`a= a= a=${PERMIT}`, "holds holds waits", "semaphore of 2"],
   ["a= a=", "holds waits", "mutex (assumed; may be a semaphore)"],
-  ["a/waiters= a/waiters=", "present present", "barrier (assumed)"],
+  ["a/waiters= a/waiters=", "holds waits", "mutex (assumed; may be a barrier)"],
   ['a={"lock":1} a={"lock":', "holds waits", "election (assumed)"],
   [`a/waiters=${BARRIER} a/waiters=`, "present present", "barrier"],
 ])("%s: %s", (keys, states, firstKind) => {

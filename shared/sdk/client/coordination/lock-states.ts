@@ -74,10 +74,11 @@ export function lockStates<Key extends QueuedKey>(keys: readonly Key[]): (Key & 
 }
 
 /** Describes a lock's kind for people. */
-export function lockKindText({ kind, permits, isAssumed }: LockState): string {
+export function lockKindText({ kind, permits, isAssumed, lock }: LockState): string {
   const text = kind === "semaphore" ? `semaphore of ${permits}` : kind;
   if (!isAssumed) return text;
-  return kind === "mutex" ? "mutex (assumed; may be a semaphore)" : `${text} (assumed)`;
+  if (kind !== "mutex") return `${text} (assumed)`;
+  return `mutex (assumed; may be a ${lock.endsWith("/waiters") ? "barrier" : "semaphore"})`;
 }
 
 /** All users of a name agree on its kind, so one note also explains the keys without a label. */
@@ -92,8 +93,8 @@ function ruleOf(keys: readonly (QueuedKey & Pick<LockState, "note">)[]): QueueRu
   };
 }
 
+/** A barrier's keys look like those of a mutex named `NAME/waiters`, whose holder must not be hidden. */
 function kindByName(queue: string): LockKind["lock"] {
-  if (queue.endsWith("/waiters")) return "barrier";
   return (SIDE.exec(queue)?.[1] as "read" | "write" | undefined) ?? "mutex";
 }
 
