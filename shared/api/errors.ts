@@ -267,3 +267,9 @@ export function errorCodeOf(text: string): TableCode | undefined {
     ? "responseTooLarge"
     : codesByText.get(text);
 }
+
+/** Like `errorCodeOf`, for a text to which the edge may have appended a detail. */
+export function leadingErrorCodeOf(text: string): TableCode | undefined {
+  const codes = Object.keys(TABLE) as TableCode[];
+  return errorCodeOf(text) ?? codes.find((code) => text.startsWith(`${errorText(code)}: `));
+}

@@ -1,5 +1,4 @@
 /** Says what to do about a failed request. The advice fits the target: members, or an edge. */
-import { errorText } from "../../../shared/api/errors.ts";
 import type { RpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { NoEndpointError } from "../../network/client/connection.ts";
@@ -9,9 +8,9 @@ import { targetFlagOf } from "./target.ts";
 
 /** Returns whole lines, or "" if the error says it all. */
 export async function adviceFor(error: RpcError, parsed: ParsedArgs): Promise<string> {
-  const { message, status, outcome } = error;
+  const { code, message, status, outcome } = error;
   if (outcome === "unknown") return "The change may have been made: check before you repeat it.\n";
-  if (message === errorText("unhealthy")) {
+  if (code === "unhealthy") {
     const seconds = LIMITS.memberHealthMilliseconds / 1000;
     return `A member counts once it has been connected for ${seconds} s: try again then. \`quorate doctor\` shows which one is missing.\n`;
   }

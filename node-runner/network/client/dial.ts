@@ -14,7 +14,7 @@ import { NoEndpointError } from "./connection.ts";
 import type { Connection } from "./connection.ts";
 import { openSocket } from "./endpoint.ts";
 import type { Endpoint } from "./endpoint.ts";
-import { GrpcConnection, NOT_HTTP2 } from "./grpc-connection.ts";
+import { GrpcConnection, NotHttp2Error } from "./grpc-connection.ts";
 import type { GrpcOptions } from "./grpc-connection.ts";
 
 const HEAD_START_MILLISECONDS = 250;
@@ -59,7 +59,7 @@ export const dialGrpc: Dial = async (endpoints, options) => {
         if (!reasons.has(endpoint)) reasons.set(endpoint, (error as Error).message);
         onFailure();
         const isLate = performance.now() + RETRY_MILLISECONDS >= deadline;
-        if (isLate || (error as Error).message === NOT_HTTP2) throw error;
+        if (isLate || error instanceof NotHttp2Error) throw error;
         await pause(RETRY_MILLISECONDS, undefined, { signal });
       }
     }

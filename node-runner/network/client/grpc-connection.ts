@@ -30,7 +30,7 @@ import {
 
 const FRAME_BYTES_MAX = 16 * 1024;
 const IF_TLS = "; if the server uses TLS, begin its address with https://";
-export const NOT_HTTP2 = "it doesn't speak HTTP/2, which gRPC needs";
+const NOT_HTTP2 = "it doesn't speak HTTP/2, which gRPC needs";
 const STOPPING = "the server is shutting down";
 
 export interface GrpcOptions {
@@ -39,6 +39,9 @@ export interface GrpcOptions {
   /** There are other endpoints, so it pays to find out early that this one hangs. */
   readonly canFailOver: boolean;
 }
+
+/** The server speaks another protocol, so dialing again is futile. */
+export class NotHttp2Error extends RpcError {}
 
 export class GrpcConnection implements Connection {
   readonly #handshake = deferred();
@@ -73,7 +76,7 @@ export class GrpcConnection implements Connection {
     const reader = new FrameReader(
       {
         frame: (header, source, start, end) => this.#frame(header, source.subarray(start, end)),
-        unreadable: () => this.#fail(NOT_HTTP2),
+        unreadable: () => this.close(new NotHttp2Error("unavailable", NOT_HTTP2)),
       },
       { hasPreface: false },
     );

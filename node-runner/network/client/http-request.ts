@@ -1,7 +1,7 @@
 /** HTTP/1.1 requests to a member or an edge, with the same TLS options and errors as gRPC. */
 import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
-import { errorCodeOf, RpcError } from "../../../shared/api/errors.ts";
+import { leadingErrorCodeOf, RpcError } from "../../../shared/api/errors.ts";
 import { STATUS_OF_HTTP } from "../../../shared/api/http-status.ts";
 import type { StatusName } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
@@ -148,7 +148,7 @@ export function errorOfJson(json: unknown, fallback: StatusName): RpcError | und
   const fields = outer["error"] instanceof Object ? (outer["error"] as Fields) : outer;
   const { code, message, title = message } = fields;
   if (typeof title !== "string") return undefined;
-  return new RpcError(statusNameOf(code) ?? fallback, title, { code: errorCodeOf(title) });
+  return new RpcError(statusNameOf(code) ?? fallback, title, { code: leadingErrorCodeOf(title) });
 }
 
 /** Sends a request and reads its whole response. Throws `RpcError`, also for an error status. */

@@ -252,9 +252,8 @@ export class MemberClient implements ClusterClient {
       return (await this.call("authenticate", credentials)).token;
     } catch (error) {
       if (!(error instanceof RpcError) || isOutage(error)) throw error;
-      if (says(error.message, "authNotEnabled")) return undefined;
-      if (says(error.message, "notSupportedForLearner") && signInElsewhere)
-        return signInElsewhere();
+      if (error.code === "authNotEnabled") return undefined;
+      if (error.code === "notSupportedForLearner" && signInElsewhere) return signInElsewhere();
       throw new SignInError(error.status, error.message);
     }
   }
@@ -306,8 +305,7 @@ export class MemberClient implements ClusterClient {
         if (this.#signIn === signIn) this.#signIn = undefined;
         continue;
       }
-      if (says(error.message, "notSupportedForLearner") && this.#pool.avoidLearner(attempt))
-        continue;
+      if (error.code === "notSupportedForLearner" && this.#pool.avoidLearner(attempt)) continue;
       // "Unhealthy" refuses a change of members before it is proposed.
       const isMemberFailure = isOutage(error) && !says(error.message, "unhealthy");
       if (isMemberFailure) this.#pool.failOver(attempt);

@@ -3,7 +3,7 @@
  * their `--max-txn-ops` and `--max-request-bytes`, so a refused transaction is halved, and its size
  * is remembered.
  */
-import { errorText, RpcError } from "../../../shared/api/errors.ts";
+import { RpcError } from "../../../shared/api/errors.ts";
 import type { ClusterClient, Link } from "./cluster-client.ts";
 import type { Operation, ReplyOf } from "./messages.ts";
 
@@ -44,11 +44,9 @@ export class TxnBatcher {
 }
 
 /** gRPC and HTTP refuse a message before etcd's own check sees it, in words of their own. */
-export function isTooLarge({ status, message }: RpcError): boolean {
-  if (message === errorText("requestTooLarge")) return true;
-  const isFull = (["noSpace", "quotaExceeded"] as const).some((code) =>
-    message.startsWith(errorText(code)),
-  );
+export function isTooLarge({ status, code }: RpcError): boolean {
+  if (code === "requestTooLarge") return true;
+  const isFull = code === "noSpace" || code === "quotaExceeded";
   return status === "resourceExhausted" && !isFull;
 }
 

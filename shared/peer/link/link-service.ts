@@ -15,7 +15,8 @@
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
-import { RpcError, errorText, rpcError } from "../../api/errors.ts";
+import { RpcError, rpcError } from "../../api/errors.ts";
+import { LIVE_REFUSAL } from "../../api/live-refusal.ts";
 import { itemLimit, type ItemLimit } from "../../api/request-items.ts";
 import { WireError } from "../../wire/cbor.ts";
 import { urlTag } from "../../wire/cluster-identity.ts";
@@ -66,7 +67,7 @@ const NO_LIVE_FUNCTIONS: LinkWatchResponse = {
   canceled: true,
   fragment: false,
   compactRevision: 0,
-  cancelReason: errorText("watchRangeEmpty"),
+  cancelReason: LIVE_REFUSAL,
   events: [],
 };
 

@@ -45,6 +45,9 @@ class Refusal extends RpcError {
   }
 }
 
+/** A request has broken on its way, and its member's state has the reason already. */
+class BrokenRequest extends RpcError {}
+
 interface MemberState {
   /** The route to the member, without any check. */
   readonly direct: Member;
@@ -159,7 +162,7 @@ export class ListedMembers {
           code: "unreachable",
         });
       const error = this.#refused(state, brokenError(cause, false));
-      if (error instanceof Refusal || error.message === state.failure?.text) throw error;
+      if (isRecorded(error)) throw error;
       throw this.#fail(state, "unreachable", `${name} can't be reached (${error.message})`);
     }
   }
@@ -243,7 +246,7 @@ export class ListedMembers {
     const text = `${state.direct.name} can't be reached (${reason})`;
     const { message } = this.#fail(state, "unreachable", text);
     if (cause instanceof RpcError) return cause;
-    return new RpcError("unavailable", message, {
+    return new BrokenRequest("unavailable", message, {
       code: "unreachable",
       outcome: brokenError(cause, true).outcome,
       cause,
@@ -264,6 +267,13 @@ export class ListedMembers {
 
 function recentFailure({ failure }: MemberState): MemberState["failure"] {
   return failure && Date.now() - failure.at < FAILURE_MILLISECONDS ? failure : undefined;
+}
+
+/** Whether `#fail` has seen this failure. `brokenError` may have wrapped it to change its outcome. */
+function isRecorded(error: RpcError): boolean {
+  return (
+    error instanceof Refusal || [error, error.cause].some((each) => each instanceof BrokenRequest)
+  );
 }
 
 function isRefusal(error: unknown, ...kinds: readonly FailureKind[]): boolean {

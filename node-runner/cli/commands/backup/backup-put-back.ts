@@ -1,6 +1,6 @@
 /** `backup restore --prefix`: shows what would change in the running store, asks, and then changes it. */
 import { createInterface } from "node:readline";
-import { errorText, RpcError } from "../../../../shared/api/errors.ts";
+import { RpcError } from "../../../../shared/api/errors.ts";
 import { utf8 } from "../../../../shared/base/bytes.ts";
 import type { StateMachine } from "../../../../shared/peer/state/state-machine.ts";
 import { PutBack } from "../../../storage/backup/put-back.ts";
@@ -36,7 +36,7 @@ export async function putBackPrefix(
     await putBack.apply({ deletesNewer, onKey }, counts);
   } catch (cause) {
     if (!(cause instanceof RpcError)) throw cause;
-    const isFull = cause.message.startsWith(errorText("quotaExceeded"));
+    const isFull = cause.code === "quotaExceeded";
     const remedy = isFull
       ? `Raise the quota${deletesNewer ? "" : " or pass --delete-newer"}, and run`
       : "Run";

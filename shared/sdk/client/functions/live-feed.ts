@@ -1,8 +1,9 @@
 /** Follows a live function's outcomes, as the only entry of a `LiveRange`. */
-import { RpcError, errorText } from "../../../api/errors.ts";
+import { RpcError } from "../../../api/errors.ts";
 import { equalBytes, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { LinkRequestOf } from "../../../wire/link.ts";
+import { isLiveRefusal } from "../../../api/live-refusal.ts";
 import { KeySpace } from "../data/keys.ts";
 import { rangeOp } from "../data/operations.ts";
 import { fixedWindow } from "../live/live-query.ts";
@@ -64,8 +65,8 @@ class OutcomeFeed implements Feed {
     try {
       await Promise.all([watch.ready, this.#stageAll(watch)]);
     } catch (error) {
-      const { status, message } = error as RpcError;
-      if (message === errorText("watchRangeEmpty"))
+      const { status } = error as RpcError;
+      if (isLiveRefusal(error as RpcError))
         throw new RpcError("unimplemented", NOT_SERVED, { code: "unsupported" });
       // These are retried without end. Meanwhile the app must not take the last outcome for current.
       if (status === "deadlineExceeded" || status === "resourceExhausted") {
