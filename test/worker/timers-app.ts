@@ -1,5 +1,10 @@
 /** A Worker whose function alternates its own timers and work, as an app or its libraries may. */
-import { defineFunction, defineFunctions, Mutex } from "../../shared/sdk/client/index.ts";
+import {
+  confirmHeld,
+  defineFunction,
+  defineFunctions,
+  Mutex,
+} from "../../shared/sdk/client/index.ts";
 import { createApp, openStore, withFunctions } from "../../worker/edge.ts";
 
 export { LeaseHub, Replica } from "../../worker/edge.ts";
@@ -41,7 +46,7 @@ function compute(env: Parameters<typeof openStore>[0]): Promise<Response> {
     const began = Date.now();
     for (let step = 0; step < 50; step += 1) await new Promise((done) => setTimeout(done, 0));
     const duringWork = Date.now() - began;
-    await lock.confirm();
+    await confirmHeld(lock);
     return Response.json({ duringWork, hasCaughtUp: Date.now() > began });
   });
 }

@@ -34,7 +34,8 @@ export { FunctionError } from "./functions/outcome.ts";
 export { runJobs } from "./functions/run-jobs.ts";
 export type { RunJobsOptions, RunningJobs } from "./functions/run-jobs.ts";
 export type { Key, Selector } from "./data/keys.ts";
-export type { Confirmable, Lease, LeaseOptions } from "./store/lease.ts";
+export { confirmHeld } from "./store/confirm.ts";
+export type { Lease, LeaseOptions } from "./store/lease.ts";
 export { compare, get, key, nested, put, remove } from "./data/operations.ts";
 export type {
   AnyOperation,
@@ -104,7 +105,7 @@ export { idleLease } from "./coordination/idle-lease.ts";
 export { DeadLetter, JobQueue } from "./jobs/job-queue.ts";
 export type { AddOptions, AddedJob, JobCounts, JobOptions } from "./jobs/job-queue.ts";
 export { JobError } from "./jobs/job.ts";
-export type { ConfirmableJob, Job, JobHandler, WorkHandler, WorkOptions } from "./jobs/job.ts";
+export type { Job, JobHandler, WorkOptions } from "./jobs/job.ts";
 export type { JobWorker } from "./jobs/job-worker.ts";
 export { LiveRange, LiveValue } from "./live/live.ts";
 export type { InitialEntries, LiveRangeOptions } from "./live/live.ts";

@@ -8,7 +8,7 @@ import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import type { AnyStore, HoldOptions } from "./session.ts";
 import { joinSignals, isTransient, throwIfAborted } from "../../../transport/signals.ts";
-import type { Confirmable } from "../store/lease.ts";
+import type { Confirmable } from "../store/confirm.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
@@ -71,12 +71,12 @@ export class Election extends Opaque {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  async campaign(value: string, options: WaitOptions = {}): Promise<Leadership & Confirmable> {
+  async campaign(value: string, options: WaitOptions = {}): Promise<Leadership> {
     const { store } = this.#line;
     const waiter = await this.#line.acquire(options, { value });
     const { key, token, session } = waiter;
     const release = (): Promise<void> => waiter.release();
-    return {
+    const leadership: Leadership & Confirmable = {
       key,
       token,
       // The getter checks the clock, because after a process pause the timer may not have fired
@@ -97,6 +97,7 @@ export class Election extends Opaque {
         throw new LeadershipOver("aborted", `${key} is no longer the leader`);
       },
     };
+    return leadership;
   }
 
   /**
@@ -107,7 +108,7 @@ export class Election extends Opaque {
    * @throws {RpcError} `aborted`, after `work` has ended, if the leadership was lost while it ran.
    */
   async run<Result>(
-    work: (leadership: Leadership & Confirmable) => Result | Promise<Result>,
+    work: (leadership: Leadership) => Result | Promise<Result>,
     options: WaitOptions & { readonly value?: string | undefined } = {},
   ): Promise<Result> {
     const { value, ...wait } = options;

@@ -11,7 +11,7 @@ import { encodeCallFrame, joinFrames } from "../../../wire/link-codec.ts";
 import { LINK_VERSION } from "../../../wire/link.ts";
 import { refuse } from "../../../api/arguments.ts";
 import { socketUrl, openSocket } from "../../../transport/endpoints.ts";
-import type { Confirmable, HeldLease, Lease, LeaseOptions } from "../store/lease.ts";
+import type { HeldLease, Lease, LeaseOptions } from "../store/lease.ts";
 import type { ClientCore } from "../store/core.ts";
 import type { SocketLike } from "../../../transport/platform.ts";
 import { withToken } from "../../../transport/token.ts";
@@ -46,10 +46,7 @@ const OWN_SHARE = 1 / 3;
  * ```
  * @throws {RpcError} `invalidArgument` if `ttl` is below 300 seconds.
  */
-export async function idleLease(
-  anyStore: AnyStore,
-  options: LeaseOptions,
-): Promise<Lease & Confirmable> {
+export async function idleLease(anyStore: AnyStore, options: LeaseOptions): Promise<Lease> {
   const { ttl } = options;
   if (!(ttl >= LEASE_SECONDS_MIN)) {
     const least = `${LEASE_SECONDS_MIN} seconds or more, because hubs renew once a minute`;

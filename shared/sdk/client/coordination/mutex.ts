@@ -2,7 +2,6 @@
 import { RpcError } from "../../../api/errors.ts";
 import { toBinaryString } from "../../../base/bytes.ts";
 import { refuse, textFrom } from "../../../api/arguments.ts";
-import type { Confirmable } from "../store/lease.ts";
 import type { AnyStore } from "./session.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding, LockOptions } from "./wait-queue.ts";
@@ -32,7 +31,7 @@ export class Mutex extends Opaque {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  lock(options: WaitOptions = {}): Promise<Holding & Confirmable> {
+  lock(options: WaitOptions = {}): Promise<Holding> {
     return this.#line.acquire(options);
   }
 
@@ -43,14 +42,14 @@ export class Mutex extends Opaque {
    * @throws {RpcError} `aborted`, after `work` has ended, if the lock was lost while it ran.
    */
   async run<Result>(
-    work: (lock: Holding & Confirmable) => Result | Promise<Result>,
+    work: (lock: Holding) => Result | Promise<Result>,
     options: WaitOptions = {},
   ): Promise<Result> {
     return runHolding(await this.lock(options), work);
   }
 
   /** Acquires the lock without waiting. Returns undefined if somebody holds it or waits for it. */
-  tryLock(options: WaitOptions = {}): Promise<(Holding & Confirmable) | undefined> {
+  tryLock(options: WaitOptions = {}): Promise<Holding | undefined> {
     return this.#line.bounded(options, (wait) => this.#tryLock(wait));
   }
 
@@ -58,7 +57,7 @@ export class Mutex extends Opaque {
    * Trying a lock that is held takes three writes, where a read would do. So a client reads first
    * if its last try has failed.
    */
-  async #tryLock(options: WaitOptions): Promise<(Holding & Confirmable) | undefined> {
+  async #tryLock(options: WaitOptions): Promise<Holding | undefined> {
     const { store, prefix } = this.#line;
     const name = `held ${toBinaryString(store.view.space.encode(prefix))}`;
     const wasHeld = store.scope.core.cache?.memo<boolean>(name);
@@ -93,12 +92,12 @@ export class ReadWriteLock extends Opaque {
   }
 
   /** Acquires a shared lock, after all writers that arrived earlier. */
-  read(options: WaitOptions = {}): Promise<Holding & Confirmable> {
+  read(options: WaitOptions = {}): Promise<Holding> {
     return this.#readers.acquire(options, { rivals: [this.#writers.prefix] });
   }
 
   /** Acquires the exclusive lock, after all readers and writers that arrived earlier. */
-  write(options: WaitOptions = {}): Promise<Holding & Confirmable> {
+  write(options: WaitOptions = {}): Promise<Holding> {
     return this.#writers.acquire(options, { rivals: [this.#writers.prefix, this.#readers.prefix] });
   }
 }
@@ -137,7 +136,7 @@ export class Semaphore extends Opaque {
    *
    * @throws {RpcError} If the wait is cancelled or times out, or the lease is lost.
    */
-  acquire(options: WaitOptions = {}): Promise<Holding & Confirmable> {
+  acquire(options: WaitOptions = {}): Promise<Holding> {
     return this.#line.bounded(options, async (wait) => {
       const { prefix } = this.#line;
       const waiter = await this.#line.join(wait, { rivals: [prefix] });

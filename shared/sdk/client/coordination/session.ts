@@ -7,13 +7,13 @@ import { checkOptions } from "../../../api/arguments.ts";
 import { pause } from "../../../base/time/timers.ts";
 import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
-import type { Confirmable, Lease, LeaseOptions } from "../store/lease.ts";
+import type { Lease, LeaseOptions } from "../store/lease.ts";
 import { ownRequest } from "../store/own-request.ts";
 import type { Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { onPage, revokeOnExit } from "./page-exit.ts";
-import { atScopeEnd, throwIfAborted } from "../../../transport/signals.ts";
+import { atScopeEnd } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
 import { Opaque } from "../data/opaque.ts";
@@ -99,13 +99,6 @@ export async function openSession(store: AnyStore, options: SessionOptions = {})
   const { ttl = TTL_SECONDS, lease } = options;
   const asked = { ...pickCallOptions(options), ttl };
   return new Session(await (lease?.(store, asked) ?? store.as(text).lease(asked)));
-}
-
-/** Renews the session's lease, and rejects if it is lost. A lease of the app's own may only have a signal. */
-export async function confirmSession(session: Session, options?: CallOptions): Promise<void> {
-  const lease: Lease & Partial<Confirmable> = session.lease;
-  await lease.confirm?.(options);
-  throwIfAborted(session.signal);
 }
 
 /** Keys that exist as long as their owner lives, across any number of sessions. */

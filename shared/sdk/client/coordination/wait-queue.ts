@@ -15,14 +15,15 @@ import { closedError, isClosed } from "../../../transport/caller.ts";
 import { get, key as keyIs, put, remove } from "../data/operations.ts";
 import type { GetResult, Transaction } from "../data/operations.ts";
 import type { Selector } from "../data/keys.ts";
-import type { Confirmable } from "../store/lease.ts";
+import { confirmHeld } from "../store/confirm.ts";
+import type { Confirmable } from "../store/confirm.ts";
 import type { ReadOptions, Store } from "../store/store.ts";
 import { text } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import { encodeLockNote } from "./lock-note.ts";
 import type { LockKind } from "./lock-note.ts";
-import { confirmSession, openSession } from "./session.ts";
+import { openSession } from "./session.ts";
 import type { AnyStore, HoldOptions, Session } from "./session.ts";
 import {
   abortError,
@@ -271,7 +272,7 @@ export class Waiter extends Opaque implements Holding, Confirmable {
       throwIfAborted(this.signal);
       const [mine] = await Promise.all([
         this.#store.get(this.key, { ...options, consistency: "linearizable" }),
-        confirmSession(this.session, options),
+        confirmHeld(this.session.lease, options),
       ]);
       throwIfAborted(this.signal);
       if (mine?.createRevision === this.token) return;

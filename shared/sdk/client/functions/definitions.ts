@@ -4,8 +4,7 @@
  */
 import type { FunctionCaller } from "../../../wire/link.ts";
 import { checkOptions, invalid, nameFrom, refuse } from "../../../api/arguments.ts";
-import type { Confirmable } from "../store/lease.ts";
-import type { ConfirmableJob, Job, WorkOptions } from "../jobs/job.ts";
+import type { Job, WorkOptions } from "../jobs/job.ts";
 import type { JobOptions } from "../jobs/job-queue.ts";
 import { checkWorkOptions } from "../jobs/job-worker.ts";
 import type { ScheduleOptions, Tick, Ticks } from "../jobs/schedule.ts";
@@ -177,9 +176,7 @@ export function defineFunction(
  * ```
  */
 export function defineJob<Value = unknown, Env = unknown>(
-  definition: Omit<JobDefinition<Value, Env>, "kind" | "run"> & {
-    run(job: ConfirmableJob<Value>, context: JobContext<Env>): unknown;
-  },
+  definition: Omit<JobDefinition<Value, Env>, "kind">,
 ): JobDefinition<Value, Env> {
   const options = ["concurrency", "exclusive", "attempts", "backoff", "onError"] as const;
   checkDefinition(definition, ["codec", ...options]);
@@ -205,9 +202,7 @@ export function defineJob<Value = unknown, Env = unknown>(
  * ```
  */
 export function defineSchedule<Env = unknown>(
-  definition: Omit<ScheduleDefinition<Env>, "kind" | "run"> & {
-    run(tick: Tick & Confirmable, context: JobContext<Env>): unknown;
-  },
+  definition: Omit<ScheduleDefinition<Env>, "kind">,
 ): ScheduleDefinition<Env> {
   checkDefinition(definition, ["times", "missed", "attempts", "backoff", "onError"]);
   checkWorkOptions(definition);

@@ -14,7 +14,7 @@ import type { BoundPut } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import { bytes, encodeValue } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";
-import type { WorkHandler, WorkOptions } from "./job.ts";
+import type { JobHandler, WorkOptions } from "./job.ts";
 import {
   PRIORITY_MAX,
   formatJobName,
@@ -241,7 +241,7 @@ export class JobQueue<Value> extends Opaque {
    * await worker.done;
    * ```
    */
-  work(handler: WorkHandler<Value>, options: WorkOptions = {}): JobWorker<Value> {
+  work(handler: JobHandler<Value>, options: WorkOptions = {}): JobWorker<Value> {
     const name = this.#prefix.slice(0, -1);
     return new JobWorker(this.#jobs, { name, handler, options, clock: this.#clock });
   }

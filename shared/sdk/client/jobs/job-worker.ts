@@ -23,7 +23,7 @@ import { bytes } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { CompactedError } from "../store/watch.ts";
 import { DEFAULT_ATTEMPTS, JobError, defaultBackoff } from "./job.ts";
-import type { ConfirmableJob, WorkHandler, WorkOptions } from "./job.ts";
+import type { Job, JobHandler, WorkOptions } from "./job.ts";
 import { JobFinder, JOBS_LOOK_BACK_MILLISECONDS } from "./job-finder.ts";
 import {
   formatJobName,
@@ -37,7 +37,9 @@ import {
 import type { StoredJob } from "./job-layout.ts";
 import { folder, scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
-import { confirmSession, openSession } from "../coordination/session.ts";
+import { confirmHeld } from "../store/confirm.ts";
+import type { Confirmable } from "../store/confirm.ts";
+import { openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
 import { cleanUp } from "../store/clean-up.ts";
 import { isFull, isOutage, joinSignals } from "../../../transport/signals.ts";
@@ -105,7 +107,7 @@ export class JobWorker<Value> implements AsyncDisposable {
   readonly #keys: Store<Bytes>;
   readonly #clock: MemberClock;
   readonly #codec: Codec<Value>;
-  readonly #handler: WorkHandler<Value>;
+  readonly #handler: JobHandler<Value>;
   readonly #options: WorkOptions;
   readonly #finder: JobFinder;
   readonly #attempts: number;
@@ -127,7 +129,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     jobs: Store<Value>,
     work: {
       readonly name: string;
-      readonly handler: WorkHandler<Value>;
+      readonly handler: JobHandler<Value>;
       readonly options: WorkOptions;
       readonly clock: MemberClock;
     },
@@ -364,7 +366,7 @@ export class JobWorker<Value> implements AsyncDisposable {
     const codec = this.#codec;
     const timeout = new AbortController();
     const joined = milliseconds ? joinSignals(session.signal, timeout.signal) : undefined;
-    const job: ConfirmableJob<Value> = {
+    const job: Job<Value> & Confirmable = {
       id,
       attempt,
       token: held.modRevision,
@@ -377,7 +379,7 @@ export class JobWorker<Value> implements AsyncDisposable {
         const isHeld = keyIs(held.key).modRevision.equals(held.modRevision);
         const [{ succeeded }] = await Promise.all([
           this.#keys.txn({ if: [isHeld] }, options),
-          confirmSession(session, options),
+          confirmHeld(session.lease, options),
         ]);
         job.signal.throwIfAborted();
         if (!succeeded)

@@ -1,6 +1,5 @@
 /** What a job's handler and its app see of a worker: the options, the running job and its errors. */
 import { doubledDelay } from "../../../base/time/backoff.ts";
-import type { Confirmable } from "../store/lease.ts";
 
 /** Options of `JobQueue.work`. */
 export interface WorkOptions {
@@ -34,12 +33,6 @@ export interface WorkOptions {
 
 /** Runs one attempt of a job. The attempt fails if it throws or rejects. */
 export type JobHandler<Value> = (job: Job<Value>) => unknown;
-
-/** A `JobHandler` that may also call `job.confirm()`. */
-export type WorkHandler<Value> = (job: ConfirmableJob<Value>) => unknown;
-
-/** A job as a worker passes it to its handler. */
-export interface ConfirmableJob<Value> extends Job<Value>, Confirmable {}
 
 /** A running job. */
 export interface Job<Value> {

@@ -7,8 +7,9 @@ import { checkOptions, nameFrom, refuse, textFrom } from "../../../api/arguments
 import { ownRequest } from "../store/own-request.ts";
 import { json } from "../data/values.ts";
 import { DEFAULT_ATTEMPTS, defaultBackoff } from "./job.ts";
-import type { Confirmable } from "../store/lease.ts";
-import type { ConfirmableJob, Job, WorkOptions } from "./job.ts";
+import { confirmHeld } from "../store/confirm.ts";
+import type { Confirmable } from "../store/confirm.ts";
+import type { Job, WorkOptions } from "./job.ts";
 import type { JobWorker } from "./job-worker.ts";
 import { Plan, checkTicks } from "./schedule-plan.ts";
 import type { Planned, Ticks } from "./schedule-plan.ts";
@@ -64,7 +65,7 @@ export async function schedule(
   store: AnyStore,
   name: string,
   ticks: Ticks,
-  handler: (tick: Tick & Confirmable) => unknown,
+  handler: (tick: Tick) => unknown,
   options: ScheduleOptions = {},
 ): Promise<Schedule> {
   checkOptions(options, ["missed", "attempts", "backoff", "ttl", "onError"]);
@@ -119,7 +120,7 @@ export async function schedule(
 /** Starts the worker that runs a plan's ticks, each of which plans the next. */
 export function runTicks(
   plan: Plan,
-  handler: (tick: Tick & Confirmable) => unknown,
+  handler: (tick: Tick) => unknown,
   options: ScheduleOptions & Pick<WorkOptions, "untilEmpty">,
 ): JobWorker<Planned> {
   const {
@@ -130,8 +131,8 @@ export function runTicks(
   } = options;
   // Whether the current attempt has planned the next tick. The worker runs one at a time.
   let hasPlanned = false;
-  const run = async (job: ConfirmableJob<Planned>): Promise<void> => {
-    const { attempt, token, signal, confirm } = job;
+  const run = async (job: Job<Planned>): Promise<void> => {
+    const { attempt, token, signal } = job;
     const { tick } = job.value;
     hasPlanned = false;
     let now: number;
@@ -144,7 +145,14 @@ export function runTicks(
     hasPlanned = true;
     if (attempt > attempts) throw new Error("its last attempt ended without a result");
     if (missed === "skip" && attempt === 1 && now - tick > LATE_MILLISECONDS) return;
-    await handler({ time: new Date(tick), attempt, token, signal, confirm });
+    const due: Tick & Confirmable = {
+      time: new Date(tick),
+      attempt,
+      token,
+      signal,
+      confirm: (call) => confirmHeld(job, call),
+    };
+    await handler(due);
   };
   return plan.queue.work(run, {
     ...work,

@@ -19,6 +19,7 @@ import type { CallOptions, Caller } from "../../../transport/caller.ts";
 import { markRequest } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
 import { Opaque } from "../data/opaque.ts";
+import type { Confirmable } from "./confirm.ts";
 
 /** One client's renewals that fall due within this time share a message. */
 const RENEW_GATHER_MILLISECONDS = 100;
@@ -72,25 +73,6 @@ export interface Lease extends AsyncDisposable {
   close(): void;
   /** Revokes the lease at the end of an `await using` scope. */
   [Symbol.asyncDispose](): Promise<void>;
-}
-
-/**
- * What the client adds to each lease, lock, leadership, job and tick that it hands out. It is a type of
- * its own so that an app's own `Lease`, `Holding` or `Job`, such as a mock, needn't have it.
- */
-export interface Confirmable {
-  /**
-   * Renews the lease, and resolves if the store confirms that this is still held. Await it between the
-   * steps of a long computation in a Worker, where the clock stands still and `signal` can't abort.
-   *
-   * @example
-   * ```ts
-   * await using lock = await new Mutex(store, "report").lock();
-   * await lock.confirm();
-   * ```
-   * @throws {RpcError} If it was lost or released, or if the store doesn't respond in time.
-   */
-  readonly confirm: (options?: CallOptions) => Promise<void>;
 }
 
 /**

@@ -18,7 +18,7 @@ import { readCached } from "./cached-read.ts";
 import type { ClientCore } from "./core.ts";
 import { fitting } from "../../../transport/shrink-page.ts";
 import type { Key, Selector } from "../data/keys.ts";
-import type { Confirmable, Lease, LeaseOptions } from "./lease.ts";
+import type { Lease, LeaseOptions } from "./lease.ts";
 import { deleteOp, putOp, rangeOp, remove, resultsOf, txnOp, viewOf } from "../data/operations.ts";
 import type {
   AnyOperation,
@@ -508,11 +508,11 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
    * ```
    * @throws {RpcError} `leaseExist` if `id` is taken.
    */
-  async lease(options: number | LeaseOptions): Promise<Lease & Confirmable> {
+  async lease(options: number | LeaseOptions): Promise<Lease> {
     const asked = typeof options === "number" ? { ttl: options } : options;
     checkOptions(asked, ["ttl", "id"]);
     // The core's released type promises only a `Lease`, but every lease that it grants is a `HeldLease`.
-    return this.#core.leases.grant(this.#filled(asked)) as Promise<Lease & Confirmable>;
+    return this.#core.leases.grant(this.#filled(asked));
   }
 
   /**

@@ -1,8 +1,8 @@
-/** `confirm()` asks the store, so it is right for a holder whose clock and timers stand still. */
+/** `confirmHeld` asks the store, so it is right for a holder whose clock and timers stand still. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, expectTypeOf, test } from "vitest";
 import {
-  defineJob,
+  confirmHeld,
   Election,
   JobQueue,
   Mutex,
@@ -12,7 +12,6 @@ import {
   Semaphore,
 } from "../../../../shared/sdk/client/index.ts";
 import type {
-  Confirmable,
   Holding,
   Job,
   JobHandler,
@@ -26,7 +25,7 @@ import { simulate } from "../../../../shared/sdk/testing/index.ts";
 const CALM = { seed: 1, faults: [] };
 const GONE = { status: "notFound" };
 
-type Held = Confirmable & { readonly signal: AbortSignal };
+type Held = Parameters<typeof confirmHeld>[0];
 
 /** Resolves with the argument of a handler, which then never returns. */
 function handled(start: (handler: (held: Held) => Promise<void>) => unknown): Promise<Held> {
@@ -55,10 +54,10 @@ test.each(Object.entries(WITH_KEYS))(
   "a %s is confirmed until its key is deleted",
   async (_, take) => {
     await simulate(CALM, async ({ store }) => {
-      const { confirm } = await take(store);
-      await confirm();
+      const held = await take(store);
+      await confirmHeld(held);
       await store.delete({ prefix: "a/" });
-      await expect(confirm()).rejects.toMatchObject(GONE);
+      await expect(confirmHeld(held)).rejects.toMatchObject(GONE);
     });
   },
 );
@@ -68,11 +67,11 @@ test("a lock's confirmation renews its lease, and aborts its signal if the lease
     const session = await openSession(store);
     const lock = await new Mutex(store, "a", { session }).lock();
     await sleep(2000);
-    await lock.confirm();
+    await confirmHeld(lock);
     expect(session.lease.remainingMilliseconds()).toBeGreaterThan(9000);
     await store.scope.client.call({ method: "leaseRevoke", id: session.lease.id });
     expect(lock.signal.aborted).toBe(false);
-    await expect(lock.confirm()).rejects.toMatchObject({ code: "leaseNotFound" });
+    await expect(confirmHeld(lock)).rejects.toMatchObject({ code: "leaseNotFound" });
     expect(lock.signal.aborted).toBe(true);
   });
 });
@@ -80,16 +79,21 @@ test("a lock's confirmation renews its lease, and aborts its signal if the lease
 test("a closed lease isn't confirmed, although the store still has it", async () => {
   await simulate(CALM, async ({ store }) => {
     const lease = await store.lease(10);
-    await lease.confirm();
+    await confirmHeld(lease);
     lease.close();
-    await expect(lease.confirm()).rejects.toThrow("the lease was closed");
+    await expect(confirmHeld(lease)).rejects.toThrow("the lease was closed");
   });
 });
 
-test("an app's own leases, locks and jobs need no confirm", () => {
+test("an app's own lease or lock fits the client's methods, and only its signal counts", async () => {
   type Keys = keyof (Lease & Holding & Leadership & Job<string> & Tick);
   expectTypeOf<Extract<Keys, "confirm">>().toBeNever();
-  expectTypeOf<JobHandler<string>>().parameter(0).toEqualTypeOf<Job<string>>();
-  const definition = defineJob<string>({ run: (job) => job.confirm() });
-  expectTypeOf<typeof definition.run>().parameter(0).toEqualTypeOf<Job<string>>();
+  expectTypeOf<() => Promise<Holding>>().toExtend<Mutex["lock"]>();
+  expectTypeOf<() => Promise<Lease>>().toExtend<Store<string>["lease"]>();
+  expectTypeOf<JobQueue<string>["work"]>().parameter(0).toEqualTypeOf<JobHandler<string>>();
+  const lost = new AbortController();
+  const mock = { token: 1, signal: lost.signal };
+  await confirmHeld(mock);
+  lost.abort();
+  await expect(confirmHeld(mock)).rejects.toMatchObject({ status: "canceled" });
 });
