@@ -1,9 +1,4 @@
-/**
- * Many large live results on one link, with a real runner and a client that reads when it likes.
- * It runs in real time, because its bound on unread bytes holds only if runs take time.
- *
- * @module-tag slow
- */
+/** Many large live results on one link, with a real runner and a client that reads when it likes. */
 import { expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../../shared/base/bytes.ts";
 import { LiveLink } from "../../../../shared/functions/live/live-link.ts";
@@ -24,9 +19,14 @@ import type {
   LinkWatchResponse,
 } from "../../../../shared/wire/link.ts";
 import { greedy } from "../../../support/greedy-functions.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
 
 const VIEWS = 20;
 const TIMES = 1000;
+/** What the client's socket takes before it counts as backlogged. */
+const SOCKET_BYTES = 1024 * 1024;
 
 async function follow(host: Partial<LiveHost>) {
   const cluster = await startTestCluster({ members: 1, functions: greedy });
@@ -60,7 +60,7 @@ async function follow(host: Partial<LiveHost>) {
       for (const { kv } of frame.response.events) client.results.set(frame.stream, kv.value.length);
     }
   };
-  const isBacklogged = (): boolean => client.unread > WINDOW_BYTES / 2;
+  const isBacklogged = (): boolean => client.unread > SOCKET_BYTES;
   const usual = { timers: RUNTIME_TIMERS, release() {}, isBacklogged };
   const link: LiveLink = new LiveLink(
     { toMember, toClient },
@@ -82,14 +82,16 @@ test("results that all grow at once leave in bounded messages, as the client rea
   const { store, client, changed } = await follow({});
   await store.put("text", "x".repeat(900));
   const readOn = (): number => {
-    expect(client.unread).toBeLessThanOrEqual(WINDOW_BYTES + 2 * 1024 * 1024);
-    if (client.unread > WINDOW_BYTES / 2) client.unread = 0;
+    // A whole window may start just before the socket is full, while the round holds back 1 MiB.
+    expect(client.unread).toBeLessThanOrEqual(SOCKET_BYTES + WINDOW_BYTES + 1024 * 1024);
+    client.unread = 0;
     return changed();
   };
-  await expect.poll(() => client.unread).toBeGreaterThan(WINDOW_BYTES / 2);
+  await new Promise((resolve) => setTimeout(resolve, 2000));
+  expect(client.unread).toBeGreaterThan(SOCKET_BYTES);
   await store.put("a write is not held up", "");
   expect(changed()).toBeLessThan(VIEWS);
-  await expect.poll(readOn).toBe(VIEWS);
+  await expect.poll(readOn, { interval: 1000 }).toBe(VIEWS);
   expect(Math.max(...client.messages)).toBeLessThan(2 * 1024 * 1024);
 });
 
