@@ -1,4 +1,8 @@
-/** The tutorial's app in Chromium: access, counts, cascades and latency. `test/package` follows the tutorial itself. */
+/**
+ * The tutorial's app in Chromium: access, counts, cascades and latency. `test/package` follows the tutorial itself.
+ *
+ * @module-tag extended
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { APP_SECRET, startExample } from "../support/example-app.ts";

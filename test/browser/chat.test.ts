@@ -1,4 +1,8 @@
-/** `examples/chat` in Chromium: private channels, paging and word search, through a deploy that changes an index. */
+/**
+ * `examples/chat` in Chromium: private channels, paging and word search, through a deploy that changes an index.
+ *
+ * @module-tag extended
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { edits } from "../edge/strict-platform.ts";
 import { startExample } from "../support/example-app.ts";

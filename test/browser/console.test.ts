@@ -3,6 +3,7 @@
  * flows by mouse and keyboard, and that stored text is never rendered as HTML.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";

@@ -3,6 +3,7 @@
  * origin: how it authenticates, and that it reconnects after every transient failure.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { createServer } from "node:http";
 import type { Server } from "node:http";

@@ -3,6 +3,7 @@
  * three, where calls may go to any of them.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { describe } from "vitest";
 import { GATEWAY_SUITES } from "../api/all-suites.ts";

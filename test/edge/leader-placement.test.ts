@@ -1,4 +1,8 @@
-/** Tests `--leader-follows-writes` on members in three regions, with writes from an edge in one of them. */
+/**
+ * Tests `--leader-follows-writes` on members in three regions, with writes from an edge in one of them.
+ *
+ * @module-tag extended
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { PLACEMENT_WINDOW } from "../../shared/peer/consensus/leader-placement.ts";
 import { startQuorate } from "../support/processes/cluster.ts";

@@ -3,6 +3,7 @@
  * to the members one by one.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { serveProxy } from "../../node-runner/proxy/index.ts";
 import { checkDescribed } from "./described.ts";

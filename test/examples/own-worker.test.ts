@@ -1,4 +1,8 @@
-/** `examples/own-worker` under the two tools that its users run it with: `wrangler dev` and the vitest plugin. */
+/**
+ * `examples/own-worker` under the two tools that its users run it with: `wrangler dev` and the vitest plugin.
+ *
+ * @module-tag extended
+ */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { runQuorate } from "../support/processes/command.ts";

@@ -8,8 +8,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Child } from "../support/processes/child.ts";
-import { MAIN } from "../support/processes/cluster.ts";
 import type { Cluster } from "../support/processes/cluster.ts";
+import { COMMAND } from "../support/processes/command.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { clusterForSuite } from "./interop-suite.ts";
 
@@ -31,7 +31,7 @@ export interface CommandLine {
 
 export const ETCDCTL: CommandLine = { program: ["etcdctl"], leaderColumn: 4 };
 /** It prints what etcdctl 3.7 does, which has more columns. */
-export const QUORATE: CommandLine = { program: [process.execPath, MAIN], leaderColumn: 8 };
+export const QUORATE: CommandLine = { program: COMMAND, leaderColumn: 8 };
 
 interface Outcome {
   readonly code: number | null;

@@ -1,4 +1,8 @@
-/** `quorate check platform` against local workerd: it passes, and each line fails with its fault. */
+/**
+ * `quorate check platform` against local workerd: it passes, and each line fails with its fault.
+ *
+ * @module-tag extended
+ */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";

@@ -3,6 +3,7 @@
  * many small steps, so that it takes long without many keys.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";

@@ -1,4 +1,8 @@
-/** The API suite through the JSON gateway of a serverless store with one voter, in local workerd. */
+/**
+ * The API suite through the JSON gateway of a serverless store with one voter, in local workerd.
+ *
+ * @module-tag long
+ */
 import { describe } from "vitest";
 import { GATEWAY_SUITES } from "../api/all-suites.ts";
 import { runApiSuites, type ApiSuite, type Target } from "../api/api-suite.ts";

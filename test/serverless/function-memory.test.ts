@@ -1,4 +1,8 @@
-/** The heap that function calls really take in workerd, against the limits that their estimates must keep. */
+/**
+ * The heap that function calls really take in workerd, against the limits that their estimates must keep.
+ *
+ * @module-tag extended
+ */
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { Miniflare, Response as WorkerResponse, convertV4MiniflareOptions } from "miniflare";

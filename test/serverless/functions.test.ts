@@ -1,4 +1,8 @@
-/** Functions and jobs in local workerd, on the strict platform: trips, rows, tokens and alarms. */
+/**
+ * Functions and jobs in local workerd, on the strict platform: trips, rows, tokens and alarms.
+ *
+ * @module-tag long
+ */
 import { join } from "node:path";
 import { SignJWT } from "jose";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";

@@ -1,4 +1,8 @@
-/** `quorate grpc-proxy` as a process in front of local workerd: its cost, outages, and who may call it. */
+/**
+ * `quorate grpc-proxy` as a process in front of local workerd: its cost, outages, and who may call it.
+ *
+ * @module-tag extended
+ */
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,8 @@
-/** A serverless store at the platform's limits: the free plan's storage and rows, and an isolate's memory. */
+/**
+ * A serverless store at the platform's limits: the free plan's storage and rows, and an isolate's memory.
+ *
+ * @module-tag extended
+ */
 import { afterEach, expect, test } from "vitest";
 import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import { connect, get } from "../../shared/sdk/client/index.ts";

@@ -2,6 +2,7 @@
  * The rows that Cloudflare would bill for a serverless store's calls, by the strict platform's meter.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { afterEach, expect, test } from "vitest";
 import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";

@@ -2,6 +2,7 @@
  * Tests requests that cover more keys than a member's heap could hold as objects.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { hash } from "node:crypto";
 import { create, toJsonString } from "@bufbuild/protobuf";

@@ -3,6 +3,7 @@
  * tests run in order on one cluster, and act as the StatefulSet controller would.
  *
  * @module-tag long
+ * @module-tag extended
  */
 import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

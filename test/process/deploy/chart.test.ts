@@ -1,6 +1,8 @@
 /**
  * `deploy/chart`: the real `helm` lints and renders it, and the pods' commands, variables and probes
  * run as processes. `member-set.test.ts` covers the faults.
+ *
+ * @module-tag extended
  */
 import { copyFileSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,8 @@
 /**
  * `deploy/compose.yaml` and the Dockerfile: the real `docker-compose` renders the services, and their
  * commands, variables and health checks run as processes.
+ *
+ * @module-tag extended
  */
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync } from "node:fs";

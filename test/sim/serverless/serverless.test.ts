@@ -1,4 +1,8 @@
-/** The Worker and its Durable Objects on a simulated platform, in each of their protocols. */
+/**
+ * The Worker and its Durable Objects on a simulated platform, in each of their protocols.
+ *
+ * @module-tag long
+ */
 import { expect, test } from "vitest";
 import { PROTOCOLS, type Protocol } from "../runner/command-line.ts";
 import { expectClean, freshRuns, total } from "../runner/expect-clean.ts";

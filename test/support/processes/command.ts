@@ -1,6 +1,10 @@
 /** Runs one `quorate` command as a process until it exits. */
 import { spawn } from "node:child_process";
+import { FROM_SOURCES } from "../package-sources.ts";
 import { MAIN } from "./cluster.ts";
+
+/** The `quorate` command. The hook saves a quarter of its start, and tests start it hundreds of times. */
+export const COMMAND = [process.execPath, ...FROM_SOURCES, MAIN];
 
 export interface Outcome {
   readonly code: number | null;
@@ -21,7 +25,7 @@ export interface Run {
 const COMMAND_MILLISECONDS = 20_000;
 
 export async function runQuorate(args: readonly string[], how: Run = {}): Promise<Outcome> {
-  const { program = [process.execPath, MAIN], input = "", env = {} } = how;
+  const { program = COMMAND, input = "", env = {} } = how;
   const [command = "", ...before] = program;
   const child = spawn(command, [...before, ...args], {
     env: { ...process.env, ...env },
