@@ -15,7 +15,7 @@ import { LAST_RELEASE, checkOut, hasLastRelease } from "../workerd-cluster/scrip
 import { runProgram } from "./run-program.ts";
 
 /** The digest of each release's folder. New programs go into the folder of the next release. */
-const FROZEN = { "0.4.0": "fa7588e6d591ecec" };
+const FROZEN = { "0.4.0": "fa7588e6d591ecec", "0.5.0": "36eb3fffc4f7e6d1" };
 
 /** The last release lacks these entry points, so no program can compare them yet. */
 const UNRELEASED = ["quorate/token"];
