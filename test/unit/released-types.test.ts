@@ -57,6 +57,7 @@ const ADDED = new Set([
   "binding",
   "driver",
   "migrate",
+  "redialMilliseconds",
   "QUORATE_CHECKSUMS",
   "QUORATE_CLUSTER_ID",
   "QUORATE_PROBE_EACH_WRITE",
