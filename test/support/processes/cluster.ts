@@ -106,8 +106,8 @@ export class Member {
   }
 
   /** Rejects with the tail of the log if the member exits first or doesn't serve in time. */
-  async ready(): Promise<void> {
-    await this.child.logged(this.#readyText, READY_MILLISECONDS);
+  async ready(milliseconds = READY_MILLISECONDS): Promise<void> {
+    await this.child.logged(this.#readyText, milliseconds);
   }
 
   async stop(): Promise<void> {

@@ -20,6 +20,8 @@ const MEMBERS = 3;
 /** A client takes up to four descriptors of its edge, and more while it reconnects. */
 const CLIENTS_PER_WORKER = 2500;
 const CUT_DATABASE_BYTES = 16 * 1024;
+/** A refill copies the whole store from a busy leader, so it takes far longer than a start. */
+const REFILL_MILLISECONDS_MAX = 600_000;
 const PASSWORD = randomUUID();
 
 async function tlsFlags(ca: CertificateAuthority): Promise<string[]> {
@@ -81,7 +83,10 @@ async function damage(member: Member): Promise<void> {
   for (const file of globSync(`${member.dataDir}/member/db/*/data.mdb`))
     truncateSync(file, CUT_DATABASE_BYTES);
   // Some damage ends the process, which a supervisor then starts again.
-  await eventually("the damaged member serves", () => member.start());
+  await eventually("the damaged member serves", async () => {
+    await member.launch();
+    await member.ready(REFILL_MILLISECONDS_MAX);
+  });
   if (!existsSync(join(member.dataDir, "member/damaged")))
     throw new Error("the member found no damage");
 }

@@ -7,6 +7,7 @@ import type { Driver } from "./session.ts";
 
 const VALUE_BYTES = 100;
 const FILL_BATCH_KEYS = 125;
+const SHUFFLED_KEYS = 20_000;
 /** The most steps in flight while filling, connecting and auditing. */
 const CONCURRENCY = 16;
 const CHURN_BACKLOG_SECONDS = 3;
@@ -24,6 +25,20 @@ export interface Report {
 const emptyReport = (): Report => ({ latencies: [], failures: [], violations: [] });
 const keyOf = (number: number): string => `data/${String(number).padStart(10, "0")}`;
 const newValueOf = (key: string): string => `${key} ${randomUUID()}`.padEnd(VALUE_BYTES, ".");
+
+/**
+ * Returns the keys' numbers, shuffled within blocks. Sorted keys would fill every page of a B-tree, and overwrites
+ * would then split those pages for many hours. That growth is bounded, but a run couldn't tell it from a leak.
+ */
+function fillOrder(count: number): number[] {
+  const order: number[] = [];
+  for (let number = 0; number < count; number += 1) {
+    const place = randomInt(number - (number % SHUFFLED_KEYS), number + 1);
+    order.push(order[place] ?? number);
+    order[place] = number;
+  }
+  return order;
+}
 
 async function forEachNumber(
   count: number,
@@ -57,11 +72,10 @@ export class Population {
   }
 
   fill(): Promise<void> {
-    const { keys } = this.#size;
-    return forEachNumber(Math.ceil(keys / FILL_BATCH_KEYS), (batch) => {
+    const order = fillOrder(this.#size.keys);
+    return forEachNumber(Math.ceil(order.length / FILL_BATCH_KEYS), (batch) => {
       const first = batch * FILL_BATCH_KEYS;
-      const length = Math.min(FILL_BATCH_KEYS, keys - first);
-      const names = Array.from({ length }, (_, offset) => keyOf(first + offset));
+      const names = order.slice(first, first + FILL_BATCH_KEYS).map(keyOf);
       return eventually("the keys are written", () =>
         this.#driver.putMany(names.map((key) => [key, newValueOf(key)])),
       );
