@@ -511,7 +511,6 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
   async lease(options: number | LeaseOptions): Promise<Lease> {
     const asked = typeof options === "number" ? { ttl: options } : options;
     checkOptions(asked, ["ttl", "id"]);
-    // The core's released type promises only a `Lease`, but every lease that it grants is a `HeldLease`.
     return this.#core.leases.grant(this.#filled(asked));
   }
 
