@@ -1,10 +1,11 @@
 /**
- * Many waits of one request on one runtime timer. It suits waits that are nearly always cancelled: in workerd,
+ * Many waits of one request on a few runtime timers. It suits waits that are often cancelled: in workerd,
  * setting and clearing a timer costs about as much as passing a read on, and a cancelled wait here costs neither.
- * The runtime's timer stays set until it fires, so only a request that stays open anyway should use this.
+ * A runtime timer stays set until it fires, so only a request that stays open anyway should use this.
  */
-import { timer } from "../../shared/base/time/timers.ts";
+import { runtimeTimer } from "../../shared/base/time/timers.ts";
 import type { Schedule } from "../../shared/base/time/timers.ts";
+import { TimerStack } from "./timer-stack.ts";
 
 interface Wait {
   readonly due: number;
@@ -14,9 +15,7 @@ interface Wait {
 export class SharedTimer {
   readonly #now: () => number;
   readonly #waits = new Set<Wait>();
-  /** Clears the runtime's timer, which waits for `#timerDue`. */
-  #clearTimer: (() => void) | undefined;
-  #timerDue = Infinity;
+  readonly #armed = new TimerStack(runtimeTimer, (due) => this.#fire(due));
 
   /** `now` is a monotonic clock in milliseconds. */
   constructor(now: () => number) {
@@ -33,21 +32,17 @@ export class SharedTimer {
   /** Drops every wait. */
   close(): void {
     this.#waits.clear();
-    this.#clearTimer?.();
-    this.#timerDue = Infinity;
+    this.#armed.clear();
   }
 
   #armFor(due: number): void {
-    if (due >= this.#timerDue) return;
-    this.#clearTimer?.();
-    this.#timerDue = due;
-    this.#clearTimer = timer(Math.max(0, due - this.#now()), () => this.#fire());
+    const milliseconds = Math.max(0, due - this.#now());
+    this.#armed.wakeBy({ due, milliseconds, mayStay: true });
   }
 
-  #fire(): void {
+  #fire(due: number): void {
     // A runtime may fire a timer a fraction of a millisecond early.
-    const now = Math.max(this.#now(), this.#timerDue);
-    this.#timerDue = Infinity;
+    const now = Math.max(this.#now(), due);
     for (const wait of this.#waits) {
       if (wait.due > now) {
         this.#armFor(wait.due);

@@ -13,6 +13,7 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOutOfSubrequests } from "../../../shared/base/cloudflare-errors.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { LiveLink } from "../../../shared/functions/live/live-link.ts";
+import { RUNTIME_TIMERS } from "../../../shared/functions/timers.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
@@ -113,11 +114,16 @@ export class SocketTransport implements Transport {
     const toClient = (batch: Bytes): void => results.send(batch);
     const isBacklogged = (): boolean => results.heldBytes > 0 && !this.#isClosed;
     const sharedCalls = sharedCallsOf(config);
-    const host = { ...hostBehind(gate, route.functions), isBacklogged, sharedCalls };
+    const timers = { ...RUNTIME_TIMERS, after: this.after };
+    const host = { ...hostBehind(gate, route.functions), timers, isBacklogged, sharedCalls };
     this.#live = new LiveLink({ toMember, toClient }, host);
     if (voters === undefined) return;
-    this.#voterReads = new VoterReads(route.client, crowdAt(voters), this.#socket, (frames) =>
-      this.#fromMember(joinFrames(frames.map(encodeReplyFrame))),
+    this.#voterReads = new VoterReads(
+      route.client,
+      crowdAt(voters),
+      this.#socket,
+      this.after,
+      (frames) => this.#fromMember(joinFrames(frames.map(encodeReplyFrame))),
     );
   }
 

@@ -7,6 +7,7 @@
  */
 import type { RpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type {
@@ -48,6 +49,7 @@ export class VoterReads {
   readonly #crowd: ReadCrowd;
   readonly #now: () => number;
   readonly #socket: VoterSocket;
+  readonly #schedule: Schedule;
   readonly #onResults: OnResults;
   /** The batches in flight. None rejects. */
   readonly #batches = new Set<Promise<void>>();
@@ -58,11 +60,18 @@ export class VoterReads {
   /** When the ping was sent that has no pong yet. */
   #pingedAt: number | undefined;
 
-  constructor(caller: MemberCaller, crowd: ReadCrowd, socket: VoterSocket, onResults: OnResults) {
+  constructor(
+    caller: MemberCaller,
+    crowd: ReadCrowd,
+    socket: VoterSocket,
+    schedule: Schedule,
+    onResults: OnResults,
+  ) {
     this.#caller = caller;
     this.#crowd = crowd;
     this.#now = () => caller.options.platform.now();
     this.#socket = socket;
+    this.#schedule = schedule;
     this.#onResults = onResults;
   }
 
@@ -142,7 +151,7 @@ export class VoterReads {
     const { member } = this.#socket;
     assert(member !== undefined, "a socket that was welcomed has a member");
     try {
-      const { responses, welcome } = await this.#caller.sendReads(member, frames);
+      const { responses, welcome } = await this.#caller.sendReads(member, frames, this.#schedule);
       this.#failures = 0;
       // A named store may have been deleted and created again.
       return welcome?.clusterId === this.#welcome?.clusterId ? responses : [];

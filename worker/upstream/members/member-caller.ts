@@ -5,6 +5,7 @@
  * `call` retries and fails over, `attempt` tries the current member once, and `send` one given endpoint.
  * A client holds no socket between calls, so it may outlive a request. A link from `openLink` may not.
  */
+import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { isEndpointFailure, type Caller } from "../../../shared/transport/caller.ts";
 import { SessionMark } from "../../../shared/sdk/client/data/consistency.ts";
 import type { ClientCore } from "../../../shared/sdk/client/store/core.ts";
@@ -131,7 +132,11 @@ export class MemberCaller extends UnaryCaller {
   }
 
   /** Like `send`, for several reads in one batch. Their responses share the size limit of one. */
-  async sendReads(endpoint: Endpoint, reads: readonly CallFrame[]): Promise<ReadReplies> {
+  async sendReads(
+    endpoint: Endpoint,
+    reads: readonly CallFrame[],
+    schedule: Schedule,
+  ): Promise<ReadReplies> {
     // The ids are positions, so that a relay can merge the equal batches of different clients.
     const calls = reads.map((read, position) => ({
       ...read,
@@ -142,6 +147,7 @@ export class MemberCaller extends UnaryCaller {
     const replies = await exchangeFrames(endpoint, calls, {
       greeting: this.greeting,
       timeoutMilliseconds: Math.max(...calls.map((call) => call.timeoutMilliseconds)),
+      schedule,
       write: false,
       heard: (frame) => {
         welcome = frame;

@@ -1,6 +1,7 @@
-/** Waits that share one runtime timer. */
+/** Waits that share a few runtime timers. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { SharedTimer } from "../../../../worker/cluster/shared-timer.ts";
+import { STACKED_TIMERS_MAX } from "../../../../worker/cluster/timer-stack.ts";
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => {
@@ -39,4 +40,27 @@ test("closing leaves no timer", () => {
   shared.after(100, () => undefined);
   shared.close();
   expect(vi.getTimerCount()).toBe(0);
+});
+
+test("a short pause after a cancelled deadline clears no timer", () => {
+  const shared = new SharedTimer(Date.now);
+  const clear = vi.spyOn(globalThis, "clearTimeout");
+  const run = vi.fn<() => void>();
+  for (let round = 0; round < 200; round += 1) {
+    shared.after(5000, run)();
+    shared.after(50, run);
+    vi.advanceTimersByTime(50);
+  }
+  expect([clear.mock.calls.length, run.mock.calls.length]).toEqual([0, 200]);
+});
+
+test("ever earlier waits take a bounded number of timers, and all run", () => {
+  const shared = new SharedTimer(Date.now);
+  const run = vi.fn<() => void>();
+  for (let delay = 100; delay > 0; delay -= 1) shared.after(delay, run);
+  expect(vi.getTimerCount()).toBe(STACKED_TIMERS_MAX);
+  vi.advanceTimersByTime(50);
+  expect(run).toHaveBeenCalledTimes(50);
+  vi.advanceTimersByTime(50);
+  expect(run).toHaveBeenCalledTimes(100);
 });

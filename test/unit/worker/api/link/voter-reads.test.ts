@@ -3,6 +3,7 @@ import { setImmediate as settle } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { RpcError, rpcError } from "../../../../../shared/api/errors.ts";
 import { deferred, type Deferred } from "../../../../../shared/base/deferred.ts";
+import { timer } from "../../../../../shared/base/time/timers.ts";
 import { LINK_VERSION, type LinkCallFrame } from "../../../../../shared/wire/link.ts";
 import {
   CROWD_SOCKETS,
@@ -60,7 +61,7 @@ function start(server: "member" | "intermediary" = "member") {
     ping: () => log.push("ping"),
   };
   const crowd = new ReadCrowd();
-  const reads = new VoterReads(caller, crowd, socket, (frames) => {
+  const reads = new VoterReads(caller, crowd, socket, timer, (frames) => {
     log.push(frames.map(() => "reply").join());
   });
   reads.heard({ ...WELCOME, server });
