@@ -5,7 +5,7 @@
  * from that clock. So time stands still while one timer leads to the next, as in a large delete. A
  * lease that is stamped meanwhile would expire as soon as the clock catches up.
  *
- * This class therefore holds a single runtime timer, and clears it to read the clock. It can't clear
+ * This class therefore holds only a few runtime timers, and clears them to read the clock. It can't clear
  * the timers that an app's function or a library sets. So a member also reads the time of each input
  * from its SQLite (`correctWith`). If timers hold that clock too, `clock-guard.ts` makes inputs wait for
  * the time of another object. The class promises:
@@ -14,7 +14,8 @@
  *   its request was sent.
  * - Timers run during a chain of timers too, because I/O between them advances the clock.
  * - There may be any number of timers; the platform allows 10 000.
- * - A cancelled timer leaves nothing behind that would keep the object from hibernating.
+ * - A cancelled timer leaves nothing behind that would keep the object from hibernating, except for up to
+ *   a second outside Cloudflare (`muting-timers.ts`).
  */
 import { Heap } from "../../shared/base/heap.ts";
 import { isWorkerd } from "../../shared/base/is-workerd.ts";
@@ -22,12 +23,17 @@ import { monotonicNow } from "../../shared/base/monotonic-now.ts";
 import { timerDelay } from "../../shared/base/timer-delay.ts";
 import { realTimer, unfaked, withFakeAdvances } from "../../shared/base/time/real-time.ts";
 import type { RunWatch } from "../../shared/functions/timers.ts";
+import { TimerStack } from "../cluster/timer-stack.ts";
 import type { Sql } from "../sql/sql.ts";
 import { type Beacon, ClockGuard, type GuardedClock } from "./clock-guard.ts";
-import { isSqlClockHeld, readSqlClock } from "./sql-clock.ts";
+import { isClockHeld } from "./clock-probe.ts";
+import { mutingTimers } from "./muting-timers.ts";
+import { readSqlClock } from "./sql-clock.ts";
 
 /** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
 const POSTPONED_MILLISECONDS_MAX = 50;
+/** If a test advances the clock, a runtime timer is late by up to its delay. So longer ones are set anew. */
+const STAYING_MILLISECONDS_MAX = 1000;
 /** How many finished callbacks are trimmed at a time. */
 const RUN_KEPT_MAX = 1000;
 
@@ -64,7 +70,7 @@ function defaultRuntime(): Runtime {
   return {
     now: withFakeAdvances(() => Math.max(heldTime(), sqlTime, beaconTime)),
     wallClock: () => Date.now() + Math.max(0, Math.max(sqlTime, beaconTime) - heldTime()),
-    after: realTimer,
+    after: mutingTimers(realTimer, () => isClockHeld(heldTime)),
     catchUp(sql) {
       sqlTime = readSqlClock(sql);
     },
@@ -90,9 +96,14 @@ export class ObjectTimers {
   /** Callbacks deferred to their own events; those before `#position` have run. */
   #deferred: (() => void)[] = [];
   #position = 0;
-  /** Clears the runtime's timer, which waits for `#timerDue`. */
-  #clearTimer: (() => void) | undefined;
-  #timerDue = Infinity;
+  readonly #armed = new TimerStack(
+    (milliseconds, run) => this.#runtime.after(milliseconds, run),
+    () => this.#fire(),
+  );
+  /** True until the next microtask, once a timer was set for this event's time. It hides no later time yet. */
+  #isJustArmed = false;
+  /** After a beacon's correction, a runtime timer may hold the clock before it seems due, so none may stay. */
+  #wasRaised = false;
   /** When the runtime's timer was first cleared although it was due. */
   #postponedAt = Infinity;
   /** True until the next microtask, once the clock was read without a timer. */
@@ -116,7 +127,7 @@ export class ObjectTimers {
 
   /** A monotonic clock in milliseconds. It is the real time, except in a timer's event. */
   readonly now = (): number => {
-    if (!this.#isReleased && this.#clock() >= this.#timerDue) this.#release();
+    if (!this.#isReleased && this.#clock() >= this.#armed.due) this.#release();
     const now = this.#clock();
     if (now > this.#firedAt) this.#hasAdvanced = true;
     return now;
@@ -130,6 +141,7 @@ export class ObjectTimers {
 
   /** Must be called for each request, message or response, since a timer's event may stamp it later. */
   inputArrived(): void {
+    this.#isJustArmed = false;
     if (this.#sql !== undefined) this.#runtime.catchUp?.(this.#sql);
     this.now();
   }
@@ -146,6 +158,7 @@ export class ObjectTimers {
       now: this.now,
       after: (milliseconds, run) => this.after(milliseconds, run),
       raiseTo: (time) => {
+        this.#wasRaised = true;
         this.inputArrived();
         return this.#runtime.raiseTo?.(time) ?? 0;
       },
@@ -166,9 +179,13 @@ export class ObjectTimers {
 
   /** Undefined if the object doesn't read SQLite's clock. */
   get isSqlClockHeld(): boolean | undefined {
-    if (this.#sql === undefined || this.#runtime.catchUp === undefined) return undefined;
+    const sql = this.#sql;
+    if (sql === undefined || this.#runtime.catchUp === undefined) return undefined;
     if (!probedIsolates.has(this.#isolate)) {
-      probedIsolates.set(this.#isolate, isSqlClockHeld(this.#sql));
+      probedIsolates.set(
+        this.#isolate,
+        isClockHeld(() => readSqlClock(sql)),
+      );
     }
     return probedIsolates.get(this.#isolate);
   }
@@ -199,7 +216,7 @@ export class ObjectTimers {
         this.#heap.retain((each) => each.run !== undefined);
       }
       if (this.#waiting === 0 && this.#deferredCount === 0) {
-        this.#disarm();
+        this.#armed.clear();
         this.#postponedAt = Infinity;
       }
     };
@@ -217,13 +234,14 @@ export class ObjectTimers {
 
   /** Frees the clock from the timer that holds it back, and sets the timer again at the real time. */
   #release(): void {
-    this.#disarm();
+    if (!this.#isJustArmed) this.#armed.clear();
     this.#arm();
     this.#postponedAt = Math.min(this.#postponedAt, this.#clock());
     this.#isReleased = true;
     queueMicrotask(() => {
       this.#isReleased = false;
       if (this.#clock() - this.#postponedAt < POSTPONED_MILLISECONDS_MAX) return;
+      this.#armed.clear();
       this.#runDue(this.#deferredCount);
     });
   }
@@ -232,17 +250,17 @@ export class ObjectTimers {
     const now = this.#clock();
     const first = this.#waiting > 0 ? this.#heap.first : Infinity;
     const due = this.#deferredCount > 0 ? now : Math.max(now, first);
-    if (due >= this.#timerDue) return;
-    this.#disarm();
+    if (due === Infinity) this.#armed.clear();
+    if (due >= this.#armed.due) return;
     // The platform truncates fractions, which would leave its clock before the timer's time.
-    this.#clearTimer = this.#runtime.after(Math.ceil(due - now), () => this.#fire());
-    this.#timerDue = due;
-  }
-
-  #disarm(): void {
-    this.#clearTimer?.();
-    this.#clearTimer = undefined;
-    this.#timerDue = Infinity;
+    const milliseconds = Math.ceil(due - now);
+    const mayStay = milliseconds <= STAYING_MILLISECONDS_MAX && !this.#wasRaised;
+    this.#armed.wakeBy({ due, milliseconds, mayStay });
+    if (milliseconds > 0) return;
+    this.#isJustArmed = true;
+    queueMicrotask(() => {
+      this.#isJustArmed = false;
+    });
   }
 
   #fire(): void {
@@ -250,7 +268,7 @@ export class ObjectTimers {
     this.#firedAt = this.#clock();
     this.#hasAdvanced = false;
     this.#runDue(1);
-    if (isChained && this.#clearTimer !== undefined) this.#advanceByIo();
+    if (isChained && this.#armed.due < Infinity) this.#advanceByIo();
   }
 
   /** Only the completion of I/O tells the real time. The timers don't wait for it. */
@@ -267,7 +285,6 @@ export class ObjectTimers {
 
   /** Runs the timers that are due, and up to `deferredMax` of the callbacks that were deferred before. */
   #runDue(deferredMax: number): void {
-    this.#disarm();
     this.#postponedAt = Infinity;
     const now = this.#clock();
     const due: Waiting[] = [];

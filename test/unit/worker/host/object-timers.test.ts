@@ -123,13 +123,13 @@ test("the clock is late in a timer's event, however long the object has stalled"
   expect([...seen, await event(() => timers.isLate)]).toEqual([true, true, false]);
 });
 
-test("more timers than the platform allows share one of its own, and run in order", async () => {
+test("more timers than the platform allows share two of its own, and run in order", async () => {
   const [ran, deferred]: [number[], number[]] = [[], []];
   for (let each = 0; each < 12_000; each += 1) {
     timers.after(20 + (each % 7), () => ran.push(each % 7));
     timers.defer(() => deferred.push(each));
   }
-  expect(clock.timerCount).toBe(1);
+  expect(clock.timerCount).toBe(2);
   await runTimers();
   expect(deferred).toEqual([...Array(12_000).keys()]);
   expect([ran.length, ran]).toEqual([12_000, ran.toSorted((a, b) => a - b)]);
@@ -186,4 +186,35 @@ test("a timer that is set later for sooner runs first, and one that throws stops
   });
   await runTimers();
   expect([ran, reported]).toEqual([["soon", "next", "late"], [new Error("its own")]]);
+});
+
+test("calls that defer work between two ticks clear no runtime timer", async () => {
+  const clear = vi.spyOn(clock, "clear");
+  const work = vi.fn<() => void>();
+  timers.after(250, () => undefined);
+  for (let call = 0; call < 100; call += 1) {
+    real += 1;
+    await event(() => {
+      timers.inputArrived();
+      timers.defer(work);
+      timers.now();
+    });
+    await runTimers(1);
+  }
+  expect([clear.mock.calls.length, work.mock.calls.length]).toEqual([0, 100]);
+});
+
+test("a timer that has stayed beneath an earlier one doesn't hold the clock", async () => {
+  timers.after(250, () => undefined);
+  await event(() => timers.defer(() => undefined));
+  real += 5000;
+  expect(await event(() => timers.now())).toBe(real);
+});
+
+test("a timer that is cancelled beneath deferred work is gone after that work", async () => {
+  const cancel = timers.after(250, () => undefined);
+  timers.defer(() => undefined);
+  cancel();
+  await runTimers(1);
+  expect(clock.timerCount).toBe(0);
 });
