@@ -99,7 +99,8 @@ export class SocketTransport implements Transport {
       },
       end: (code, reason) => client.end(code, reason),
     };
-    this.#socket = new UpstreamSocket({ members, pulses: config.pulses }, listener, window, isUser);
+    const upstream = { members, pulses: config.pulses, after: this.after };
+    this.#socket = new UpstreamSocket(upstream, listener, window, isUser);
     this.#pages = new PacedPages(window, {
       send: (frame) => void this.#routeCall(frame)?.catch((error) => this.#fail(frame, error)),
       fail: (frame, error) => this.#fail(frame, error),

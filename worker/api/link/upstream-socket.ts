@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
-import { pause, runtimeTimer, within } from "../../../shared/base/time/timers.ts";
+import { pause, runtimeTimer, within, type Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -50,6 +50,13 @@ const TURN_POLL_MILLISECONDS = { first: 20, max: 2000 };
 /** Thousands of polls would keep the isolate busy, so a pause is at least this share of the wait so far. */
 const LONG_WAIT_POLL_SHARE = 1 / 3;
 
+interface UpstreamHost {
+  readonly members: Members;
+  readonly pulses: MemberPulses;
+  /** The link's `SharedTimer`, because the failure detector cancels a tick for most calls and pings. */
+  readonly after: Schedule;
+}
+
 export interface UpstreamListener {
   batch(batch: Bytes): void;
   /** The member has responded to the client's ping. */
@@ -63,6 +70,7 @@ export class UpstreamSocket {
   member: Member | undefined;
   readonly #members: Members;
   readonly #pulses: MemberPulses;
+  readonly #after: Schedule;
   readonly #listener: UpstreamListener;
   readonly #credit: WatchCredit;
   /** The socket, once it is open. Until then batches wait. */
@@ -87,7 +95,7 @@ export class UpstreamSocket {
   #releaseDial = (): void => undefined;
 
   constructor(
-    { members, pulses }: { readonly members: Members; readonly pulses: MemberPulses },
+    { members, pulses, after }: UpstreamHost,
     listener: UpstreamListener,
     window: ClientWindow,
     isUser = false,
@@ -96,6 +104,7 @@ export class UpstreamSocket {
     this.#credit = new WatchCredit(window, (frame) => this.send([frame]));
     this.#members = members;
     this.#pulses = pulses;
+    this.#after = after;
     this.#listener = listener;
   }
 
@@ -268,7 +277,7 @@ export class UpstreamSocket {
     this.#detector = new FailureDetector({
       endpoint: member,
       socket: this.#socket as SocketLike,
-      schedule: runtimeTimer,
+      schedule: this.#after,
       backoff: { addedPatienceMilliseconds: 0 },
       siblings: {
         hearMember: () => this.#pulses.of(member).wasHeardWithin(WATCH_TICK_MILLISECONDS),

@@ -12,6 +12,7 @@ import {
 } from "../../../../../shared/wire/link.ts";
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
+import { SharedTimer } from "../../../../../worker/cluster/shared-timer.ts";
 import { MemberPulses } from "../../../../../worker/upstream/members/member-pulse.ts";
 import type { Member } from "../../../../../worker/upstream/members/members.ts";
 
@@ -84,7 +85,7 @@ async function edgeWith(watchers: number) {
   const end = vi.fn();
   const open = ({ watches = true } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
-      { members: ring, pulses },
+      { members: ring, pulses, after: new SharedTimer(() => Date.now()).after },
       { batch() {}, pong() {}, end },
       new ClientWindow(),
     );
@@ -110,6 +111,16 @@ test("idle watchers ping rarely, and all leave a silent member within ten second
   await vi.advanceTimersByTimeAsync(10_000);
   expect(end).toHaveBeenCalledTimes(100);
   expect(other.sockets.length).toBeLessThan(3);
+});
+
+test("an open socket clears no runtime timer, for each of which workerd would keep memory", async () => {
+  const { near } = await edgeWith(1);
+  const cleared = vi.spyOn(globalThis, "clearTimeout");
+  await vi.advanceTimersByTimeAsync(60_000);
+  const count = cleared.mock.calls.length;
+  cleared.mockRestore();
+  expect(near.pings).toBeGreaterThan(5);
+  expect(count).toBe(0);
 });
 
 test("of many new sockets only a few dial at once, and all get their turn", async () => {
