@@ -3,6 +3,8 @@
  * setting and clearing a timer costs about as much as passing a read on, and a cancelled wait here costs neither.
  * A runtime timer stays set until it fires, so only a request that stays open anyway should use this.
  */
+import { isWorkerd } from "../../shared/base/is-workerd.ts";
+import { unfaked } from "../../shared/base/time/real-time.ts";
 import { runtimeTimer } from "../../shared/base/time/timers.ts";
 import type { Schedule } from "../../shared/base/time/timers.ts";
 import { TimerStack } from "./timer-stack.ts";
@@ -12,6 +14,10 @@ interface Wait {
   readonly run: () => void;
 }
 
+function realNow(): number {
+  return unfaked("performance").now();
+}
+
 export class SharedTimer {
   readonly #now: () => number;
   readonly #waits = new Set<Wait>();
@@ -19,7 +25,8 @@ export class SharedTimer {
 
   /** `now` is a monotonic clock in milliseconds. */
   constructor(now: () => number) {
-    this.#now = now;
+    // In workerd, the runtime's timers ignore an app's fake ones, so their clock must too.
+    this.#now = isWorkerd() ? realNow : now;
   }
 
   readonly after: Schedule = (milliseconds, run) => {
@@ -29,7 +36,7 @@ export class SharedTimer {
     return () => void this.#waits.delete(wait);
   };
 
-  /** Drops every wait. */
+  /** Drops every wait, as the end of a Worker's request does. */
   close(): void {
     this.#waits.clear();
     this.#armed.clear();

@@ -1,5 +1,6 @@
 /** Waits that share a few runtime timers. */
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { unfaked } from "../../../../shared/base/time/real-time.ts";
 import { SharedTimer } from "../../../../worker/cluster/shared-timer.ts";
 import { STACKED_TIMERS_MAX } from "../../../../worker/cluster/timer-stack.ts";
 
@@ -63,4 +64,17 @@ test("ever earlier waits take a bounded number of timers, and all run", () => {
   expect(run).toHaveBeenCalledTimes(50);
   vi.advanceTimersByTime(50);
   expect(run).toHaveBeenCalledTimes(100);
+});
+
+test("in workerd, a wait lasts its real time although an app's test has stopped the clock", async () => {
+  vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const shared = new SharedTimer(Date.now);
+  const wait = (milliseconds: number) =>
+    new Promise<void>((resolve) => void shared.after(milliseconds, resolve));
+  shared.after(100, () => undefined)();
+  await wait(60);
+  const beganAt = unfaked("performance").now();
+  await wait(100);
+  expect(unfaked("performance").now() - beganAt).toBeGreaterThan(90);
 });
