@@ -4,6 +4,9 @@
  * For growth, the calm half is cut into quarters, of which the first is left to warm up. Each other quarter
  * is represented by its lowest sample, because garbage and history come and go above that. A gauge fails if it
  * rises by more than its allowance twice in a row. So a single step passes, and so does a very slow leak.
+ *
+ * A Node member also grows when clients move to it from another, or when its pages split after a refill has
+ * packed them. So its growth counts only if the cluster's gauge rises by that allowance too.
  */
 import type { Sample, Timed, Verdict } from "./record.ts";
 
@@ -15,6 +18,7 @@ const COLD_ALLOWANCE_FACTOR = 4;
 /** In a short run, many clients are between two tokens. */
 const CONNECTED_SHARE_MIN = 0.9;
 const FAILED_CALLS_SHARE_MAX = 0.001;
+const MEMBER_NAME = /^m\d+$/;
 
 /** From one quarter to the next, a gauge may rise by `share` of itself, or by `least` units if that is more. */
 export const GAUGES = [
@@ -23,6 +27,9 @@ export const GAUGES = [
   { field: "descriptors", title: "descriptors", unit: 1, share: 0.01, least: 20 },
   { field: "storageBytes", title: "storage, MiB", unit: MIB, share: 0.01, least: 1 },
 ] as const;
+
+type Field = (typeof GAUGES)[number]["field"];
+type Levels = [early: number, middle: number, late: number];
 
 export function samplesOf(record: readonly Timed[]): Timed<Sample>[] {
   return record.filter((entry) => entry.type === "sample");
@@ -44,6 +51,26 @@ function lowestOfQuarter(values: readonly number[], quarter: number): number {
   );
 }
 
+function levelsOf(values: readonly number[], unit: number): Levels {
+  return [1, 2, 3].map((quarter) => lowestOfQuarter(values, quarter) / unit) as Levels;
+}
+
+function risesTwice([early, middle, late]: Levels, allowance: number): boolean {
+  return middle - early > allowance && late - middle > allowance;
+}
+
+/** Members share the clients, so their gauges add up. But each has all data, so the largest storage counts. */
+function clusterValues(calm: readonly Sample[], field: Field): number[] {
+  const members = processesOf(calm).filter((name) => MEMBER_NAME.test(name));
+  return calm.flatMap(({ processes }) => {
+    const values = members.flatMap((name) => processes[name]?.[field] ?? []);
+    if (values.length < members.length) return [];
+    return field === "storageBytes"
+      ? Math.max(...values)
+      : values.reduce((sum, each) => sum + each);
+  });
+}
+
 function growthVerdicts(calm: readonly Timed<Sample>[], process: string): Verdict[] {
   const states = calm.flatMap(({ processes }) => processes[process] ?? []);
   if (states.length < 0.75 * Math.max(calm.length, CALM_SAMPLES_MIN)) {
@@ -54,15 +81,17 @@ function growthVerdicts(calm: readonly Timed<Sample>[], process: string): Verdic
   return GAUGES.flatMap(({ field, title, unit, share, least }) => {
     const values = states.flatMap((state) => state[field] ?? []);
     if (values.length === 0) return [];
-    const levels = [1, 2, 3].map((quarter) => lowestOfQuarter(values, quarter) / unit);
-    const [early, middle, late] = levels as [number, number, number];
-    const allowance = factor * Math.max(share * early, least);
-    const isGrowing = middle - early > allowance && late - middle > allowance;
+    const levels = levelsOf(values, unit);
+    const allowance = factor * Math.max(share * levels[0], least);
+    const name = `${process}, ${title}`;
     const shown = levels.map((level) => Number(level.toFixed(1))).join(", ");
+    if (!risesTwice(levels, allowance)) return { name, isOk: true, text: shown };
+    const whole = MEMBER_NAME.test(process) ? levelsOf(clusterValues(calm, field), unit) : levels;
+    const isOk = whole.every(Number.isFinite) && !risesTwice(whole, allowance);
     return {
-      name: `${process}, ${title}`,
-      isOk: !isGrowing,
-      text: isGrowing ? `${shown}: it keeps growing` : shown,
+      name,
+      isOk,
+      text: `${shown}: ${isOk ? "the cluster's is level" : "it keeps growing"}`,
     };
   });
 }

@@ -54,6 +54,22 @@ describe("growth", () => {
     ]);
   });
 
+  test.each([
+    { field: "heapBytes", other: (minute: number) => 200 - minute, failures: 0 },
+    { field: "heapBytes", other: () => 200, failures: 1 },
+    { field: "storageBytes", other: () => 200, failures: 0 },
+    { field: "storageBytes", other: () => 100, failures: 1 },
+  ])(
+    "a member's $field fails only with the cluster's ($failures)",
+    ({ field, other, failures }) => {
+      const member = (mebibytes: number) => ({ ...FLAT, [field]: mebibytes * MIB });
+      const record = hourWith((minute) => ({
+        processes: { m1: member(100 + minute), m2: member(other(minute)) },
+      }));
+      expect(failuresOf(record)).toHaveLength(failures);
+    },
+  );
+
   test("a leak of 12 MiB an hour fails beneath much larger spikes", () => {
     const record = hourOf("heapBytes", (minute) => (100 + minute / 5 + (minute % 2) * 50) * MIB);
     expect(failuresOf(record)).toEqual(["m1, heap after GC, MiB"]);
