@@ -44,10 +44,11 @@ export interface ClientCore {
 
 interface Settings extends Pick<
   CallerOptions,
-  "endpoints" | "platform" | "timeoutMilliseconds" | "redialMilliseconds" | "fallback"
+  "endpoints" | "platform" | "timeoutMilliseconds" | "fallback"
 > {
   readonly transport: "socket" | "post";
   readonly ordered: boolean;
+  readonly redialMilliseconds: number;
   /** Set if the client shares its user's lanes and cache with the other clients of this store. */
   readonly target: Target | undefined;
 }
