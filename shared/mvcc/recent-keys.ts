@@ -8,8 +8,9 @@
  *
  * Each key has a record. Records are packed into blocks and never move: an object per key would
  * take three times the memory, and time in every garbage collection. A hash table with linear
- * probing points to them, and only that table is rebuilt when the number of keys doubles. When the
- * blocks are full, the cache is cleared.
+ * probing points to them, and only that table is rebuilt when the number of keys doubles. The cache
+ * is cleared when its blocks are full. It is also cleared when many records are of deleted keys, as
+ * with a lock for each order, so that those don't make it grow.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { keyHash } from "./key-hash.ts";
@@ -45,12 +46,15 @@ const FIRST_ADDRESS = 1;
  * down others.
  */
 const PROBES_MAX = 32;
+/** Past this many bytes, the cache grows only while at most this share of its keys is deleted. */
+const DELETED = { fromBytes: 1024 * 1024, shareMax: 1 / 4 };
 
 export class RecentKeys {
   /** Pairs of hash and address; at most half of them are in use. */
   #slots = new Int32Array(4 * RECENT_KEYS_MIN);
   readonly #blocks: DataView[] = [];
   #count = 0;
+  #deletedCount = 0;
   /** The address of the next record. */
   #end = FIRST_ADDRESS;
   readonly #bytesMax: number;
@@ -78,10 +82,9 @@ export class RecentKeys {
   /** Returns the change that wrote the version which `get` describes. */
   changeOf(key: Bytes): ChangeId | undefined {
     const address = this.#find(key, keyHash(key));
-    if (address === NONE) return undefined;
+    if (address === NONE || this.#isDeleted(address)) return undefined;
     const block = this.#blockOf(address);
     const at = address % BLOCK_BYTES;
-    if (countAt(block, at + VERSION) === 0) return undefined;
     const main = countAt(block, at + MOD_REVISION);
     return { main, sub: block.getInt32(at + SUB), tombstone: false };
   }
@@ -92,6 +95,7 @@ export class RecentKeys {
     const hash = keyHash(key);
     let address = this.#find(key, hash);
     if (address === NONE) address = this.#add(key, hash);
+    else if (this.#isDeleted(address)) this.#deletedCount -= 1;
     const block = this.#blockOf(address);
     const at = address % BLOCK_BYTES;
     block.setFloat64(at + CREATE_REVISION, state.createRevision);
@@ -104,7 +108,13 @@ export class RecentKeys {
   /** Must be called for every delete. */
   delete(key: Bytes): void {
     const address = this.#find(key, keyHash(key));
-    if (address !== NONE) this.#blockOf(address).setFloat64((address % BLOCK_BYTES) + VERSION, 0);
+    if (address === NONE || this.#isDeleted(address)) return;
+    this.#blockOf(address).setFloat64((address % BLOCK_BYTES) + VERSION, 0);
+    this.#deletedCount += 1;
+  }
+
+  #isDeleted(address: number): boolean {
+    return this.#blockOf(address).getFloat64((address % BLOCK_BYTES) + VERSION) === 0;
   }
 
   #blockOf(address: number): DataView {
@@ -147,12 +157,19 @@ export class RecentKeys {
     return address;
   }
 
+  get #isFull(): boolean {
+    if (this.#end >= this.#bytesMax) return true;
+    const bytesFree = Math.max(DELETED.fromBytes, this.#blocks.length * BLOCK_BYTES) - this.#end;
+    return bytesFree <= 0 && this.#deletedCount > this.#count * DELETED.shareMax;
+  }
+
   #makeRoom(recordBytes: number): void {
     const left = BLOCK_BYTES - (this.#end % BLOCK_BYTES);
     if (left < recordBytes) this.#end += left;
-    if (this.#end >= this.#bytesMax) {
+    if (this.#isFull) {
       this.#slots.fill(NONE);
       this.#count = 0;
+      this.#deletedCount = 0;
       this.#end = FIRST_ADDRESS;
     }
     if (this.#end >> BLOCK_BITS === this.#blocks.length) {

@@ -67,6 +67,30 @@ test("past its memory the oldest keys are forgotten, and none gets another's sta
   expect(versions.filter((each, number) => each !== undefined && each !== number + 1)).toEqual([]);
 });
 
+test("keys that come and go under new names don't make the cache grow", () => {
+  const recent = new RecentKeys();
+  const key = new Uint8Array(100);
+  const name = new DataView(key.buffer);
+  const before = process.memoryUsage().arrayBuffers;
+  for (let number = 0; number < 80_000; number += 1) {
+    name.setUint32(0, number);
+    recent.put(key, stateAt(1), 0);
+    recent.delete(key);
+  }
+  expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(2 * 1024 * 1024);
+});
+
+test("keys that are deleted and put again stay cached while it grows", () => {
+  const recent = new RecentKeys();
+  const keys = namesOf("k".repeat(200), 10_000).map(utf8);
+  for (const key of keys) {
+    recent.put(key, stateAt(1), 0);
+    recent.delete(key);
+    recent.put(key, stateAt(1), 0);
+  }
+  expect(keys.filter((key) => recent.get(key) === undefined)).toHaveLength(0);
+});
+
 test("of many keys with one hash some are known, each with its newest state", () => {
   const recent = new RecentKeys();
   // The second word undoes what the first has done to the hash.
