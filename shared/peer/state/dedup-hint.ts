@@ -10,27 +10,28 @@
  */
 import { ByteReader } from "../../base/byte-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
-import type { Bytes } from "../../base/bytes.ts";
+import { type Bytes, fromBinaryString, toBinaryString } from "../../base/bytes.ts";
 
 /** The table is loaded, and the hint rewritten, at most once per this many evictions. */
 const HINTED_ROWS_MAX = 4096;
 
 export interface HintedRow {
-  readonly client: Bytes;
+  /** The client id as a binary string. */
+  readonly name: string;
   readonly index: number;
 }
 
 /** `rows` must be sorted by log index. */
 export function encodeHint(rows: readonly HintedRow[]): Bytes {
   const writer = new ByteWriter();
-  for (const { client, index } of rows.slice(0, HINTED_ROWS_MAX)) {
+  for (const { name, index } of rows.slice(0, HINTED_ROWS_MAX)) {
     writer.varint(index);
-    writer.bytes(client);
+    writer.bytes(fromBinaryString(name));
   }
   return writer.finish();
 }
 
 export function* decodeHint(hint: Bytes): Generator<HintedRow, undefined, undefined> {
   const reader = new ByteReader(hint);
-  while (!reader.atEnd) yield { index: reader.varint(), client: reader.bytes() };
+  while (!reader.atEnd) yield { index: reader.varint(), name: toBinaryString(reader.bytes()) };
 }

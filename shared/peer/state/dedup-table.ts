@@ -47,6 +47,7 @@ import {
   EMPTY,
   concatBytes,
   equalBytes,
+  fromBinaryString,
   readUint64,
   toBinaryString,
   utf8,
@@ -86,7 +87,8 @@ export interface DedupTableBounds {
 }
 
 interface Row {
-  readonly client: Bytes;
+  /** The client id as a binary string. A typed array would take 200 bytes more. */
+  readonly name: string;
   readonly sequence: number;
   readonly index: number;
   /** The tag of the user who wrote it; empty if there is none. */
@@ -260,20 +262,12 @@ export class DedupTable {
   ): void {
     const { client, sequence, owner = EMPTY, share } = identity;
     const { index, outcome } = applied;
-    const value = encodeRow({ client, sequence, index, owner, share, outcome });
+    const value = encodeRow({ sequence, index, owner, share, outcome });
     const storedBytes = client.length + value.length;
-    // The client id is copied, because it is a view of the entry's bytes.
-    const row: Row = {
-      client: client.slice(),
-      sequence,
-      index,
-      owner,
-      share,
-      outcome,
-      storedBytes,
-    };
     const name = toBinaryString(client);
-    this.#charge(row, to);
+    const row: Row = { name, sequence, index, owner, share, outcome, storedBytes };
+    const replaced = this.#findByName(name);
+    this.#charge(row, replaced, to);
     const size = this.#unloadedSize;
     if (size === undefined) {
       this.#drop(name);
@@ -281,12 +275,12 @@ export class DedupTable {
       this.#bytes += sizeOf(row);
       this.#storedBytes += storedBytes;
     } else {
-      const replaced = this.#find(client);
       const bytes = size.bytes + storedBytes - (replaced?.storedBytes ?? 0);
       this.#size = { rows: size.rows + Number(replaced === undefined), bytes };
     }
     this.#rows.set(name, row);
-    to.put("dedup", row.client, value);
+    // The client id is copied, because it is a view of the entry's bytes.
+    to.put("dedup", client.slice(), value);
     if (this.#evictHinted(to)) return;
     this.#loadRows();
     const { rowsMax, bytesMax } = this.#bounds;
@@ -317,8 +311,7 @@ export class DedupTable {
   }
 
   /** Charges a row to its share in place of the row that it replaces, and makes room there. */
-  #charge(row: Row, to: BatchWriter): void {
-    const replaced = this.#find(row.client);
+  #charge(row: Row, replaced: Row | undefined, to: BatchWriter): void {
     const { share } = row;
     let slots = this.#slotsOf(row);
     if (replaced !== undefined && replaced.share === share) slots -= this.#slotsOf(replaced);
@@ -333,7 +326,7 @@ export class DedupTable {
     if (held <= slotsMax) return;
     this.#loadRows();
     // The replaced row is no longer charged, so it must not be evicted.
-    this.#drop(toBinaryString(row.client));
+    this.#drop(row.name);
     this.#evictFrom(share, to, (freed) => held - freed > slotsMax * (1 - EVICTED_PART));
   }
 
@@ -346,7 +339,7 @@ export class DedupTable {
       if (!isOver(freed)) break;
       freed += this.#slotsOf(row);
       ({ index } = row);
-      this.#drop(toBinaryString(row.client));
+      this.#drop(row.name);
       this.#delete(row, to);
     }
     this.shares.charge(share, -freed, to, index);
@@ -357,12 +350,16 @@ export class DedupTable {
   }
 
   #find(client: Bytes): Row | undefined {
-    const name = toBinaryString(client);
+    return this.#findByName(toBinaryString(client));
+  }
+
+  #findByName(name: string): Row | undefined {
     const cached = this.#rows.get(name);
     if (cached !== undefined || this.#isLoaded) return cached;
+    const client = fromBinaryString(name);
     const value = this.#backend.get("dedup", client);
     const row = value && decodeRow(client, value);
-    if (row !== undefined) this.#rows.set(name, row);
+    if (row !== undefined) this.#rows.set(row.name, row);
     return row;
   }
 
@@ -375,7 +372,7 @@ export class DedupTable {
       if (!isOver) return isExact || this.byteCountMax <= bytesMax;
       const oldest = this.#nextHinted();
       if (oldest === undefined) break;
-      this.#rows.delete(toBinaryString(oldest.client));
+      this.#rows.delete(oldest.name);
       this.#forget(oldest, to);
       this.#storeFloor(to);
       this.#size = { rows: size.rows - 1, bytes: size.bytes - oldest.storedBytes };
@@ -387,8 +384,8 @@ export class DedupTable {
   #nextHinted(): Row | undefined {
     this.#hint ??= decodeHint(this.#backend.hint?.read() ?? EMPTY);
     for (let next = this.#hint.next(); next.done !== true; next = this.#hint.next()) {
-      const { client, index } = next.value;
-      const row = index > this.#floor ? this.#find(client) : undefined;
+      const { name, index } = next.value;
+      const row = index > this.#floor ? this.#findByName(name) : undefined;
       if (row?.index === index) return row;
     }
     return undefined;
@@ -402,7 +399,7 @@ export class DedupTable {
       return true;
     });
     rows.sort((a, b) => a.index - b.index);
-    this.#rows = new Map(rows.map((row) => [toBinaryString(row.client), row]));
+    this.#rows = new Map(rows.map((row) => [row.name, row]));
     this.#order = new RisingMap();
     for (const row of rows) this.#order.add(row.index, row);
     this.#bytes = rows.reduce((sum, row) => sum + sizeOf(row), 0);
@@ -417,7 +414,7 @@ export class DedupTable {
     while (isOver()) {
       const row = this.#order.first;
       assert(row !== undefined && row.index > this.#floor, "rows are evicted in log order");
-      this.#drop(toBinaryString(row.client));
+      this.#drop(row.name);
       this.#forget(row, to);
     }
     if (this.#floor !== before) this.#storeFloor(to);
@@ -432,8 +429,9 @@ export class DedupTable {
 
   /** Deletes an evicted row and records its stamp. Must be called before a floor rises for it. */
   #delete(row: Row, to: BatchWriter): void {
-    to.delete("dedup", row.client);
-    const stamp = stampOf(unscoped(row.client));
+    const client = fromBinaryString(row.name);
+    to.delete("dedup", client);
+    const stamp = stampOf(unscoped(client));
     // The first eviction stores the spans even if there are none, which shows that none is missing.
     if (stamp === undefined && this.#hasEvicted) return;
     const spans = this.#evictedStamps();
@@ -465,10 +463,10 @@ function unscoped(client: Bytes): Bytes {
 
 /** Returns the size of a row as shares and trims count it. */
 function sizeOf(row: Row): number {
-  return row.client.length + row.owner.length + row.outcome.length + ROW_OVERHEAD_BYTES;
+  return row.name.length + row.owner.length + row.outcome.length + ROW_OVERHEAD_BYTES;
 }
 
-function encodeRow(row: Omit<Row, "storedBytes">): Bytes {
+function encodeRow(row: Omit<Row, "name" | "storedBytes">): Bytes {
   writer.begin();
   writer.byte(
     1 + (row.owner.length === 0 ? 0 : HAS_OWNER) + (row.share === undefined ? 0 : HAS_SHARE),
@@ -492,5 +490,5 @@ function decodeRow(client: Bytes, value: Bytes): Row {
   const owner = (bits & HAS_OWNER) === 0 ? EMPTY : value.slice(reader.offset, ownerEnd);
   const outcome = value.slice(ownerEnd);
   const storedBytes = client.length + value.length;
-  return { client: client.slice(), sequence, index, owner, share, outcome, storedBytes };
+  return { name: toBinaryString(client), sequence, index, owner, share, outcome, storedBytes };
 }
