@@ -91,6 +91,10 @@ async function damage(member: Member): Promise<void> {
     throw new Error("the member found no damage");
 }
 
+/**
+ * A socket stays with the member to which it has failed over. The last restarts send the sockets back to the first
+ * member. Otherwise they would return one by one, and that member's memory would rise with them in the calm half.
+ */
 function faultsOf(members: readonly Member[], workers: readonly SoakedWorker[]): Fault[] {
   const first = members[0] as Member;
   const deployAll = async (): Promise<void> => {
@@ -98,8 +102,8 @@ function faultsOf(members: readonly Member[], workers: readonly SoakedWorker[]):
   };
   return [
     { name: "deploy", inject: deployAll },
-    ...members.map((member) => ({ name: `restart ${member.name}`, inject: () => restart(member) })),
     { name: `damage ${first.name}`, inject: () => damage(first) },
+    ...members.map((member) => ({ name: `restart ${member.name}`, inject: () => restart(member) })),
   ];
 }
 
