@@ -32,7 +32,7 @@ import { readSqlClock } from "./sql-clock.ts";
 
 /** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
 const POSTPONED_MILLISECONDS_MAX = 50;
-/** If a test advances the clock, a runtime timer is late by up to its delay. So longer ones are set anew. */
+/** If a test advances the clock, a runtime timer is late by up to its delay. So longer ones are set again. */
 const STAYING_MILLISECONDS_MAX = 1000;
 /** How many finished callbacks are trimmed at a time. */
 const RUN_KEPT_MAX = 1000;

@@ -7,6 +7,7 @@
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
+import { isRecent } from "./members/is-recent.ts";
 import { withMember } from "./members/failover.ts";
 import type { Member } from "./members/members.ts";
 
@@ -83,7 +84,7 @@ function isTrusted(
 ): boolean {
   if (members.count === 1 && isServerless === true) return true;
   if (settings.probesEachWrite) return false;
-  return Math.abs(Date.now() - (respondedAt.get(name) ?? 0)) < HEALTHY_MILLISECONDS;
+  return isRecent(respondedAt.get(name) ?? 0, HEALTHY_MILLISECONDS);
 }
 
 async function noteHealth(

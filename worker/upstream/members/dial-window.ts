@@ -3,15 +3,16 @@
  * If it has too many, each of them times out and is repeated, and no client ever connects again.
  *
  * So only a window of dials is in flight. As in TCP Vegas, delay is the signal: the window shrinks by one for each
- * dial that has queued, and grows by one for each that hasn't. A member that is only far keeps the full window.
+ * dial that has queued, and grows by one for each that hasn't. So for a member that is only far, it doubles with each
+ * round of dials while sockets wait. Each burst starts with the initial window.
  *
  * A request may be canceled at any moment, so its place in the window also expires.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { isRecent } from "./is-recent.ts";
 
-/** At a round trip of 100 ms, the full window opens 200 sockets a second. */
-const WINDOW = { min: 8, max: 64 };
+/** At a round trip of 100 ms, the initial window opens 200 sockets a second. */
+const WINDOW = { min: 8, initial: 64, max: 1024 };
 /** A dial has queued only if it took this much longer than the fastest recent one to its member. */
 const QUEUED_MILLISECONDS = 300;
 /** The fastest dial may have reused a connection and taken one round trip. A new one takes up to this many. */
@@ -24,6 +25,8 @@ const FASTEST_KEPT_MILLISECONDS = 60_000;
 const PLACE_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
 /** The sockets of a long queue ask for a place more often than this. */
 const QUEUE_MILLISECONDS = 1000;
+/** A burst is over when no dial has ended for this long. */
+const BURST_MILLISECONDS = 10_000;
 
 /** A socket keeps its place while it tries one member after another. */
 export interface Place {
@@ -36,7 +39,9 @@ function hasQueued(milliseconds: number, fastest: number): boolean {
 }
 
 export class DialWindow {
-  #size = WINDOW.max;
+  #size = WINDOW.initial;
+  #resizedAt = -Infinity;
+  /** The places are in the order of their last dials. */
   readonly #places = new Set<Place>();
   #refusedAt = -Infinity;
   readonly #fastest = new Map<string, { readonly milliseconds: number; readonly at: number }>();
@@ -49,8 +54,10 @@ export class DialWindow {
   /** Returns undefined if the window is full. */
   enter(): Place | undefined {
     for (const place of this.#places) {
-      if (!isRecent(place.dialedAt, PLACE_MILLISECONDS)) this.#places.delete(place);
+      if (isRecent(place.dialedAt, PLACE_MILLISECONDS)) break;
+      this.#places.delete(place);
     }
+    if (!isRecent(this.#resizedAt, BURST_MILLISECONDS)) this.#size = WINDOW.initial;
     if (this.#places.size >= this.#size) {
       this.#refusedAt = Date.now();
       return undefined;
@@ -67,6 +74,7 @@ export class DialWindow {
   /** Runs a dial, and adjusts the window by its duration. */
   async timed(place: Place, memberName: string, dial: () => Promise<void>): Promise<void> {
     place.dialedAt = Date.now();
+    if (this.#places.delete(place)) this.#places.add(place);
     try {
       await dial();
     } catch (error) {
@@ -91,6 +99,9 @@ export class DialWindow {
   }
 
   #resize(change: number): void {
-    this.#size = Math.min(WINDOW.max, Math.max(WINDOW.min, this.#size + change));
+    // While no socket waits, fast dials don't show that a member could take more of them.
+    const max = this.hasQueue ? WINDOW.max : WINDOW.initial;
+    this.#size = Math.min(max, Math.max(WINDOW.min, this.#size + change));
+    this.#resizedAt = Date.now();
   }
 }

@@ -21,6 +21,7 @@ import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../../cluster/voter-
 import { RPC_DECLINED, type RpcResult, type VoterList } from "../../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../../http/problem.ts";
 import { distance } from "../../settings/location.ts";
+import { isRecent } from "../members/is-recent.ts";
 import { memberOver, type Member, type RpcCall } from "../members/members.ts";
 import { NearestRing } from "../members/nearest-ring.ts";
 import { RegionalRoute } from "./regional-route.ts";
@@ -177,7 +178,7 @@ export class VoterRing extends NearestRing {
   }
 
   async #lookUp(): Promise<void> {
-    if (Math.abs(Date.now() - this.#lookedUpAt) < LOOKUP_PAUSE_MILLISECONDS) return;
+    if (isRecent(this.#lookedUpAt, LOOKUP_PAUSE_MILLISECONDS)) return;
     this.#lookedUpAt = Date.now();
     this.#failures = 0;
     const { roster } = await this.objects.lookUp();

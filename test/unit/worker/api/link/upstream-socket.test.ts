@@ -222,6 +222,27 @@ test.each([
   await vi.advanceTimersByTimeAsync(later);
   Array.from({ length: 20 }, () => open());
   expect(near.sockets).toHaveLength(64 + 8);
+  await vi.advanceTimersByTimeAsync(20_000);
+  Array.from({ length: 100 }, () => open());
+  expect(near.sockets).toHaveLength(64 + 20 + 64);
+});
+
+test("500 sockets reach a far member within a call's default timeout", async () => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = 3 * 400;
+  const sockets = Array.from({ length: 500 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(9000);
+  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
+});
+
+test("dials that come one by one don't widen the window for the next burst", async () => {
+  const { near, open } = await edgeWith(0);
+  for (let dial = 0; dial < 50; dial += 1) {
+    open({ watches: false });
+    await vi.advanceTimersByTimeAsync(100);
+  }
+  Array.from({ length: 100 }, () => open());
+  expect(near.sockets).toHaveLength(50 + 64);
 });
 
 test("a socket ends its detour only once no other waits to dial", async () => {
