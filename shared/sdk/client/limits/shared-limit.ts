@@ -78,7 +78,9 @@ export class SharedLimit {
     try {
       return await calls({ ...options, timeoutMilliseconds });
     } catch (error) {
-      if (!isStoreDown(error)) throw error;
+      // A denial lets nobody past the limit, so it also covers the failures that a caller can cause.
+      const isCovered = this.#onOutage === "deny" ? isUnserved(error) : isStoreDown(error);
+      if (!isCovered) throw error;
       return fallback(error as RpcError);
     }
   }

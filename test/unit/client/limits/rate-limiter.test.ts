@@ -1,7 +1,7 @@
 /** `RateLimiter`: exact under concurrency and faults, one call when it allows, and none when it knows better. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { RateLimiter, RpcError, atomically } from "../../../../shared/sdk/client/index.ts";
+import { Quotas, RateLimiter, RpcError, atomically } from "../../../../shared/sdk/client/index.ts";
 import type { RateLimiterOptions, Store } from "../../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { useVirtualTime } from "../../../support/virtual-time.ts";
@@ -209,6 +209,16 @@ test("a bucket stays exact if a round trip outlasts a token's interval", () =>
     expect(calls.mock.calls.length).toBeLessThan(600);
     calls.mockRejectedValue(new RpcError("resourceExhausted", "full", { code: "quotaExceeded" }));
     await expect(limiter.take("bob")).rejects.toThrow("full");
+  }));
+
+test('at a full quota, "deny" refuses the request, and "allow" throws', () =>
+  simulate(CALM, async ({ store }) => {
+    await new Quotas(store).set("rate-limits/", { bytesMax: 1 });
+    const take = (onOutage: "allow" | "deny") =>
+      new RateLimiter(store, "api", { limit: 5, windowMilliseconds: HOUR, onOutage }).take("ada");
+    const error = { code: "quotaExceeded" };
+    expect(await take("deny")).toMatchObject({ allowed: false, error });
+    await expect(take("allow")).rejects.toMatchObject(error);
   }));
 
 describe.each(["fixedWindow", "tokenBucket"] as const)(
