@@ -29,7 +29,10 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
       ["unsupported"],
       "This server or release doesn't offer the call. Finish the upgrade, or use what the message suggests.",
     ],
-    [["emptyKey"], "The key is empty. Pass at least one byte."],
+    [
+      ["emptyKey"],
+      "The key is empty. Pass at least one byte. The TypeScript client reports this as `invalidArgument`.",
+    ],
     [
       ["requestTooLarge"],
       "The request exceeds the size limit. Write smaller values, or fewer at once.",
@@ -169,7 +172,7 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
     [["leaseExist"], "A lease has this ID already. Let the store choose the ID."],
     [
       ["leaseTtlTooLarge", "ttlInvalid"],
-      "The TTL is out of range. Pass whole seconds, from 1 on, or leave it out for a key that never expires.",
+      "The TTL is out of range. Pass whole seconds, from 1 on, or leave it out for a key that never expires. The TypeScript client reports a key's TTL below 1 as `invalidArgument`.",
     ],
     [["leaseRevoked"], "This program has revoked the lease. Stop the work that depends on it."],
     [
@@ -271,7 +274,10 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
       ["canceled"],
       "The caller has cancelled the call. `outcome` says whether a write may have been applied.",
     ],
-    [["clientClosed"], "The client was closed. Connect another one."],
+    [
+      ["clientClosed"],
+      "The client was closed, or `signIn` has ended the previous user's call. After `close`, connect another client.",
+    ],
     [
       ["closed"],
       "The live view, lease, replica or outbox was closed. Open another one if you still need it.",
