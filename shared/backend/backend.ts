@@ -232,6 +232,11 @@ export interface Backend extends BackendReader {
   shadow(): ShadowBackend;
   sizes(): BackendSizes;
   /**
+   * Provided by an engine that flushes in the background: the part of `inUseBytes` that is only an
+   * estimate until then. Its `sizes` must be cheap enough for every write.
+   */
+  readonly unflushedBytes?: number;
+  /**
    * Returns free space to the file system, if the engine holds any. Content and indexes don't change;
    * reads, pins and applies continue meanwhile, and a crash loses nothing. On failure it rejects
    * with `BackendError`, and the store continues unchanged.

@@ -216,8 +216,11 @@ export class LmdbBackend implements Backend {
 
   sizes(): BackendSizes {
     this.#assertUsable();
-    const pendingBytes = this.#active.bytes + (this.#frozen?.bytesLeft ?? 0);
-    return sizesWith(this.#base.environment.sizes(), pendingBytes);
+    return sizesWith(this.#base.environment.sizes(), this.unflushedBytes);
+  }
+
+  get unflushedBytes(): number {
+    return this.#active.bytes + (this.#frozen?.bytesLeft ?? 0);
   }
 
   get lacksChecksums(): boolean {

@@ -24,10 +24,7 @@ import type { SpaceGauge } from "../maintenance/space-gauge.ts";
 import { dedupTrim } from "./dedup-trim.ts";
 import type { Quota } from "./quota.ts";
 import { PUT_OVERHEAD_BYTES } from "./request-size.ts";
-import { reserveBytes, reserveClaim } from "./quota-reserve.ts";
-
-/** A b-tree page may be only a third full, so rows can take this many times their size. */
-const PAGE_SLACK = 3;
+import { PAGE_SLACK, reserveBytes, reserveClaim } from "./quota-reserve.ts";
 
 interface WaitingWrite {
   readonly costBytes: number;

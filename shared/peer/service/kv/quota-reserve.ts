@@ -16,6 +16,9 @@ import { type Growth, NO_GROWTH, addGrowth, growthOf, mayUseReserve } from "../.
 import type { StateMachine } from "../../state/state-machine.ts";
 import { LEASE_COST_BYTES, PUT_OVERHEAD_BYTES } from "./request-size.ts";
 
+/** A b-tree page may be only a third full, so rows can take this many times their size. */
+export const PAGE_SLACK = 3;
+
 const RESERVE_SHARE = 1 / 32;
 const RESERVE_BYTES_MIN = 128 * 1024;
 const RESERVE_BYTES_MAX = 64 * 1024 * 1024;

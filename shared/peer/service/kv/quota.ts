@@ -15,6 +15,7 @@ import { type PeerConfig, settingNamesOf } from "../../peer.ts";
 import type { CallContext } from "../../services.ts";
 import type { ServiceContext } from "../context.ts";
 import { dedupTrim } from "./dedup-trim.ts";
+import { afterFlush, endangersReserve } from "./flush-pacing.ts";
 import { reserveBytes, reserveClaim } from "./quota-reserve.ts";
 
 /** The part of the reserve that the unflushed puts of a nearly full store may reach. */
@@ -77,14 +78,26 @@ export class AlarmQuota implements Quota, Duty {
       // Overwrites would soon use up all of the reserve, and leave nothing for locks.
       const share = command.kind === "put" && command.lease === 0n ? 1 / 2 : 1;
       if (fits || this.#take(costBytes, limit + share * reserveBytes(limit))) {
-        return write({ ...command, usesReserve: true });
+        return this.#paced(write({ ...command, usesReserve: true }), command, call);
       }
     }
-    if (fits) return write(command);
+    if (fits) return this.#paced(write(command), command, call);
     const { quota } = settingNamesOf(this.#context.config);
     const advice = "delete keys and compact, then disarm the alarm";
     const detail = `the quota is ${this.limitBytes} bytes (${quota}): ${advice}`;
     return Promise.reject(new LimitError("noSpace", detail));
+  }
+
+  /** Delays a write's response while too much is unflushed. A grant is exempt, because its TTL is running. */
+  #paced<Result>(
+    written: Promise<Result>,
+    command: GrowingCommand,
+    call: CallContext,
+  ): Promise<Result> {
+    const { unflushedBytes } = this.#context.state.backend;
+    if (unflushedBytes === undefined || command.kind === "leaseGrant") return written;
+    const sizes = { unflushedBytes, usedBytes: this.#usedBytes, limitBytes: this.limitBytes };
+    return endangersReserve(sizes) ? afterFlush(written, this.#context, call) : written;
   }
 
   /** Whether the alarm is raised, or the refusal of a large write may raise it at any moment. */
@@ -104,7 +117,12 @@ export class AlarmQuota implements Quota, Duty {
    */
   #take(costBytes: number, limit: number): boolean {
     const { tickMilliseconds } = this.#context.config;
+    const { backend } = this.#context.state;
     this.#measure(tickMilliseconds);
+    if (backend.unflushedBytes !== undefined) {
+      // A flush may have grown the store since the measurement.
+      this.#usedBytes = Math.max(this.#usedBytes, backend.sizes().inUseBytes);
+    }
     if (this.#usedBytes + costBytes >= limit) this.#measure(0);
     if (this.#usedBytes + costBytes >= limit) return false;
     this.#usedBytes += costBytes;
@@ -147,7 +165,7 @@ export class AlarmQuota implements Quota, Duty {
     else if (this.#usedBytes >= limit / 2) this.#warnOfHistory();
   }
 
-  /** Unflushed rows may take twice their estimate. Near the quota, that must leave the reserve free. */
+  /** Keeps the size accurate near the quota, so that few writers have to wait (`flush-pacing.ts`). */
   #flushEarly(): void {
     const limit = this.limitBytes;
     if (limit === 0 || this.#usedBytes < limit / 2) return;
