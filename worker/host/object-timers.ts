@@ -14,8 +14,10 @@
  *   its request was sent.
  * - Timers run during a chain of timers too, because I/O between them advances the clock.
  * - There may be any number of timers; the platform allows 10 000.
- * - A cancelled timer leaves nothing behind that would keep the object from hibernating, except for up to
- *   a second outside Cloudflare (`muting-timers.ts`).
+ * - A cancelled timer leaves nothing behind that would keep the object from hibernating.
+ *
+ * A cleared timer costs memory (`timer-stack.ts`). So a busy object probes its clock, and where timers
+ * don't hold it, as in self-hosted workerd, stops clearing them to read it.
  */
 import { Heap } from "../../shared/base/heap.ts";
 import { isWorkerd } from "../../shared/base/is-workerd.ts";
@@ -27,13 +29,14 @@ import { TimerStack } from "../cluster/timer-stack.ts";
 import type { Sql } from "../sql/sql.ts";
 import { type Beacon, ClockGuard, type GuardedClock } from "./clock-guard.ts";
 import { isClockHeld } from "./clock-probe.ts";
-import { mutingTimers } from "./muting-timers.ts";
 import { readSqlClock } from "./sql-clock.ts";
 
 /** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
 const POSTPONED_MILLISECONDS_MAX = 50;
 /** If a test advances the clock, a runtime timer is late by up to its delay. So longer ones are set again. */
 const STAYING_MILLISECONDS_MAX = 1000;
+/** Probing the clock takes milliseconds, which an object that wakes for a few calls should not spend. */
+export const RELEASES_BEFORE_PROBE = 200;
 /** How many finished callbacks are trimmed at a time. */
 const RUN_KEPT_MAX = 1000;
 
@@ -44,6 +47,8 @@ export interface Runtime {
   wallClock?(): number;
   /** Returns a function that clears the timer. */
   after(milliseconds: number, run: () => void): () => void;
+  /** Whether the clock passes a pending timer, and that timer then fires. The first call may be slow. */
+  isClockFree?(): boolean;
   /** Moves both clocks up to SQLite's. It is absent where they run in virtual time, and SQLite doesn't. */
   catchUp?(sql: Sql): void;
   /** Moves both clocks up to a time since 1970. Returns how far the platform's clock is behind that. */
@@ -67,10 +72,14 @@ function defaultRuntime(): Runtime {
   let sqlTime = 0;
   let beaconTime = 0;
   const heldTime = (): number => unfaked("Date").now();
+  const fakeAdvance = withFakeAdvances(() => 0);
+  let isFree: boolean | undefined;
   return {
-    now: withFakeAdvances(() => Math.max(heldTime(), sqlTime, beaconTime)),
+    now: () => Math.max(heldTime(), sqlTime, beaconTime) + fakeAdvance(),
     wallClock: () => Date.now() + Math.max(0, Math.max(sqlTime, beaconTime) - heldTime()),
-    after: mutingTimers(realTimer, () => isClockHeld(heldTime)),
+    after: realTimer,
+    // After a test has advanced the clock, a timer that seems due may be far from firing.
+    isClockFree: () => fakeAdvance() === 0 && (isFree ??= !isClockHeld(heldTime)),
     catchUp(sql) {
       sqlTime = readSqlClock(sql);
     },
@@ -108,6 +117,7 @@ export class ObjectTimers {
   #postponedAt = Infinity;
   /** True until the next microtask, once the clock was read without a timer. */
   #isReleased = false;
+  #releases = 0;
   /** The time of the last timer's event, and whether a later time was read since. */
   #firedAt = -Infinity;
   #hasAdvanced = true;
@@ -127,7 +137,8 @@ export class ObjectTimers {
 
   /** A monotonic clock in milliseconds. It is the real time, except in a timer's event. */
   readonly now = (): number => {
-    if (!this.#isReleased && this.#clock() >= this.#armed.due) this.#release();
+    if (!this.#isReleased && !this.#isClockFree && this.#clock() >= this.#armed.due)
+      this.#release();
     const now = this.#clock();
     if (now > this.#firedAt) this.#hasAdvanced = true;
     return now;
@@ -232,8 +243,13 @@ export class ObjectTimers {
     return this.#deferred.length - this.#position;
   }
 
+  get #isClockFree(): boolean {
+    return this.#releases >= RELEASES_BEFORE_PROBE && this.#runtime.isClockFree?.() === true;
+  }
+
   /** Frees the clock from the timer that holds it back, and sets the timer again at the real time. */
   #release(): void {
+    this.#releases += 1;
     if (!this.#isJustArmed) this.#armed.clear();
     this.#arm();
     this.#postponedAt = Math.min(this.#postponedAt, this.#clock());

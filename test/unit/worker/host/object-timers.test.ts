@@ -6,7 +6,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { ObjectTimers } from "../../../../worker/host/object-timers.ts";
+import { ObjectTimers, RELEASES_BEFORE_PROBE } from "../../../../worker/host/object-timers.ts";
 import { ClampedClock, type PendingTimer } from "../../../worker/platform/clamped-clock.ts";
 
 let real: number;
@@ -217,4 +217,21 @@ test("a timer that is cancelled beneath deferred work is gone after that work", 
   cancel();
   await runTimers(1);
   expect(clock.timerCount).toBe(0);
+});
+
+test.each([
+  { isFree: true, clears: RELEASES_BEFORE_PROBE },
+  { isFree: false, clears: 1000 },
+])("1000 inputs clear $clears timers (free clock: $isFree)", async ({ isFree, clears }) => {
+  const clear = vi.fn();
+  const after = vi.fn((_milliseconds: number, _fire: () => void) => clear);
+  const busy = new ObjectTimers(undefined, { now: () => real, after, isClockFree: () => isFree });
+  const deferred = vi.fn();
+  for (let input = 0; input < 1000; input += 1) {
+    await event(() => busy.defer(deferred));
+    await event(() => busy.inputArrived());
+    await event(() => after.mock.lastCall?.[1]());
+  }
+  expect(clear).toHaveBeenCalledTimes(clears);
+  expect(deferred).toHaveBeenCalledTimes(1000);
 });
