@@ -24,7 +24,7 @@ export const WITHOUT_CLOCK_RELEASE: readonly Edit[] = [
   ...WITHOUT_SQL_CLOCK,
   {
     file: "worker/host/object-timers.ts",
-    find: "this.#clock() >= this.#armed.due) this.#release();",
-    replace: "false) this.#release();",
+    find: "return this.#clock() >= this.#armed.due;",
+    replace: "return false;",
   },
 ];

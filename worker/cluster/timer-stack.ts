@@ -41,11 +41,16 @@ export class TimerStack {
     return this.#timers.at(-1)?.due ?? Infinity;
   }
 
+  /** The `mayStay` of the next wake-up. It is true if there is none. */
+  get mayNextStay(): boolean {
+    return this.#timers.at(-1)?.mayStay ?? true;
+  }
+
   /** Makes sure that the owner is woken by this time. */
   wakeBy({ due, milliseconds, mayStay }: WakeUp): void {
     if (due >= this.due) return;
     const isFull = this.#timers.length === STACKED_TIMERS_MAX;
-    if (isFull || this.#timers.at(-1)?.mayStay === false) this.#timers.pop()?.clear();
+    if (isFull || !this.mayNextStay) this.#timers.pop()?.clear();
     const clear = this.#schedule(milliseconds, () => {
       this.#timers = this.#timers.filter((timer) => timer.due !== due);
       this.#wake(due);

@@ -31,7 +31,7 @@ import { type Beacon, ClockGuard, type GuardedClock } from "./clock-guard.ts";
 import { isClockHeld } from "./clock-probe.ts";
 import { readSqlClock } from "./sql-clock.ts";
 
-/** Each input resets the runtime's timer. If that has put it off for this long, an input runs its work. */
+/** Inputs reset the runtime's timer, or run ahead of it. Work that they have put off for this long runs at once. */
 const POSTPONED_MILLISECONDS_MAX = 50;
 /** If a test advances the clock, a runtime timer is late by up to its delay. So longer ones are set again. */
 const STAYING_MILLISECONDS_MAX = 1000;
@@ -105,6 +105,8 @@ export class ObjectTimers {
   /** Callbacks deferred to their own events; those before `#position` have run. */
   #deferred: (() => void)[] = [];
   #position = 0;
+  /** When the queue of deferred callbacks was last empty. */
+  #queuedSince = 0;
   readonly #armed = new TimerStack(
     (milliseconds, run) => this.#runtime.after(milliseconds, run),
     () => this.#fire(),
@@ -137,8 +139,7 @@ export class ObjectTimers {
 
   /** A monotonic clock in milliseconds. It is the real time, except in a timer's event. */
   readonly now = (): number => {
-    if (!this.#isReleased && !this.#isClockFree && this.#clock() >= this.#armed.due)
-      this.#release();
+    if (!this.#isReleased && this.#needsRelease) this.#release();
     const now = this.#clock();
     if (now > this.#firedAt) this.#hasAdvanced = true;
     return now;
@@ -235,6 +236,7 @@ export class ObjectTimers {
 
   /** Runs `run` in a later event, after the input that has already arrived. */
   defer(run: () => void): void {
+    if (this.#deferredCount === 0) this.#queuedSince = this.#clock();
     this.#deferred.push(run);
     this.#arm();
   }
@@ -245,6 +247,12 @@ export class ObjectTimers {
 
   get #isClockFree(): boolean {
     return this.#releases >= RELEASES_BEFORE_PROBE && this.#runtime.isClockFree?.() === true;
+  }
+
+  /** A free clock may have jumped, as after a laptop's sleep. A long timer then seems due, but is far from firing. */
+  get #needsRelease(): boolean {
+    if (this.#isClockFree && this.#armed.mayNextStay) return false;
+    return this.#clock() >= this.#armed.due;
   }
 
   /** Frees the clock from the timer that holds it back, and sets the timer again at the real time. */
@@ -283,7 +291,9 @@ export class ObjectTimers {
     const isChained = !this.#hasAdvanced;
     this.#firedAt = this.#clock();
     this.#hasAdvanced = false;
-    this.#runDue(1);
+    // All waiting inputs run between two timers. Where none of them releases the clock, the timer must catch up.
+    const isBehind = this.#firedAt - this.#queuedSince >= POSTPONED_MILLISECONDS_MAX;
+    this.#runDue(isBehind && this.#isClockFree ? this.#deferredCount : 1);
     if (isChained && this.#armed.due < Infinity) this.#advanceByIo();
   }
 

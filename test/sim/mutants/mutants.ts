@@ -88,7 +88,7 @@ export function mutateSources(mutant: Mutant): void {
 }
 
 /** Returns a file with all of a mutant's edits applied; throws if one doesn't match. */
-export function mutatedSource(mutant: Mutant, file: string): string {
+export function mutatedSource(mutant: Pick<Mutant, "name" | "edits">, file: string): string {
   let source = readFileSync(new URL(file, ROOT), "utf8");
   for (const edit of mutant.edits) {
     if (edit.file !== file) continue;

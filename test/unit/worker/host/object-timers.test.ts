@@ -235,3 +235,38 @@ test.each([
   expect(clear).toHaveBeenCalledTimes(clears);
   expect(deferred).toHaveBeenCalledTimes(1000);
 });
+
+/** Returns the timers of an object that has found its clock free, and their runtime's `after`. */
+async function onFreeClock() {
+  const after = vi.fn((_milliseconds: number, _fire: () => void) => () => undefined);
+  const busy = new ObjectTimers(undefined, { now: () => real, after, isClockFree: () => true });
+  const fire = () => event(() => after.mock.lastCall?.[1]());
+  busy.defer(() => undefined);
+  for (let input = 0; input < RELEASES_BEFORE_PROBE; input += 1) {
+    await event(() => busy.inputArrived());
+  }
+  await fire();
+  return { busy, after, fire };
+}
+
+test("on a free clock, inputs hold up a queue of deferred work for at most 50 ms", async () => {
+  const { busy, fire } = await onFreeClock();
+  const flush = vi.fn();
+  for (let socket = 0; socket < 1000; socket += 1) busy.defer(flush);
+  const flushed: number[] = [];
+  for (let turn = 0; turn < 3; turn += 1) {
+    real += 20;
+    await event(() => busy.inputArrived());
+    await fire();
+    flushed.push(flush.mock.calls.length);
+  }
+  expect(flushed).toEqual([1, 2, 1000]);
+});
+
+test("after a free clock has jumped past a long timer, work doesn't wait for that timer", async () => {
+  const { busy, after } = await onFreeClock();
+  busy.after(60_000, () => undefined);
+  real += 3_600_000;
+  await event(() => busy.admit(() => busy.defer(() => undefined)));
+  expect(after.mock.lastCall?.[0]).toBe(0);
+});
