@@ -14,6 +14,7 @@ export async function adviceFor(error: RpcError, parsed: ParsedArgs): Promise<st
     const seconds = LIMITS.memberHealthMilliseconds / 1000;
     return `A member counts once it has been connected for ${seconds} s: try again then. \`quorate doctor\` shows which one is missing.\n`;
   }
+  // A wrong secret has the codes of a wrong etcd token, so only the texts tell them apart.
   const isByMember = message.includes("this member requires its QUORATE_SECRET");
   // The errors of an edge's own access control have no prefix.
   const isByEdge = status === "unauthenticated" && !message.startsWith("etcdserver:");
@@ -23,12 +24,10 @@ export async function adviceFor(error: RpcError, parsed: ParsedArgs): Promise<st
     return `Pass the ${whose} secret (QUORATE_SECRET) with ${flags}.\n`;
   }
   if (!(error instanceof NoEndpointError) || targetFlagOf(parsed) === "edge") return "";
-  if (message.includes("ECONNREFUSED")) {
+  if (error.isRefused) {
     const store = await impliedStore(parsed, ".");
     if (store !== undefined) return localAdvice(store);
     return "Does a member run there? `quorate` starts one on port 2379; --endpoints=HOST:PORT names another.\n";
   }
-  return /HTTP\/2|if the server uses TLS/.test(message)
-    ? "If that is an edge, name it with --edge.\n"
-    : "";
+  return error.mayBeOtherProtocol ? "If that is an edge, name it with --edge.\n" : "";
 }

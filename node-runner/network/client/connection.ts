@@ -32,16 +32,38 @@ export interface MessageStream extends AsyncIterable<Bytes> {
 /** The server has certainly not processed the request, so even a write may be sent again. */
 export class NotProcessedError extends RpcError {}
 
-type Reasons = readonly (readonly [endpoint: string, reason: string])[];
+/** The server speaks another protocol, so dialing again is futile. */
+export class NotHttp2Error extends RpcError {}
+
+/** The server has ended a plain connection without sending anything. It may expect TLS or HTTP/1.1. */
+export class SilentCloseError extends RpcError {}
+
+/** An endpoint has no reason if the dial was canceled before its turn. */
+type Reasons = readonly (readonly [endpoint: string, reason: Error | undefined])[];
 
 /** No endpoint could be connected to. */
 export class NoEndpointError extends NotProcessedError {
   readonly reasons: Reasons;
 
   constructor(reasons: Reasons) {
-    const text = reasons.map(([name, reason]) => `${name}: ${reason}`).join("; ");
+    const text = reasons.map(([name, reason]) => `${name}: ${reason?.message ?? ""}`).join("; ");
     super("unavailable", `no endpoint can be reached (${text})`);
     this.reasons = reasons;
+  }
+
+  /** Whether nothing listens at one of the endpoints. */
+  get isRefused(): boolean {
+    const causes = this.reasons.map(
+      ([, reason]) => reason?.cause as NodeJS.ErrnoException | undefined,
+    );
+    return causes.some((cause) => cause?.code === "ECONNREFUSED");
+  }
+
+  /** Whether one of the endpoints may serve another protocol than gRPC. */
+  get mayBeOtherProtocol(): boolean {
+    return this.reasons.some(
+      ([, reason]) => reason instanceof NotHttp2Error || reason instanceof SilentCloseError,
+    );
   }
 }
 

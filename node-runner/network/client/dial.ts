@@ -10,11 +10,11 @@ import type { ConnectionOptions } from "node:tls";
 import { deferred } from "../../../shared/base/deferred.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { timerDelay } from "../../../shared/base/timer-delay.ts";
-import { NoEndpointError } from "./connection.ts";
+import { NoEndpointError, NotHttp2Error } from "./connection.ts";
 import type { Connection } from "./connection.ts";
 import { openSocket } from "./endpoint.ts";
 import type { Endpoint } from "./endpoint.ts";
-import { GrpcConnection, NotHttp2Error } from "./grpc-connection.ts";
+import { GrpcConnection } from "./grpc-connection.ts";
 import type { GrpcOptions } from "./grpc-connection.ts";
 
 const HEAD_START_MILLISECONDS = 250;
@@ -43,7 +43,7 @@ export const dialGrpc: Dial = async (endpoints, options) => {
   const headStart = Math.min(HEAD_START_MILLISECONDS, dialMilliseconds / endpoints.length);
   const won = new AbortController();
   const signal = AbortSignal.any([options.signal, won.signal]);
-  const reasons = new Map<Endpoint, string>();
+  const reasons = new Map<Endpoint, Error>();
 
   const keepTrying = async (endpoint: Endpoint, onFailure: () => void): Promise<Dialed> => {
     for (;;) {
@@ -56,7 +56,7 @@ export const dialGrpc: Dial = async (endpoints, options) => {
         return { endpoint, connection };
       } catch (error) {
         // The first reason is kept: a later attempt may only have run out of time.
-        if (!reasons.has(endpoint)) reasons.set(endpoint, (error as Error).message);
+        if (!reasons.has(endpoint)) reasons.set(endpoint, error as Error);
         onFailure();
         const isLate = performance.now() + RETRY_MILLISECONDS >= deadline;
         if (isLate || error instanceof NotHttp2Error) throw error;
@@ -79,7 +79,7 @@ export const dialGrpc: Dial = async (endpoints, options) => {
   try {
     return await Promise.any(attempts);
   } catch {
-    throw new NoEndpointError(endpoints.map((each) => [each.name, reasons.get(each) ?? ""]));
+    throw new NoEndpointError(endpoints.map((each) => [each.name, reasons.get(each)]));
   }
 };
 

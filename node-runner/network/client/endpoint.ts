@@ -85,15 +85,15 @@ export async function openSocket(
       clearTimeout(timer);
       signal.removeEventListener("abort", giveUp);
     };
-    const failed = (reason: string): void => {
+    const failed = (reason: string, cause?: Error): void => {
       settled();
       socket.destroy();
-      reject(new RpcError("unavailable", reason));
+      reject(new RpcError("unavailable", reason, { cause }));
     };
     const giveUp = (): void => failed(`no connection within ${milliseconds} ms`);
     const timer = setTimeout(giveUp, timerDelay(milliseconds));
     signal.addEventListener("abort", giveUp);
-    socket.once("error", (error) => failed(reasonOf(error)));
+    socket.once("error", (error) => failed(reasonOf(error), error));
     socket.once(isSecure ? "secureConnect" : "connect", () => {
       settled();
       resolve(socket);

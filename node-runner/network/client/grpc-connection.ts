@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { readUint32, writeUint32 } from "../../../shared/base/bytes.ts";
 import { deferred } from "../../../shared/base/deferred.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
-import { NotProcessedError } from "./connection.ts";
+import { NotHttp2Error, NotProcessedError, SilentCloseError } from "./connection.ts";
 import type { Connection, StreamOptions } from "./connection.ts";
 import { reasonOf } from "./endpoint.ts";
 import { GrpcStream, STREAM_WINDOW } from "./grpc-stream.ts";
@@ -39,9 +39,6 @@ export interface GrpcOptions {
   /** There are other endpoints, so it pays to find out early that this one hangs. */
   readonly canFailOver: boolean;
 }
-
-/** The server speaks another protocol, so dialing again is futile. */
-export class NotHttp2Error extends RpcError {}
 
 export class GrpcConnection implements Connection {
   readonly #handshake = deferred();
@@ -84,7 +81,8 @@ export class GrpcConnection implements Connection {
     const lost = (reason: string): void => {
       // A server that expects TLS says nothing, or nothing readable.
       const mayExpectTls = !hasInput && !("encrypted" in socket);
-      this.#fail(mayExpectTls ? `${reason}${IF_TLS}` : reason);
+      if (mayExpectTls) this.close(new SilentCloseError("unavailable", `${reason}${IF_TLS}`));
+      else this.#fail(reason);
     };
     socket.on("data", (chunk: Buffer) => {
       hasInput = true;

@@ -85,8 +85,9 @@ export function sendHttp(
     });
     request.once("response", resolve);
     request.on("error", (cause) => {
-      if (isConnected || signal.aborted) reject(interrupted(cause, signal));
-      else reject(new NoEndpointError([[endpoint.name, reasonOf(cause)]]));
+      const error = interrupted(cause, signal);
+      if (isConnected || signal.aborted) reject(error);
+      else reject(new NoEndpointError([[endpoint.name, error]]));
     });
     request.end(content);
   });

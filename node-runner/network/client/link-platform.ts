@@ -22,7 +22,7 @@ export function platformWith(tls: ConnectionOptions): ClientPlatform {
         (cause: unknown) => {
           // The TypeScript client names the endpoint itself.
           throw cause instanceof NoEndpointError
-            ? new Error(cause.reasons[0]?.[1], { cause })
+            ? new Error(cause.reasons[0]?.[1]?.message, { cause })
             : cause;
         },
       );

@@ -307,7 +307,7 @@ export class MemberClient implements ClusterClient {
       }
       if (error.code === "notSupportedForLearner" && this.#pool.avoidLearner(attempt)) continue;
       // "Unhealthy" refuses a change of members before it is proposed.
-      const isMemberFailure = isOutage(error) && !says(error.message, "unhealthy");
+      const isMemberFailure = isOutage(error) && error.code !== "unhealthy";
       if (isMemberFailure) this.#pool.failOver(attempt);
       const mayBeApplied =
         wasInterrupted(error) || (isMemberFailure && !(error instanceof NotProcessedError));

@@ -20,7 +20,7 @@ export function etcdErrorOf(error: unknown, user: Credentials | undefined): RpcE
   // The caller's own deadline is always later than the link's.
   if (status === "deadlineExceeded") return rpcError("timeout", { outcome });
   if (status === "unauthenticated") {
-    // A member refuses a hello in etcd's words, and the edge in its own.
+    // A member and the edge refuse a hello with the same code, but only the member in etcd's words.
     if (message !== errorText("invalidAuthToken")) return new TokenRefusedError(error);
     return rpcError(user === undefined ? "userEmpty" : "invalidAuthToken");
   }

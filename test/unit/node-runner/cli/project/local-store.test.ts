@@ -1,6 +1,7 @@
 /** A command without a target reaches the local store of its project, and never a deployed one. */
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { Command } from "../../../../../node-runner/cli/command.ts";
@@ -94,3 +95,17 @@ test.each([
   write({ "package.json": read("package.json").replace("wrangler dev", `wrangler dev ${flags}`) });
   expect(findLocalStore(folder)).toBeUndefined();
 });
+
+test.each(["HTTP/1.1 400 Bad Request\r\n\r\n", ""])(
+  "a server that responds to gRPC with %j may be an edge",
+  async (response) => {
+    const [port] = await freePorts(1);
+    const server = createTcpServer((socket) => {
+      socket.on("error", () => undefined);
+      socket.resume().end(response);
+    });
+    onTestFinished(() => void server.close());
+    await once(server.listen(port, "127.0.0.1"), "listening");
+    expect(await errorsOfGet(`--endpoints=127.0.0.1:${port}`)).toContain("name it with --edge");
+  },
+);
