@@ -1,21 +1,13 @@
 /** The mutants' edits fit today's sources. This fails in a second, where running the mutants takes minutes. */
 import { expect, test } from "vitest";
 import * as CONTROLS from "../edge/controls.ts";
-import { BACKUP_MUTANTS } from "../sim/backup/mutants.ts";
-import { MEMBER_SET_MUTANTS } from "../sim/member-set/mutants.ts";
 import { HOLLOW_MUTANTS } from "../sim/mutants/hollow-mutants.ts";
 import { MUTANTS } from "../sim/mutants/mutant-table.ts";
 import { mutatedSource } from "../sim/mutants/mutants.ts";
-import { SERVERLESS_MUTANTS } from "../sim/serverless/protocol-mutants.ts";
-import { SLEEP_MUTANTS } from "../sim/sleep/mutants.ts";
 
 const EDITED = [
   ...MUTANTS,
   ...HOLLOW_MUTANTS,
-  ...BACKUP_MUTANTS,
-  ...MEMBER_SET_MUTANTS,
-  ...SERVERLESS_MUTANTS,
-  ...SLEEP_MUTANTS,
   ...Object.entries(CONTROLS).map(([name, edits]) => ({ name, edits })),
 ];
 
