@@ -39,6 +39,20 @@ jobs:
       - run: npm ci
       - run: npm run sim -- ${{ matrix.options }}
 
+  progress:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: npx vitest run test/sim/progress/progress.test.ts
+        env:
+          PROGRESS_SEEDS: "500"
+
   soak:
     runs-on: ubuntu-latest
     timeout-minutes: 120
@@ -53,7 +67,7 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci
-      - run: npm run bench -- --soak ${{ matrix.deployment }} --churn 10
+      - run: npm run bench -- --soak ${{ matrix.deployment }} --clients 2500
       - uses: actions/upload-artifact@v4
         if: always()
         with:
