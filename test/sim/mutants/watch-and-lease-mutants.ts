@@ -1,6 +1,6 @@
 /** The mutants of watches, leases and users: a part of the table in `mutant-table.ts`. */
 import type { Mutant } from "./mutants.ts";
-import { DIVERGENCE, EARLY_EXPIRY, UNEXPLAINED_WRITE } from "./violations.ts";
+import { EARLY_EXPIRY, UNEXPLAINED_WRITE } from "./violations.ts";
 
 export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
@@ -147,7 +147,7 @@ export const WATCH_AND_LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "mergeForgetsValue",
     breaks: "a merge doesn't read its key's value, and so starts from its operand",
-    failsWith: DIVERGENCE,
+    failsWith: UNEXPLAINED_WRITE,
     edits: [
       {
         file: "shared/peer/state/apply-operations.ts",
