@@ -54,8 +54,6 @@ class NamedStores {
   readonly #run: Run;
   /** What each controller has stored. */
   readonly #entries = new Map<string, StoreEntry>();
-  /** The latest generation of each name whose deletion was acknowledged. */
-  readonly #deleted = new Map<string, number>();
   readonly #writes: Write[] = [];
   /** The controller's sequence number with which each voter last got its quota. */
   readonly #voterQuotas = new Map<string, number>();
@@ -122,7 +120,6 @@ class NamedStores {
       const { status } = await run.request("DELETE", storePath(name));
       if ((status !== 200 && status !== 202) || before?.state !== "ready") return;
       run.count("deletions");
-      this.#deleted.set(name, Math.max(before.generation, this.#deleted.get(name) ?? 0));
       const { generation, state } = this.#entries.get(name) ?? before;
       const isGone = generation > before.generation || (state === "deleting" && status === 202);
       return run.check(isGone, () => `${name} is ${state} after its deletion responded ${status}`);
@@ -154,7 +151,8 @@ class NamedStores {
     if (OWNED.includes(name) && this.#generationOf(name) === 1 && !this.#isReady(name)) return;
     this.#keys += 1;
     const key = `${name}/written${this.#keys}`;
-    const from = Math.max(this.#generationOf(name), (this.#deleted.get(name) ?? 0) + 1);
+    // While a deletion is pending, a voter that it hasn't reached may take a write, which is erased with it.
+    const from = this.#generationOf(name);
     try {
       await run.edge().withStore(name, (store) => store.put(key, ""));
       run.count("acknowledged");
