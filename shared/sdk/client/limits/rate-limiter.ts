@@ -23,7 +23,7 @@ export interface RateLimiterOptions extends CallOptions {
   /** "fixedWindow" by default, which starts with a caller's first request. */
   readonly algorithm?: "fixedWindow" | "tokenBucket" | undefined;
   /**
-   * What `take` does while the store is unreachable or overloaded; "throw" by default. With "allow"
+   * What `take` does while the store is unreachable, overloaded or full; "throw" by default. With "allow"
    * or "deny" it waits one second, unless `timeoutMilliseconds` is set.
    */
   readonly onOutage?: OutagePolicy | undefined;

@@ -15,7 +15,7 @@ import { isUnserved } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
-/** What a limiter does with a request while the store is unreachable or overloaded. */
+/** What a limiter does with a request while the store is unreachable, overloaded or full. */
 export type OutagePolicy = "allow" | "deny" | "throw";
 
 export const OUTAGE_POLICIES: readonly OutagePolicy[] = ["allow", "deny", "throw"];
@@ -194,12 +194,11 @@ export class SharedLimit {
   }
 }
 
-/** A caller can cause contention, a full quota or the edge's own limit, so these must not let it pass. */
+/** Excess requests alone cause contention and reach the limits per caller, so these must not let them pass. */
 function isStoreDown(error: unknown): boolean {
   if (!isUnserved(error)) return false;
-  const { code, status } = error as RpcError;
-  if (status === "resourceExhausted") return code === "requestTooManyRequests";
-  return code !== "tooManyConflicts";
+  const { code } = error as RpcError;
+  return code !== "tooManyConflicts" && code !== "rateLimited" && code !== "limitExceeded";
 }
 
 function hasPut(results: readonly OperationResult<string>[]): boolean {

@@ -207,19 +207,33 @@ test("a bucket stays exact if a round trip outlasts a token's interval", () =>
     // The bucket starts with 25 tokens, and gains 75 in three seconds.
     expect(Math.abs(allowed.length - 100)).toBeLessThanOrEqual(3);
     expect(calls.mock.calls.length).toBeLessThan(600);
-    calls.mockRejectedValue(new RpcError("resourceExhausted", "full", { code: "quotaExceeded" }));
-    await expect(limiter.take("bob")).rejects.toThrow("full");
   }));
 
-test('at a full quota, "deny" refuses the request, and "allow" throws', () =>
+test('at a full quota, "deny" refuses the request, and "allow" lets it pass', () =>
   simulate(CALM, async ({ store }) => {
     await new Quotas(store).set("rate-limits/", { bytesMax: 1 });
     const take = (onOutage: "allow" | "deny") =>
       new RateLimiter(store, "api", { limit: 5, windowMilliseconds: HOUR, onOutage }).take("ada");
     const error = { code: "quotaExceeded" };
     expect(await take("deny")).toMatchObject({ allowed: false, error });
-    await expect(take("allow")).rejects.toMatchObject(error);
+    expect(await take("allow")).toMatchObject({ allowed: true, error });
   }));
+
+test.each([
+  ["noSpace", "passes"],
+  ["planExhausted", "passes"],
+  ["rateLimited", "throws"],
+  ["limitExceeded", "throws"],
+] as const)('with "allow", a request that meets %s %s', async (code, verdict) => {
+  await simulate(CALM, async ({ store }) => {
+    const error = new RpcError("resourceExhausted", "refused", { code });
+    callsOf(store).mockRejectedValue(error);
+    const options = { limit: 5, windowMilliseconds: HOUR, onOutage: "allow" } as const;
+    const taken = new RateLimiter(store, "api", options).take("ada");
+    if (verdict === "throws") await expect(taken).rejects.toMatchObject({ code });
+    else expect(await taken).toMatchObject({ allowed: true, error });
+  });
+});
 
 describe.each(["fixedWindow", "tokenBucket"] as const)(
   "with clocks two minutes apart: %s",
