@@ -56,6 +56,7 @@ export function maintenanceOf(values: Values, warnings: string[]): MaintenanceSe
       storageCheckMilliseconds: values.duration("storage-check-interval"),
       corruptCheckMilliseconds: values.duration("corrupt-check-time"),
       compactHashCheckMilliseconds: gates.get("CompactHashCheck") === true ? compactHashCheck : 0,
+      abortsSlowDownloads: values.boolean("abort-slow-snapshot-downloads"),
     },
     initialCorruptCheck: gates.get("InitialCorruptCheck") === true,
     defragmentFromBytes: megabytes * MIB,

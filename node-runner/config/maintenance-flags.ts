@@ -26,6 +26,12 @@ export const MAINTENANCE_FLAGS: readonly Flag[] = [
     "Free space in the database that triggers defragmentation at startup (0: never).",
   ),
   flag(
+    "abort-slow-snapshot-downloads",
+    "boolean",
+    "false",
+    "Fails a snapshot's download once writes have grown the database's file a quarter beyond the quota.",
+  ),
+  flag(
     "storage-check-interval",
     "duration",
     "1m",

@@ -272,6 +272,8 @@ export interface UpkeepConfig {
   readonly corruptCheckMilliseconds: number;
   /** How often it checks for a compaction hash to compare; 0: never. */
   readonly compactHashCheckMilliseconds: number;
+  /** Whether a snapshot's download fails once the database's file has outgrown the quota. */
+  readonly abortsSlowDownloads: boolean;
 }
 
 /** etcd's defaults. */
@@ -282,6 +284,7 @@ export const DEFAULT_UPKEEP: UpkeepConfig = {
   storageCheckMilliseconds: 60_000,
   corruptCheckMilliseconds: 0,
   compactHashCheckMilliseconds: 0,
+  abortsSlowDownloads: false,
 };
 
 /** etcd's defaults. The member's identity and initial members have none. */

@@ -186,13 +186,14 @@ export class MemberMaintenance implements MaintenanceService {
   /** Streams the state as of the first read. Fails while too many snapshots are being streamed. */
   async *snapshot(call: CallContext): AsyncGenerator<SnapshotPart, void, undefined> {
     await this.#context.admit(call, "root");
-    const { state, host, turns } = this.#context;
+    const { state, host, turns, config } = this.#context;
     const view = await whenWhole(state, () => {
       if (this.#saves >= LIMITS.snapshotSavesMax) {
         const text = `${this.#saves} snapshots are being saved at this member: try again later, or use another member`;
         throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
       }
       this.#saves += 1;
+      if (config.upkeep?.abortsSlowDownloads !== true) return state.backend.pin();
       return boundedPin(host, state.backend, this.#quota.limitBytes);
     });
     const ended = host.observer?.began("save");

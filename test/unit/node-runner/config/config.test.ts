@@ -303,3 +303,8 @@ test("feature gates switch the corruption checks; those without effect are a war
   });
   expect(config.warnings).toEqual(["--feature-gates: LeaseCheckpoint has no effect in quorate"]);
 });
+
+test("slow snapshot downloads are aborted only on request", () => {
+  expect(configOf([]).upkeep.abortsSlowDownloads).toBe(false);
+  expect(configOf(["--abort-slow-snapshot-downloads"]).upkeep.abortsSlowDownloads).toBe(true);
+});

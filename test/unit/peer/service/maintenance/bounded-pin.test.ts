@@ -1,15 +1,17 @@
-/** A client that stops reading its snapshot must not make the member's file grow without a bound. */
+/** A client that stops reading its snapshot makes the member's file grow, unless the operator has bounded that. */
 import { expect, onTestFinished, test } from "vitest";
 import { LmdbBackend } from "../../../../../node-runner/storage/lmdb/lmdb-backend.ts";
 import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
+import { DEFAULT_UPKEEP, type UpkeepConfig } from "../../../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
 import { put, startDriven } from "../../driven-cluster.ts";
 
 const QUOTA_BYTES = 2_000_000;
 
-test("a stalled download fails once the file has outgrown the quota, and the file stops growing", async () => {
-  const { cluster, clock, settled } = await startDriven({ config: { quotaBytes: QUOTA_BYTES } });
+async function writeDuringDownload(upkeep: UpkeepConfig) {
+  const config = { quotaBytes: QUOTA_BYTES, upkeep };
+  const { cluster, clock, settled } = await startDriven({ config });
   const directory = makeTempDir("bounded-pin");
   const backend = LmdbBackend.open({ files: new NodeFiles(), directory });
   onTestFinished(() => backend.close().then(() => removeTempDir(directory)));
@@ -32,9 +34,21 @@ test("a stalled download fails once the file has outgrown the quota, and the fil
       .toBe(backend.visibleIndex);
     await clock.advance(300);
   }
-  expect(backend.sizes().totalBytes).toBeLessThan(2 * QUOTA_BYTES);
   const finish = async (): Promise<void> => {
     while ((await download.next()).done !== true);
   };
-  await expect(settled(finish())).rejects.toThrow("outgrew its quota");
+  return { fileBytes: backend.sizes().totalBytes, finish: () => settled(finish()) };
+}
+
+test("by default a slow download completes, however the file grows", async () => {
+  const { fileBytes, finish } = await writeDuringDownload(DEFAULT_UPKEEP);
+  await finish();
+  expect(fileBytes).toBeGreaterThan(2 * QUOTA_BYTES);
+});
+
+test("a bounded download fails once the file has outgrown the quota, and the file stops growing", async () => {
+  const upkeep = { ...DEFAULT_UPKEEP, abortsSlowDownloads: true };
+  const { fileBytes, finish } = await writeDuringDownload(upkeep);
+  expect(fileBytes).toBeLessThan(2 * QUOTA_BYTES);
+  await expect(finish()).rejects.toThrow("outgrew its quota");
 });
