@@ -2,13 +2,14 @@
 import type { Mutant } from "../mutants/mutants.ts";
 
 /** The numbers of `scenarios.ts`, which mustn't be loaded before a mutant is in place. */
-const [TOTAL_LOSS, RECOVERY, SET_OF_ONE, LAST_VOLUME, OLD_VOLUMES] = [2, 3, 4, 5, 6];
+const [TOTAL_LOSS, RECOVERY, SET_OF_ONE, LAST_VOLUME, OLD_VOLUMES, LATE_RESTORE] = [
+  2, 3, 4, 5, 6, 7,
+];
 
 /** `seedsFrom` of the mutants that the first seed doesn't catch. */
 const SEEDS_FROM: Readonly<Record<string, number>> = {
   setIgnoresSilence: 23,
   setIgnoresRivals: 13,
-  setTrustsEqualIds: 4,
   setIgnoresSurvivor: 5,
   setAsksOnce: 2,
 };
@@ -57,8 +58,9 @@ export const MEMBER_SET_MUTANTS: readonly Mutant[] = [
   mutant(
     "setTrustsEqualIds",
     "two restores with equal ids count as one cluster",
+    // Admission is a second defence. It stops the restored member, which may have led briefly by then.
     /has failed: DataLostError/,
-    OLD_VOLUMES,
+    LATE_RESTORE,
     ["restart-rules.ts", "own.isUnused && !lists(own, reply.member)", "false"],
   ),
   mutant(

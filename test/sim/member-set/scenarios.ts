@@ -128,7 +128,34 @@ async function forgottenVolumes(set: SimSet): Promise<void> {
   for (const pod of pods) set.start(pod);
 }
 
-const SCENARIOS = [mixedVolumes, totalLoss, recovery, setOfOne, lastVolume, forgottenVolumes];
+/** Member 0 is restored, perhaps with the old cluster's ids, and starts once the others have a leader. */
+async function lateRestore(set: SimSet): Promise<void> {
+  const { world, pods } = set;
+  const [first, ...others] = pods as [Pod, ...Pod[]];
+  for (const pod of others) set.start(pod);
+  await world.run(world.now + SETTLE_MILLISECONDS, () => set.leaders.length > 0);
+  set.restoreInto(first, FIXED_TOKEN);
+  // The member must not run at all. If it does, the run continues, to show whether admission stops it.
+  set.maySplit = true;
+  set.start(first);
+  await world.run(world.now + 10_000);
+  const hasRun = first.volume.disk.record.read() !== undefined;
+  if (hasRun) world.fail("a restored member has run beside the old cluster");
+  set.kill(first);
+  set.maySplit = false;
+  first.volume = new SimVolume();
+  set.start(first);
+}
+
+const SCENARIOS = [
+  mixedVolumes,
+  totalLoss,
+  recovery,
+  setOfOne,
+  lastVolume,
+  forgottenVolumes,
+  lateRestore,
+];
 
 /** Starts the pods at any time, crashes some, and makes names lead nowhere or to other pods. */
 async function trouble(set: SimSet, pods: readonly Pod[]): Promise<void> {
