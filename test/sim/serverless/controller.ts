@@ -54,6 +54,8 @@ class NamedStores {
   readonly #run: Run;
   /** What each controller has stored. */
   readonly #entries = new Map<string, StoreEntry>();
+  /** The names of the objects that have stored a voter, and are not erased. */
+  readonly #voters = new Set<string>();
   readonly #writes: Write[] = [];
   /** The controller's sequence number with which each voter last got its quota. */
   readonly #voterQuotas = new Map<string, number>();
@@ -151,8 +153,7 @@ class NamedStores {
     if (OWNED.includes(name) && this.#generationOf(name) === 1 && !this.#isReady(name)) return;
     this.#keys += 1;
     const key = `${name}/written${this.#keys}`;
-    // While a deletion is pending, a voter that it hasn't reached may take a write, which is erased with it.
-    const from = this.#generationOf(name);
+    const from = this.#oldestWritable(name);
     try {
       await run.edge().withStore(name, (store) => store.put(key, ""));
       run.count("acknowledged");
@@ -164,6 +165,15 @@ class NamedStores {
 
   #generationOf(name: string): number {
     return this.#entries.get(name)?.generation ?? 1;
+  }
+
+  /** A generation that is being deleted may take a write only until its last voter is erased. */
+  #oldestWritable(name: string): number {
+    const entry = this.#entries.get(name);
+    if (entry?.state !== "deleting") return this.#generationOf(name);
+    const prefix = `${storeCluster(entry)}/`;
+    const hasVoter = [...this.#voters].some((voter) => voter.startsWith(prefix));
+    return hasVoter ? entry.generation : entry.generation + 1;
   }
 
   #isReady(name: string): boolean {
@@ -200,7 +210,8 @@ class NamedStores {
 
   #checkVoter(object: SimObject): void {
     const voter = storedVoter(object);
-    if (voter === undefined) return;
+    if (voter === undefined) return void this.#voters.delete(object.name);
+    this.#voters.add(object.name);
     const sequence = voter.quotaSequence ?? 0;
     const isNewer = sequence >= (this.#voterQuotas.get(object.name) ?? 0);
     this.#run.check(isNewer, () => `${object.name} went back to the quota ${voter.quotaBytes}`);

@@ -19,7 +19,11 @@ export interface Stores {
    * seconds is returned in the state `creating`, and continues.
    */
   create(name: string, options?: StoreOptions): Promise<StoreInfo>;
-  /** Deletes a store with all its data, if it exists. It refuses requests from now on. */
+  /**
+   * Deletes a store with all its data, if it exists. A deletion that takes more than a few seconds
+   * continues after this call, until `get` returns undefined. Meanwhile a voter that it hasn't reached may
+   * still serve calls, and their writes are erased with the store.
+   */
   delete(name: string): Promise<void>;
 }
 
