@@ -66,15 +66,13 @@ export class RecentKeys {
   /** Returns undefined if the key isn't cached, although it may exist. */
   get(key: Bytes): KeyState | undefined {
     const address = this.#find(key, keyHash(key));
-    if (address === NONE) return undefined;
+    if (address === NONE || this.#isDeleted(address)) return undefined;
     const block = this.#blockOf(address);
     const at = address % BLOCK_BYTES;
-    const version = countAt(block, at + VERSION);
-    if (version === 0) return undefined;
     return {
       createRevision: countAt(block, at + CREATE_REVISION),
       modRevision: countAt(block, at + MOD_REVISION),
-      version,
+      version: countAt(block, at + VERSION),
       lease: block.getBigInt64(at + LEASE),
     };
   }

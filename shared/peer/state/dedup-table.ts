@@ -266,7 +266,7 @@ export class DedupTable {
     const storedBytes = client.length + value.length;
     const name = toBinaryString(client);
     const row: Row = { name, sequence, index, owner, share, outcome, storedBytes };
-    const replaced = this.#findByName(name);
+    const replaced = this.#find(client, name);
     this.#charge(row, replaced, to);
     const size = this.#unloadedSize;
     if (size === undefined) {
@@ -349,14 +349,9 @@ export class DedupTable {
     return Math.ceil((sizeOf(row) * this.#bounds.rowsMax) / this.#bounds.bytesMax);
   }
 
-  #find(client: Bytes): Row | undefined {
-    return this.#findByName(toBinaryString(client));
-  }
-
-  #findByName(name: string): Row | undefined {
+  #find(client: Bytes, name: string = toBinaryString(client)): Row | undefined {
     const cached = this.#rows.get(name);
     if (cached !== undefined || this.#isLoaded) return cached;
-    const client = fromBinaryString(name);
     const value = this.#backend.get("dedup", client);
     const row = value && decodeRow(client, value);
     if (row !== undefined) this.#rows.set(row.name, row);
@@ -385,7 +380,7 @@ export class DedupTable {
     this.#hint ??= decodeHint(this.#backend.hint?.read() ?? EMPTY);
     for (let next = this.#hint.next(); next.done !== true; next = this.#hint.next()) {
       const { name, index } = next.value;
-      const row = index > this.#floor ? this.#findByName(name) : undefined;
+      const row = index > this.#floor ? this.#find(fromBinaryString(name), name) : undefined;
       if (row?.index === index) return row;
     }
     return undefined;
