@@ -32,6 +32,8 @@ import { STREAMS_MAX, HANDSHAKE_SECONDS } from "./limits.ts";
  */
 const HTTP2_KEEPALIVE_SECONDS = 7200;
 const HTTP2_KEEPALIVE_TIMEOUT_SECONDS = 20;
+/** The protocols of a TLS port, in order of preference. */
+const PROTOCOLS = ["h2", "http/1.1"];
 
 export interface Http2ServerOptions {
   /** A request over HTTP/2 has begun. */
@@ -133,7 +135,9 @@ export class Http2Server {
   #secure(tls: TlsOptions): TlsServer {
     const server = createTlsServer({
       ...tls,
-      ALPNProtocols: ["h2", "http/1.1"],
+      // Node copies `ALPNProtocols` into its buffer pool for each socket, which then keeps a whole
+      // block of up to 64 KiB.
+      ALPNCallback: ({ protocols }) => PROTOCOLS.find((each) => protocols.includes(each)),
       handshakeTimeout: HANDSHAKE_SECONDS * 1000,
     });
     server.on("connection", (socket: Socket) => {

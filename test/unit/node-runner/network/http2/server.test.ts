@@ -10,6 +10,7 @@ import type { IncomingMessage } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
 import { get as getSecure } from "node:https";
 import { connect, createServer as createNetServer, type AddressInfo, type Socket } from "node:net";
+import { connect as connectTls } from "node:tls";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { createHttp1Server } from "../../../../../node-runner/network/http2/http1-exchange.ts";
 import { serveHttp } from "../../../../../node-runner/network/http2/http2-exchange.ts";
@@ -19,6 +20,7 @@ import type {
 } from "../../../../../node-runner/network/http2/http-handler.ts";
 import { ERROR, FLAG, FRAME, PREFACE } from "../../../../../node-runner/network/http2/protocol.ts";
 import { readUint32 } from "../../../../../shared/base/bytes.ts";
+import { Survivors } from "../../../../support/retention.ts";
 import { startEchoServer, type EchoServer } from "../grpc/echo-server.ts";
 import { CERTIFICATE, KEY } from "./certificate.ts";
 import { GET, POST, RawClient, call, data, frame, headers, replaced } from "./raw-client.ts";
@@ -244,6 +246,36 @@ describe("TLS", () => {
     const old = getSecure({ port: secure.port, path: "/old", ca: CERTIFICATE, agent: false });
     const [response] = (await once(old, "response")) as [AsyncIterable<unknown>];
     expect(await textOf(response)).toBe("1.1 GET /old ");
+  });
+
+  test.each([
+    [["http/1.1", "h2"], "h2"],
+    [["spdy/3", "http/1.1"], "http/1.1"],
+    [["spdy/3"], "ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL"],
+  ])("a client that offers %j gets %s", async (ALPNProtocols, expected) => {
+    await using secure = await startEchoServer({ tls: { cert: CERTIFICATE, key: KEY } });
+    const socket = connectTls({ port: secure.port, ca: CERTIFICATE, ALPNProtocols });
+    const outcome = await once(socket, "secureConnect").then(
+      () => socket.alpnProtocol,
+      (error: NodeJS.ErrnoException) => error.code,
+    );
+    socket.destroy();
+    expect(outcome).toBe(expected);
+  });
+
+  test("connections that open one by one keep no block of Node's buffer pool", async () => {
+    await using secure = await startEchoServer({ tls: { cert: CERTIFICATE, key: KEY } });
+    using sockets = new DisposableStack();
+    const blocks = new Survivors();
+    for (let opened = 0; opened < 20; opened += 1) {
+      // Other traffic uses up the pool's block between two connections.
+      for (let part = 0; part < 4; part += 1) Buffer.allocUnsafe(Buffer.poolSize / 4);
+      blocks.follow(Buffer.allocUnsafe(1).buffer);
+      const socket = connectTls({ port: secure.port, ca: CERTIFICATE });
+      sockets.defer(() => void socket.destroy());
+      await once(socket, "secureConnect");
+    }
+    expect(await blocks.count()).toBeLessThan(3);
   });
 
   test("a client that speaks plain HTTP to a TLS port is disconnected, and others are served", async () => {
