@@ -11,7 +11,7 @@ import { get, key as keyIs, nested, remove } from "../data/operations.ts";
 import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
-import { isUnserved } from "../../../transport/signals.ts";
+import { isFull, isUnserved } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
@@ -197,8 +197,9 @@ export class SharedLimit {
 /** Excess requests alone cause contention and reach the limits per caller, so these must not let them pass. */
 function isStoreDown(error: unknown): boolean {
   if (!isUnserved(error)) return false;
-  const { code } = error as RpcError;
-  return code !== "tooManyConflicts" && code !== "rateLimited" && code !== "limitExceeded";
+  const { code, status } = error as RpcError;
+  if (status !== "resourceExhausted") return code !== "tooManyConflicts";
+  return isFull(error) || code === "planExhausted" || code === "requestTooManyRequests";
 }
 
 function hasPut(results: readonly OperationResult<string>[]): boolean {

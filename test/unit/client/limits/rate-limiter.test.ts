@@ -224,6 +224,8 @@ test.each([
   ["planExhausted", "passes"],
   ["rateLimited", "throws"],
   ["limitExceeded", "throws"],
+  // The rate limit of 0.4.0's edge has no code.
+  [undefined, "throws"],
 ] as const)('with "allow", a request that meets %s %s', async (code, verdict) => {
   await simulate(CALM, async ({ store }) => {
     const error = new RpcError("resourceExhausted", "refused", { code });
