@@ -360,6 +360,13 @@ describe("management", () => {
 });
 
 describe("deletion", () => {
+  test("it completes at once even if a voter restarts during its call", async () => {
+    await client("brief").put("a", "1");
+    await fault("interrupt", "~brief~1/0");
+    expect(await status("DELETE /stores/brief")).toBe(200);
+    expect(await fault("stored", "~brief~1/0")).toEqual(NOTHING);
+  });
+
   test("it erases voters and replicas, and the successor shares nothing with the old store", async () => {
     const store = client("gone");
     await store.put("near/a", "old", { ttl: 3600 });

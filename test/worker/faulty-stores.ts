@@ -5,6 +5,7 @@
  *   hold       the object refuses sockets with 503, until `up`
  *   far        the object responds late, until `up`
  *   trip       the object's request number `at` from now restarts the object `victim` first
+ *   interrupt  the object restarts before it responds to its next call to erase
  *   restart    the object loses its memory
  *   wipe       the object loses its storage too
  *   stored     responds with the number of its tables, and whether it has an alarm
@@ -29,6 +30,7 @@ export { StoreEntrypoint } from "../../worker/index.ts";
 
 const down = new Set<string>();
 const held = new Set<string>();
+const interrupted = new Set<string>();
 const far = new Set<string>();
 const trips = new Map<string, { at: number; readonly victim: string }>();
 const alarms = new Map<string, number>();
@@ -77,6 +79,7 @@ export class PeerObject extends Peer {
   override async control(...call: Parameters<Peer["control"]>): ReturnType<Peer["control"]> {
     enter(this.ctx);
     if (far.has(this.ctx.id.name ?? "")) await scheduler.wait(FAR_MILLISECONDS);
+    if (call[0].kind === "erase" && interrupted.delete(this.ctx.id.name ?? "")) this.restart();
     return super.control(...call);
   }
 
@@ -136,6 +139,7 @@ async function fault(action: string, name: string, request: Request, env: EdgeEn
   const object = objectNamed(env, name);
   if (action === "alarms") return alarms.get(name) ?? 0;
   if (action === "trip") trips.set(name, await request.json());
+  if (action === "interrupt") interrupted.add(name);
   if (action === "far") far.add(name);
   if (action === "stored") return object.stored();
   if (action === "control") return object.control(await request.json());

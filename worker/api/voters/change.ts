@@ -5,6 +5,7 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { voterLabel, WITNESSES, type Roster } from "../../cluster/roster.ts";
 import {
+  acrossRestart,
   failuresOf,
   witnessesAnd,
   type StoreObjects,
@@ -141,7 +142,7 @@ export async function eraseStore(objects: StoreObjects): Promise<string[]> {
   const targets = witnessesAnd(roster, numbersOf(roster));
   for (const round of [targets.slice(WITNESSES.length), targets.slice(0, WITNESSES.length)]) {
     const erased = round.map((target) =>
-      objects.call(target, { kind: "erase" }, STEP_MILLISECONDS),
+      acrossRestart(() => objects.call(target, { kind: "erase" }, STEP_MILLISECONDS)),
     );
     const refused = failuresOf(await Promise.allSettled(erased));
     if (refused.length > 0) throw unfinished(refused);

@@ -4,7 +4,7 @@ import type { StoreInfo } from "../../../shared/api/stores.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { voterLabel, type Roster } from "../../cluster/roster.ts";
-import { failuresOf, StoreObjects } from "../../upstream/voters/store-objects.ts";
+import { acrossRestart, failuresOf, StoreObjects } from "../../upstream/voters/store-objects.ts";
 import { replicaStub } from "../../upstream/replicas/followed-ranges.ts";
 import type { StoreEntry } from "../../cluster/store-entry.ts";
 
@@ -28,9 +28,7 @@ export async function spreadQuota(objects: StoreObjects, entry: StoreEntry): Pro
   await all(
     roster.seats.map(({ number }) => {
       const call = { kind: "quota", quotaBytes, sequence } as const;
-      const send = () => objects.call(objects.voter(number), call);
-      // A voter restarts to apply a new quota, which fails the call that brought it.
-      return send().catch(send);
+      return acrossRestart(() => objects.call(objects.voter(number), call));
     }),
   );
 }
@@ -44,10 +42,14 @@ export async function eraseObjects(
   const objects = new StoreObjects(env, storeCluster(entry));
   await all([
     ...Array.from({ length: entry.roster.nextNumber }, (_, number) =>
-      objects.call(objects.voter(number), { kind: "erase" }, ERASE_MILLISECONDS),
+      acrossRestart(() =>
+        objects.call(objects.voter(number), { kind: "erase" }, ERASE_MILLISECONDS),
+      ),
     ),
-    ...replicas.map(async (name) =>
-      within(replicaStub(env, name).erase(), { milliseconds: ERASE_MILLISECONDS }),
+    ...replicas.map((name) =>
+      acrossRestart(async () =>
+        within(replicaStub(env, name).erase(), { milliseconds: ERASE_MILLISECONDS }),
+      ),
     ),
   ]);
 }

@@ -175,6 +175,14 @@ export function witnessesAnd(roster: Roster, numbers: readonly number[]): Target
   ];
 }
 
+/**
+ * An object restarts itself for a new quota, or after it has left its store, which fails the calls in flight.
+ * So this repeats an idempotent call once. `send` must get a new stub, because a restart breaks the old one.
+ */
+export function acrossRestart<Response>(send: () => Promise<Response>): Promise<Response> {
+  return send().catch(send);
+}
+
 export function failuresOf(results: readonly PromiseSettledResult<unknown>[]): string[] {
   return results.flatMap((each) => (each.status === "rejected" ? [messageOf(each.reason)] : []));
 }
