@@ -23,7 +23,7 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
     ],
     [
       ["rateLimited"],
-      "This caller has sent too many requests or sign-ins. Wait a second or more, and try again.",
+      "This caller has sent too many requests, bytes or sign-ins. Wait a second or more, and try again.",
     ],
     [
       ["unsupported"],

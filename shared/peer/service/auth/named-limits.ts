@@ -1,5 +1,5 @@
 /** What the limits per caller have in common at members and at the edge: their measure and their errors. */
-import { RpcError } from "../../../api/errors.ts";
+import { type ErrorCode, RpcError } from "../../../api/errors.ts";
 import type { Command, Op } from "../../../wire/command.ts";
 import { putCost, txnCost } from "../kv/request-size.ts";
 
@@ -37,7 +37,7 @@ export function writtenBytes(request: Command | Op): number {
 }
 
 export function writesTooFast(limit: NamedLimit): RpcError {
-  return overLimit("bytes written per second", limit, "wait and try again");
+  return overLimit("bytes written per second", limit, "wait and try again", "rateLimited");
 }
 
 export function tooManyLeases(limit: NamedLimit): RpcError {
@@ -48,7 +48,12 @@ export function tooManyWatches(limit: NamedLimit): RpcError {
   return overLimit("watches", limit, "cancel those that are no longer needed");
 }
 
-function overLimit(what: string, { max, setting }: NamedLimit, advice: string): RpcError {
+function overLimit(
+  what: string,
+  { max, setting }: NamedLimit,
+  advice: string,
+  code: ErrorCode = "limitExceeded",
+): RpcError {
   const text = `too many ${what}: the limit is ${max} per caller (${setting}): ${advice}`;
-  return new RpcError("resourceExhausted", text, { code: "limitExceeded" });
+  return new RpcError("resourceExhausted", text, { code });
 }

@@ -11,7 +11,7 @@ import { get, key as keyIs, nested, remove } from "../data/operations.ts";
 import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
-import { isFull, isUnserved } from "../../../transport/signals.ts";
+import { isUnserved } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
@@ -194,12 +194,15 @@ export class SharedLimit {
   }
 }
 
-/** Excess requests alone cause contention and reach the limits per caller, so these must not let them pass. */
+/** Servers up to 0.4.0 send these refusals without the code `rateLimited`. */
+const OLD_RATE_LIMITS = /^too many (requests|bytes written)/;
+
+/** Excess requests alone cause contention and reach a caller's rate limits, so these must not let them pass. */
 function isStoreDown(error: unknown): boolean {
   if (!isUnserved(error)) return false;
-  const { code, status } = error as RpcError;
-  if (status !== "resourceExhausted") return code !== "tooManyConflicts";
-  return isFull(error) || code === "planExhausted" || code === "requestTooManyRequests";
+  const { code, message } = error as RpcError;
+  if (code === undefined) return !OLD_RATE_LIMITS.test(message);
+  return code !== "tooManyConflicts" && code !== "rateLimited";
 }
 
 function hasPut(results: readonly OperationResult<string>[]): boolean {

@@ -1,6 +1,7 @@
 /** `RateLimiter`: exact under concurrency and faults, one call when it allows, and none when it knows better. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { writesTooFast } from "../../../../shared/peer/service/auth/named-limits.ts";
 import { Quotas, RateLimiter, RpcError, atomically } from "../../../../shared/sdk/client/index.ts";
 import type { RateLimiterOptions, Store } from "../../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../../shared/sdk/testing/index.ts";
@@ -220,15 +221,18 @@ test('at a full quota, "deny" refuses the request, and "allow" lets it pass', ()
   }));
 
 test.each([
-  ["noSpace", "passes"],
-  ["planExhausted", "passes"],
-  ["rateLimited", "throws"],
-  ["limitExceeded", "throws"],
-  // The rate limit of 0.4.0's edge has no code.
-  [undefined, "throws"],
-] as const)('with "allow", a request that meets %s %s', async (code, verdict) => {
+  ["noSpace", "full", "passes"],
+  ["planExhausted", "used up", "passes"],
+  ["limitExceeded", "at most 4096 calls may be in flight on a link", "passes"],
+  ["rateLimited", "refused", "throws"],
+  [writesTooFast({ max: 9, setting: "a flag" }).code, "a caller's written bytes", "throws"],
+  // Servers of 0.4.0 send no code.
+  [undefined, "too many requests: wait a second and try again", "throws"],
+  [undefined, "too many bytes written per second: the limit is 9 per caller", "throws"],
+  [undefined, "the free plan's written rows of the day are used up", "passes"],
+] as const)('with "allow", a request that meets %s (%s) %s', async (code, message, verdict) => {
   await simulate(CALM, async ({ store }) => {
-    const error = new RpcError("resourceExhausted", "refused", { code });
+    const error = new RpcError("resourceExhausted", message, { code });
     callsOf(store).mockRejectedValue(error);
     const options = { limit: 5, windowMilliseconds: HOUR, onOutage: "allow" } as const;
     const taken = new RateLimiter(store, "api", options).take("ada");
