@@ -247,8 +247,11 @@ export interface Backend extends BackendReader {
   /**
    * Adds the missing checksums, after which 0.4.0 can't open the store. Reads, pins and applies
    * continue meanwhile. If other work is in the way, `lacksChecksums` stays true, and it may be called again.
+   *
+   * An engine that adds them to a copy rejects with `GrowthError` if that outgrows both the store and
+   * `inUseBytesMax`. The store then continues unchanged.
    */
-  addChecksums?(): Promise<void>;
+  addChecksums?(inUseBytesMax?: number): Promise<void>;
   /** Flushes, waits for the flush, and closes the files. */
   close(): Promise<void>;
 }
@@ -265,6 +268,11 @@ export interface ShadowBackend {
    */
   install(index: number, switched?: () => void): Promise<void>;
   discard(): Promise<void>;
+}
+
+/** A new format would make the store larger than its owner allows. */
+export class GrowthError extends Error {
+  override readonly name = "GrowthError";
 }
 
 /** An I/O fault of the store. */

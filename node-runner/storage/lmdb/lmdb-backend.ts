@@ -18,7 +18,7 @@
 import { assert, assertCount } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { BackendError } from "../../../shared/backend/backend.ts";
+import { BackendError, GrowthError } from "../../../shared/backend/backend.ts";
 import type {
   Backend,
   BackendSizes,
@@ -227,12 +227,20 @@ export class LmdbBackend implements Backend {
     return this.#base.environment.format === PLAIN_FORMAT;
   }
 
-  addChecksums(): Promise<void> {
-    return this.#rewrite(copyWithChecksums);
+  addChecksums(inUseBytesMax = Infinity): Promise<void> {
+    return this.#rewrite((source, path, owner) =>
+      copyWithChecksums(source, path, owner, inUseBytesMax),
+    );
   }
 
   defragment(): Promise<void> {
-    return this.#rewrite((source, path) => source.copyTo(path));
+    const compact = (): Promise<void> => this.#rewrite((source, path) => source.copyTo(path));
+    if (!this.lacksChecksums) return compact();
+    return compact().catch((error: unknown) => {
+      // This call has joined a copy with checksums, which didn't fit. A plain copy still can.
+      if (error instanceof GrowthError && this.#state === "open") return compact();
+      throw error;
+    });
   }
 
   /** Replaces the environment with a copy, or joins the replacement that is in progress. */

@@ -66,3 +66,28 @@ test("an upgrade from 0.4.0", { timeout: 400_000 }, async ({ skip }) => {
     expect(kvs[0]?.value).toHaveLength(5000);
   }
 });
+
+test("checksums wait for room in the quota", { timeout: 200_000 }, async ({ skip }) => {
+  skip(!hasLastRelease(), 'the last release is not in this clone: run "git fetch --unshallow"');
+  using stack = new DisposableStack();
+  const old = [join(folderOf(WITHOUT_CHECKSUMS, stack), "node-runner/main.ts")];
+  const program = { ...BUNDLED, args: old };
+  const cluster = await startQuorate({ program, flags: ["--quota-backend-bytes=6000000"] });
+  onTestFinished(() => cluster.stop());
+  const [member] = cluster.members as [Member];
+  await at(member, async (client) => {
+    // Each value just fits one page, and needs a second one with its checksum.
+    const value = new Uint8Array(4067);
+    for (let each = 0; each < 800; each += 1) await client.put({ key: utf8(`k${each}`), value });
+  });
+  await member.stop();
+  program.args = BUNDLED.args;
+  await member.start();
+  await member.child.logged("checksums");
+  await at(member, (client) => client.put({ key: utf8("still writable") }));
+  await member.child.logged("raise --quota-backend-bytes");
+
+  await member.stop();
+  await member.launch({}, ["--quota-backend-bytes=12000000"]);
+  await member.child.logged(UPGRADED);
+});

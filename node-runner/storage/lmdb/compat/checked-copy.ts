@@ -7,7 +7,12 @@
  * replays every batch that was committed meanwhile. It does so between the steps too. All members
  * copy at the same time, so a backlog of batches would hold up the writes of the whole cluster.
  */
-import { BackendError, TABLES, type Table } from "../../../../shared/backend/backend.ts";
+import {
+  BackendError,
+  GrowthError,
+  TABLES,
+  type Table,
+} from "../../../../shared/backend/backend.ts";
 import { Overlay, OverlayWalk } from "../../../../shared/backend/overlay.ts";
 import { type Bytes, keyAfter } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
@@ -17,14 +22,18 @@ import { freeBytesOf } from "../full-disk.ts";
 
 /** A step blocks the event loop for a few milliseconds. */
 const STEP_ROWS = 2000;
-/** The free space that a copy needs, relative to the data. A full disk would stop the member. */
-const ROOM_FACTOR = 1.5;
+/**
+ * The free space that a copy needs, relative to the data. Rows that just fit their pages take twice as
+ * many with checksums, and a full disk would stop the member.
+ */
+const ROOM_FACTOR = 2.5;
 
 /** Leaves the copy unfinished once its owner no longer wants it. */
 export async function copyWithChecksums(
   source: Environment,
   directory: string,
   owner: CopyOwner,
+  inUseBytesMax: number,
 ): Promise<void> {
   const neededBytes = Math.ceil(ROOM_FACTOR * source.sizes().inUseBytes);
   if (freeBytesOf(source.directory) < neededBytes) {
@@ -48,6 +57,9 @@ export async function copyWithChecksums(
         await commit(overlay, copy.index, false);
         await owner.catchUp(copy);
         if (!owner.isWanted()) return;
+        if (copy.sizes().inUseBytes > Math.max(inUseBytesMax, source.sizes().inUseBytes)) {
+          throw new GrowthError(`with checksums, the database has over ${inUseBytesMax} bytes`);
+        }
       }
     }
   } finally {

@@ -217,6 +217,20 @@ test("an old database keeps its format until it is asked, and then gains checksu
   expect(listing(reopened)).toBe(DAMAGED);
 });
 
+test("a copy that outgrows its bound is discarded, and the old database serves on", async () => {
+  const backend = open(await filled(7000, PLAIN_FORMAT));
+  const [rows, { inUseBytes }] = [listing(backend), backend.sizes()];
+  const results = await Promise.allSettled([
+    backend.addChecksums(inUseBytes),
+    backend.defragment(),
+  ]);
+  expect(results).toMatchObject([{ reason: { name: "GrowthError" } }, { status: "fulfilled" }]);
+  expect(backend.lacksChecksums).toBe(true);
+  await backend.addChecksums(2 * inUseBytes);
+  expect(backend.lacksChecksums).toBe(false);
+  expect(listing(backend)).toBe(rows);
+});
+
 test("a snapshot leaves an old database in its format, so that its member can still roll back", async () => {
   const backend = open(await filled(1, PLAIN_FORMAT));
   await backend.shadow().install(9);
