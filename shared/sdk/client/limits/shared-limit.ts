@@ -6,12 +6,14 @@
  * and refuses the next ones without a call.
  */
 import { RpcError } from "../../../api/errors.ts";
+import { doubledDelay } from "../../../base/time/backoff.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { Slot } from "../store/cache/slots.ts";
 import { get, key as keyIs, nested, remove } from "../data/operations.ts";
 import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
-import { isUnserved } from "../../../transport/signals.ts";
+import { isTransient, isUnserved } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
@@ -26,6 +28,7 @@ const OUTAGE_MILLISECONDS = 1000;
 const REMEMBERED_MILLISECONDS_MAX = 60_000;
 /** A second attempt is rare, and a later one needs another server to win a race each time. */
 const ATTEMPTS_MAX = 10;
+const BURST_PAUSE_MILLISECONDS = { first: 25, max: 200 };
 
 interface Remembered extends Pick<Request, "isSkewed"> {
   readonly state: State;
@@ -52,7 +55,8 @@ export class SharedLimit {
   }
 
   async take(caller: string, cost: number, options: CallOptions = {}): Promise<RateLimitResult> {
-    const request = { keys: this.#keysOf(caller), cost, now: Date.now() };
+    const take = (bounded: CallOptions): Promise<RateLimitResult> =>
+      this.#take({ keys: this.#keysOf(caller), cost, now: Date.now() }, bounded);
     const allowed = this.#onOutage === "allow";
     const fallback = (error: RpcError): RateLimitResult => ({
       allowed,
@@ -61,7 +65,7 @@ export class SharedLimit {
       resetAt: Date.now() + OUTAGE_MILLISECONDS,
       error,
     });
-    return this.underPolicy((bounded) => this.#take(request, bounded), fallback, options);
+    return this.underPolicy(take, fallback, options);
   }
 
   /** Makes calls with the policy's timeout. Unless the policy is "throw", an outage gives `fallback`. */
@@ -76,7 +80,8 @@ export class SharedLimit {
       this.#store.defaults.timeoutMilliseconds ??
       OUTAGE_MILLISECONDS;
     try {
-      return await calls({ ...options, timeoutMilliseconds });
+      const bounded = { ...options, timeoutMilliseconds };
+      return await (this.#onOutage === "allow" ? outlastBurst(calls, bounded) : calls(bounded));
     } catch (error) {
       // A denial lets nobody past the limit, so it also covers the failures that a caller can cause.
       const isCovered = this.#onOutage === "deny" ? isUnserved(error) : isStoreDown(error);
@@ -191,6 +196,30 @@ export class SharedLimit {
   #remember(request: Request, state: State): void {
     const { isSkewed } = request;
     this.#slot(request)?.store({ state, isSkewed, readAt: Date.now() }, 2 * state.join().length);
+  }
+}
+
+/**
+ * A burst of requests fills a link with calls, and so does a stalled store. Only the latter is an
+ * outage, so refused calls are repeated until their timeout.
+ */
+async function outlastBurst<Result>(
+  calls: (options: CallOptions) => Promise<Result>,
+  options: CallOptions & { readonly timeoutMilliseconds: number },
+): Promise<Result> {
+  let { timeoutMilliseconds } = options;
+  const deadline = Date.now() + timeoutMilliseconds;
+  for (let refusals = 0; ; refusals += 1) {
+    try {
+      return await calls({ ...options, timeoutMilliseconds });
+    } catch (error) {
+      if (!isTransient(error) || error.code !== "limitExceeded" || error.outcome !== "none")
+        throw error;
+      const delay = doubledDelay(refusals, BURST_PAUSE_MILLISECONDS);
+      timeoutMilliseconds = Math.min(timeoutMilliseconds, deadline - Date.now()) - delay;
+      if (timeoutMilliseconds <= 0) throw error;
+      await pause(delay, options.signal);
+    }
   }
 }
 

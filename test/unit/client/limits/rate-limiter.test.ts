@@ -220,6 +220,17 @@ test('at a full quota, "deny" refuses the request, and "allow" lets it pass', ()
     expect(await take("allow")).toMatchObject({ allowed: true, error });
   }));
 
+test('with "allow", a burst that fills the link of a healthy store stays within the limit', () =>
+  simulate(CALM, async ({ store }) => {
+    const limiter = new RateLimiter(store, "api", {
+      limit: 7,
+      windowMilliseconds: HOUR,
+      onOutage: "allow",
+    });
+    const results = await Promise.all(Array.from({ length: 4500 }, () => limiter.take("ada")));
+    expect(results.filter(({ allowed }) => allowed)).toHaveLength(7);
+  }));
+
 test.each([
   ["noSpace", "full", "passes"],
   ["planExhausted", "used up", "passes"],
