@@ -273,6 +273,13 @@ export interface ShadowBackend {
 /** A new format would make the store larger than its owner allows. */
 export class GrowthError extends Error {
   override readonly name = "GrowthError";
+  /** The size in the old format at that moment. */
+  readonly inUseBytes: number;
+
+  constructor(inUseBytes: number) {
+    super(`the database of ${inUseBytes} bytes would grow too much in the new format`);
+    this.inUseBytes = inUseBytes;
+  }
 }
 
 /** An I/O fault of the store. */

@@ -57,8 +57,9 @@ export async function copyWithChecksums(
         await commit(overlay, copy.index, false);
         await owner.catchUp(copy);
         if (!owner.isWanted()) return;
-        if (copy.sizes().inUseBytes > Math.max(inUseBytesMax, source.sizes().inUseBytes)) {
-          throw new GrowthError(`with checksums, the database has over ${inUseBytesMax} bytes`);
+        const { inUseBytes } = source.sizes();
+        if (copy.sizes().inUseBytes > Math.max(inUseBytesMax, inUseBytes)) {
+          throw new GrowthError(inUseBytes);
         }
       }
     }

@@ -38,12 +38,11 @@ export class ChecksumUpgrade implements Duty {
     const { host, state } = this.#context;
     if (state.backend.lacksChecksums !== true || !state.members.supports("checksums")) return;
     if (host.now() < this.#retryAt) return;
-    const { inUseBytes } = state.backend.sizes();
-    if (inUseBytes < this.#retryBelowBytes) void this.#attempt(inUseBytes);
+    if (state.backend.sizes().inUseBytes < this.#retryBelowBytes) void this.#attempt();
     else this.#retryAt = host.now() + RETRY_MILLISECONDS;
   }
 
-  async #attempt(inUseBytes: number): Promise<void> {
+  async #attempt(): Promise<void> {
     const { config, host, state, storage } = this.#context;
     const quotaBytes = quotaLimitBytes(config);
     const isNew = state.appliedIndex === 0;
@@ -56,9 +55,10 @@ export class ChecksumUpgrade implements Duty {
       const damage = findDamage(error);
       if (damage !== undefined) storage.noticeDamage(damage);
       else if (error instanceof GrowthError) {
+        const { inUseBytes } = error;
         this.#retryBelowBytes = RETRY_SHARE * inUseBytes;
         const text =
-          "the space quota has no room for checksums: raise --quota-backend-bytes, or delete keys and compact";
+          "the space quota has no room for checksums: raise --quota-backend-bytes, or delete keys and compact. A new or repaired member always has them, and may raise NOSPACE";
         host.report("warn", text, { inUseBytes, quotaBytes });
       } else host.report("warn", "can't add checksums to the stored rows yet", { error });
     }

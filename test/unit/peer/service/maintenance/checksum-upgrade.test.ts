@@ -6,7 +6,9 @@ import { ChecksumUpgrade } from "../../../../../shared/peer/service/maintenance/
 
 test("a database whose copy didn't fit the quota is copied again only after it has shrunk", async () => {
   let [now, inUseBytes] = [0, 0];
-  const addChecksums = vi.fn<() => Promise<void>>().mockRejectedValue(new GrowthError());
+  const addChecksums = vi.fn<() => Promise<void>>(() =>
+    Promise.reject(new GrowthError(inUseBytes)),
+  );
   const backend = { lacksChecksums: true, addChecksums, sizes: () => ({ inUseBytes }) };
   const upgrade = new ChecksumUpgrade({
     config: { quotaBytes: 1000 },
