@@ -29,6 +29,8 @@ const REMEMBERED_MILLISECONDS_MAX = 60_000;
 /** A second attempt is rare, and a later one needs another server to win a race each time. */
 const ATTEMPTS_MAX = 10;
 const BURST_PAUSE_MILLISECONDS = { first: 25, max: 200 };
+/** Even a failed write clears its key's cache slot. So requests in flight find a copy beside that key. */
+const UNWRITTEN_SUFFIX = "\0";
 
 interface Remembered extends Pick<Request, "isSkewed"> {
   readonly state: State;
@@ -55,17 +57,18 @@ export class SharedLimit {
   }
 
   async take(caller: string, cost: number, options: CallOptions = {}): Promise<RateLimitResult> {
-    const take = (bounded: CallOptions): Promise<RateLimitResult> =>
-      this.#take({ keys: this.#keysOf(caller), cost, now: Date.now() }, bounded);
+    const request = (): Request => ({ keys: this.#keysOf(caller), cost, now: Date.now() });
+    const startedAt = Date.now();
     const allowed = this.#onOutage === "allow";
     const fallback = (error: RpcError): RateLimitResult => ({
       allowed,
       remaining: 0,
       retryAfterMilliseconds: allowed ? 0 : OUTAGE_MILLISECONDS,
       resetAt: Date.now() + OUTAGE_MILLISECONDS,
+      ...this.#refusalSince(startedAt, request()),
       error,
     });
-    return this.underPolicy(take, fallback, options);
+    return this.underPolicy((bounded) => this.#take(request(), bounded), fallback, options);
   }
 
   /** Makes calls with the policy's timeout. Unless the policy is "throw", an outage gives `fallback`. */
@@ -80,7 +83,8 @@ export class SharedLimit {
       this.#store.defaults.timeoutMilliseconds ??
       OUTAGE_MILLISECONDS;
     try {
-      const bounded = { ...options, timeoutMilliseconds };
+      const signal = options.signal ?? this.#store.defaults.signal;
+      const bounded = { ...options, signal, timeoutMilliseconds };
       return await (this.#onOutage === "allow" ? outlastBurst(calls, bounded) : calls(bounded));
     } catch (error) {
       // A denial lets nobody past the limit, so it also covers the failures that a caller can cause.
@@ -148,22 +152,30 @@ export class SharedLimit {
   ): Promise<RateLimitResult | undefined> {
     const remembered = this.#slot(first)?.value;
     const request = { ...first, isSkewed: remembered?.isSkewed };
-    const refusalIn = (state: State): RateLimitResult | undefined => {
-      const { result } = this.#algorithm.evaluate(request, state);
-      return result.allowed ? undefined : result;
-    };
-    const refusal = remembered && refusalIn(remembered.state);
+    const refusal = remembered && this.#refusalIn(remembered.state, request);
     if (!refusal || request.now - remembered.readAt < this.#rememberedMilliseconds) return refusal;
     try {
       const { state } = await this.#commit(request, options);
       this.#remember(request, state);
-      return refusalIn(state);
+      return this.#refusalIn(state, request);
     } catch (error) {
       if (!isUnserved(error)) throw error;
       // An outage must not let a caller in who is known to be over the limit.
       this.#remember(request, remembered.state);
       return refusal;
     }
+  }
+
+  /** While a request waits in vain, the responses to others may show that the limit is used up. */
+  #refusalSince(time: number, request: Request): RateLimitResult | undefined {
+    const known = this.#slot(request, UNWRITTEN_SUFFIX)?.value;
+    if (known === undefined || known.readAt < time) return undefined;
+    return this.#refusalIn(known.state, { ...request, isSkewed: known.isSkewed });
+  }
+
+  #refusalIn(state: State, request: Request): RateLimitResult | undefined {
+    const { result } = this.#algorithm.evaluate(request, state);
+    return result.allowed ? undefined : result;
   }
 
   /** Reads the caller's state, and then runs `transaction` at the same revision. */
@@ -188,14 +200,19 @@ export class SharedLimit {
     };
   }
 
-  #slot({ keys: [key = ""] }: Request): Slot<Remembered> | undefined {
+  #slot({ keys: [key = ""] }: Request, suffix = ""): Slot<Remembered> | undefined {
     const { scope, view } = this.#store;
-    return scope.client.closed ? undefined : scope.core.cache?.slot(view.space.range(key), "limit");
+    return scope.client.closed
+      ? undefined
+      : scope.core.cache?.slot(view.space.range(key + suffix), `limit${suffix}`);
   }
 
   #remember(request: Request, state: State): void {
     const { isSkewed } = request;
-    this.#slot(request)?.store({ state, isSkewed, readAt: Date.now() }, 2 * state.join().length);
+    const remembered = { state, isSkewed, readAt: Date.now() };
+    for (const suffix of ["", UNWRITTEN_SUFFIX]) {
+      this.#slot(request, suffix)?.store(remembered, 2 * state.join().length);
+    }
   }
 }
 

@@ -231,6 +231,18 @@ test('with "allow", a burst that fills the link of a healthy store stays within 
     expect(results.filter(({ allowed }) => allowed)).toHaveLength(7);
   }));
 
+test('with "allow", a request that times out is refused if others have used up the limit meanwhile', () =>
+  simulate(CALM, async ({ store }) => {
+    const options = { limit: 1, windowMilliseconds: HOUR, onOutage: "allow" } as const;
+    const limiter = new RateLimiter(store, "api", options);
+    const stalled = Promise.withResolvers<never>();
+    callsOf(store).mockReturnValueOnce(stalled.promise);
+    const slow = limiter.take("ada");
+    expect(await limiter.take("ada")).toMatchObject({ allowed: true });
+    stalled.reject(new RpcError("deadlineExceeded", "too late"));
+    expect(await slow).toMatchObject({ allowed: false, error: { status: "deadlineExceeded" } });
+  }));
+
 test.each([
   ["noSpace", "full", "passes"],
   ["planExhausted", "used up", "passes"],

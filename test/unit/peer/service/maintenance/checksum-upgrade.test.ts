@@ -6,8 +6,9 @@ import { ChecksumUpgrade } from "../../../../../shared/peer/service/maintenance/
 
 test("a database whose copy didn't fit the quota is copied again only after it has shrunk", async () => {
   let [now, inUseBytes] = [0, 0];
+  // Writes add 50 bytes during each copy.
   const addChecksums = vi.fn<() => Promise<void>>(() =>
-    Promise.reject(new GrowthError(inUseBytes)),
+    Promise.reject(new GrowthError(inUseBytes + 50)),
   );
   const backend = { lacksChecksums: true, addChecksums, sizes: () => ({ inUseBytes }) };
   const upgrade = new ChecksumUpgrade({
@@ -16,7 +17,7 @@ test("a database whose copy didn't fit the quota is copied again only after it h
     state: { backend, members: { supports: () => true } },
   } as unknown as ServiceContext);
   const copies = [];
-  for (inUseBytes of [700, 700, 800, 650, 600, 600]) {
+  for (inUseBytes of [700, 700, 800, 680, 670, 670]) {
     now += 60_000;
     upgrade.ticked();
     await Promise.resolve();
