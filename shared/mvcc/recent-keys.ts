@@ -35,8 +35,8 @@ const SUB = 32;
 const KEY_LENGTH = 36;
 const KEY = 37;
 
-/** A record's address is a byte offset across all blocks. */
-const BLOCK_BITS = 16;
+/** A record's address is a byte offset across all blocks. Every store that has served a get holds a block. */
+const BLOCK_BITS = 13;
 const BLOCK_BYTES = 1 << BLOCK_BITS;
 /** The address in a free slot. */
 const NONE = 0;

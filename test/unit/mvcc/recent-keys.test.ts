@@ -163,3 +163,11 @@ test("a snapshot clears the cache", async () => {
   expect(store.store.stateOf(utf8("k"))).toBeUndefined();
   expect(store.store.stateOf(utf8("other"))?.version).toBe(1);
 });
+
+test("the cache of a store with one key is small, because an isolate may hold hundreds", () => {
+  const state = { createRevision: 2, modRevision: 2, version: 1, lease: 0n };
+  const before = process.memoryUsage().arrayBuffers;
+  const caches = Array.from({ length: 2000 }, () => new RecentKeys());
+  for (const cache of caches) cache.put(utf8("flag"), state, 0);
+  expect((process.memoryUsage().arrayBuffers - before) / caches.length).toBeLessThan(48 * 1024);
+});
