@@ -29,7 +29,7 @@ const REMEMBERED_MILLISECONDS_MAX = 60_000;
 /** A second attempt is rare, and a later one needs another server to win a race each time. */
 const ATTEMPTS_MAX = 10;
 const BURST_PAUSE_MILLISECONDS = { first: 25, max: 200 };
-/** Even a failed write clears its key's cache slot. So requests in flight find a copy beside that key. */
+/** Even a failed write clears its key's cache slot. So a copy for outages is kept beside that key. */
 const UNWRITTEN_SUFFIX = "\0";
 
 interface Remembered extends Pick<Request, "isSkewed"> {
@@ -58,14 +58,14 @@ export class SharedLimit {
 
   async take(caller: string, cost: number, options: CallOptions = {}): Promise<RateLimitResult> {
     const request = (): Request => ({ keys: this.#keysOf(caller), cost, now: Date.now() });
-    const startedAt = Date.now();
+    const rememberedSince = Date.now() - this.#rememberedMilliseconds;
     const allowed = this.#onOutage === "allow";
     const fallback = (error: RpcError): RateLimitResult => ({
       allowed,
       remaining: 0,
       retryAfterMilliseconds: allowed ? 0 : OUTAGE_MILLISECONDS,
       resetAt: Date.now() + OUTAGE_MILLISECONDS,
-      ...this.#refusalSince(startedAt, request()),
+      ...this.#refusalSince(rememberedSince, request()),
       error,
     });
     return this.underPolicy((bounded) => this.#take(request(), bounded), fallback, options);
@@ -95,7 +95,9 @@ export class SharedLimit {
   }
 
   async reset(caller: string, options?: CallOptions): Promise<void> {
-    await this.#store.txn({ do: this.#keysOf(caller).map((key) => remove(key)) }, options);
+    const keys = this.#keysOf(caller);
+    await this.#store.txn({ do: keys.map((key) => remove(key)) }, options);
+    this.#slot({ keys }, UNWRITTEN_SUFFIX)?.store(undefined, 0);
   }
 
   #keysOf(caller: string): string[] {
@@ -166,7 +168,7 @@ export class SharedLimit {
     }
   }
 
-  /** While a request waits in vain, the responses to others may show that the limit is used up. */
+  /** If a request gets no response, those to others may still show that the limit is used up. */
   #refusalSince(time: number, request: Request): RateLimitResult | undefined {
     const known = this.#slot(request, UNWRITTEN_SUFFIX)?.value;
     if (known === undefined || known.readAt < time) return undefined;
@@ -200,7 +202,10 @@ export class SharedLimit {
     };
   }
 
-  #slot({ keys: [key = ""] }: Request, suffix = ""): Slot<Remembered> | undefined {
+  #slot(
+    { keys: [key = ""] }: Pick<Request, "keys">,
+    suffix = "",
+  ): Slot<Remembered | undefined> | undefined {
     const { scope, view } = this.#store;
     return scope.client.closed
       ? undefined

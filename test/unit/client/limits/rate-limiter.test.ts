@@ -241,6 +241,15 @@ test('with "allow", a request that times out is refused if others have used up t
     expect(await limiter.take("ada")).toMatchObject({ allowed: true });
     stalled.reject(new RpcError("deadlineExceeded", "too late"));
     expect(await slow).toMatchObject({ allowed: false, error: { status: "deadlineExceeded" } });
+
+    const takeInOutage = () => {
+      callsOf(store).mockRejectedValueOnce(new RpcError("unavailable", "down"));
+      return limiter.take("ada");
+    };
+    await new Promise((resolve) => setTimeout(resolve, 5000));
+    expect(await takeInOutage()).toMatchObject({ allowed: false });
+    await limiter.reset("ada");
+    expect(await takeInOutage()).toMatchObject({ allowed: true, error: { status: "unavailable" } });
   }));
 
 test.each([
