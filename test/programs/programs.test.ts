@@ -18,7 +18,7 @@ import { runProgram } from "./run-program.ts";
 const FROZEN = { "0.4.0": "fa7588e6d591ecec", "0.5.0": "36eb3fffc4f7e6d1" };
 
 /** The last release lacks these entry points, so no program can compare them yet. */
-const UNRELEASED = ["quorate/token"];
+const UNRELEASED: readonly string[] = [];
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, path), "utf8");
 const files = globSync("*/*.js", { cwd: import.meta.dirname })

@@ -17,7 +17,12 @@ import { eventually } from "../support/processes/eventually.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { SECRET } from "../workerd-cluster/processes.ts";
-import { LAST_RELEASE, RELEASE_0_3, hasLastRelease } from "../workerd-cluster/scripts.ts";
+import {
+  LAST_RELEASE,
+  RELEASE_0_3,
+  RELEASE_0_4,
+  hasLastRelease,
+} from "../workerd-cluster/scripts.ts";
 
 const WORKER = "examples/board/worker/index.ts";
 const ROUNDS_PER_DEPLOY = 10;
@@ -62,7 +67,7 @@ function packageIn(root: string): Plugin {
   };
 }
 
-test.skipIf(!hasLastRelease()).for([RELEASE_0_3, LAST_RELEASE])(
+test.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, LAST_RELEASE])(
   "the tutorial's app of %s is upgraded without a failed call or a lost task",
   { timeout: 200_000 },
   async (release) => {

@@ -47,26 +47,10 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
   "3d876e5": ["quorate/client collection()", FETCHER_BODY, CALL_REQUEST],
 };
 
-const NEWEST_RELEASE = "3d876e5";
+const NEWEST_RELEASE = "0.5.0";
 
 /** The members that the newest release's types have gained for apps. An internal one is tagged instead. */
-const ADDED = new Set([
-  "reverse",
-  "sort",
-  "increment",
-  "binding",
-  "driver",
-  "migrate",
-  "redialMilliseconds",
-  "QUORATE_CHECKSUMS",
-  "QUORATE_CLUSTER_ID",
-  "QUORATE_PROBE_EACH_WRITE",
-  // These are internal, but other declarations name them, and would not compile without them.
-  "origin",
-  "identity",
-  "accepted",
-  "refused",
-]);
+const ADDED = new Set<string>([]);
 
 /** Returns the members of the graph's named types, as `[type, member]`. */
 function membersOf({ shapes }: TypeGraph): (readonly [string, string])[] {

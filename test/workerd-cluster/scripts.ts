@@ -7,7 +7,8 @@ import { ROOT } from "../runner/plan.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
 export const RELEASE_0_3 = "c00d536";
-export const LAST_RELEASE = "3d876e5";
+export const RELEASE_0_4 = "3d876e5";
+export const LAST_RELEASE = "c17cb2c";
 
 /** `entry` is relative to the project's root. */
 export function currentScript(entry: string): Promise<string> {

@@ -4,7 +4,7 @@ import { LIMITS } from "../../../shared/base/limits.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { stampedId } from "../../../shared/wire/stamped-id.ts";
 import { StampingLanes } from "../../../worker/upstream/voters/stamping-lanes.ts";
-import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
+import { RELEASE_0_4, hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 import type { Run } from "./run.ts";
 import { playStory } from "./story.ts";
 import type { ObjectClass } from "./worker-module.ts";
@@ -87,7 +87,10 @@ test("a store that has evicted rows before version 9 goes on taking two calls", 
 test.skipIf(!hasLastRelease())(
   "a voter of 0.4.0 refuses it by RPC and by POST, and takes it after a handshake",
   async () => {
-    const released = await importReleased<{ PeerObject: ObjectClass }>("test/worker/voter-code.ts");
+    const released = await importReleased<{ PeerObject: ObjectClass }>(
+      "test/worker/voter-code.ts",
+      RELEASE_0_4,
+    );
     await playStory(async (run) => {
       run.platform.objectClass = released.PeerObject;
       await age(run, { QUORATE_VOTERS: "1" });

@@ -10,7 +10,12 @@ import type { IndexDefinition, Store } from "../../../../shared/sdk/client/index
 import { simulate } from "../../../../shared/sdk/testing/index.ts";
 import * as current from "../../../support/clients/collection-code.ts";
 import { connectBeside } from "../../../support/clients/connect-beside.ts";
-import { RELEASE_0_3, hasLastRelease, importReleased } from "../../../workerd-cluster/scripts.ts";
+import {
+  RELEASE_0_3,
+  RELEASE_0_4,
+  hasLastRelease,
+  importReleased,
+} from "../../../workerd-cluster/scripts.ts";
 
 type Code = typeof current;
 
@@ -25,7 +30,6 @@ interface Declared {
   readonly version?: number;
 }
 
-const RELEASE_0_4 = "3d876e5";
 const ENTRY = "test/support/clients/collection-code.ts";
 const CALM = { seed: 1, faults: [] };
 const codec = json<User>();

@@ -23,6 +23,7 @@ import { connectBeside } from "../../../support/clients/connect-beside.ts";
 import {
   LAST_RELEASE,
   RELEASE_0_3,
+  RELEASE_0_4,
   hasLastRelease,
   importReleased,
 } from "../../../workerd-cluster/scripts.ts";
@@ -299,7 +300,7 @@ test("minifying and transpiling neither block a query nor write an entry", async
   }
 });
 
-test.skipIf(!hasLastRelease()).for([RELEASE_0_3, LAST_RELEASE])(
+test.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, LAST_RELEASE])(
   "indexes go from the release %s to this one, and back",
   { timeout: 120_000 },
   async (release) => {
