@@ -13,6 +13,7 @@ import type { Backend } from "../../shared/backend/backend.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type { Auditor } from "../../shared/peer/auditor.ts";
 import type { Host } from "../../shared/peer/host.ts";
+import { intercept } from "../../shared/peer/interceptor.ts";
 import { protoServices } from "../../shared/peer/proto/methods.ts";
 import type { Peer, PeerConfig } from "../../shared/peer/peer.ts";
 import { startPeer } from "../../shared/peer/start-peer.ts";
@@ -60,7 +61,7 @@ import { signInConfig } from "./auth/sign-in-config.ts";
 import { isSecretUnenforced, UNENFORCED_SECRET } from "./auth/unenforced-secret.ts";
 import { OpenTelemetryTracer } from "./tracing/open-telemetry.ts";
 import { tracedMethods } from "./tracing/traced-methods.ts";
-import { tracedServices } from "./tracing/traced-services.ts";
+import { tracing } from "./tracing/traced-services.ts";
 import { askPeer } from "./peer-transport/peer-request.ts";
 import { WsPeerTransport } from "./peer-transport/ws-peer-transport.ts";
 import { TlsIdentity } from "../network/tls/tls-identity.ts";
@@ -259,7 +260,8 @@ async function openMember(options: StartOptions, opened: CleanupStack): Promise<
   );
   peerListeners.push(...(await allListeners(openingPeerListeners)));
   if (config.initialCorruptCheck) await peer.checkInitially();
-  const services = tracer === undefined ? peer.services : tracedServices(peer.services, tracer);
+  const services =
+    tracer === undefined ? peer.services : intercept(peer.services, [tracing(tracer)]);
   const methods = protoServices(services);
   const listeners = await openClientListeners({
     config,

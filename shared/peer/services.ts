@@ -509,5 +509,5 @@ export interface Services {
   /** Absent at a replica, which takes no writes. */
   readonly order?: OrderService | undefined;
   /** Serves all calls of a link in place of the services above. Only a relay has it. */
-  readonly relay?: (request: LinkRequest, call: CallContext) => Promise<LinkResponse>;
+  readonly relay?: ((request: LinkRequest, call: CallContext) => Promise<LinkResponse>) | undefined;
 }

@@ -8,7 +8,7 @@ import { Lessor } from "../lease/lessor.ts";
 import { createStore } from "../mvcc/mvcc-store.ts";
 import type { Message, NodeId } from "../raft/types.ts";
 import type { PeerCall, PeerReply } from "../wire/peer-call.ts";
-import { withActivity } from "./activity/with-activity.ts";
+import { memberActivity } from "./activity/member-activity.ts";
 import { Admission } from "./admission/admission.ts";
 import { guardHost } from "./admission/guarded-host.ts";
 import { ContinuousBackup } from "./backup/continuous-backup.ts";
@@ -46,10 +46,11 @@ import { VersionKeeper } from "./consensus/version-keeper.ts";
 import { WatchStreams } from "./service/watch/watch-service.ts";
 import type { Services } from "./services.ts";
 import { sleepTraits } from "./sleep-traits.ts";
+import { intercept } from "./interceptor.ts";
 import { Sleeper } from "./sleeper.ts";
 import { StateMachine } from "./state/state-machine.ts";
 import { StorageGuard } from "./repair/storage-guard.ts";
-import { guardCalls, guardServices } from "./repair/guarded-services.ts";
+import { guardCalls, guarding } from "./repair/guarded-services.ts";
 import { explainFailedStart, resumeRepair } from "./repair/repair-start.ts";
 
 /** Throws `RestartForRepair` or `UnrepairableError` if the storage is damaged. */
@@ -158,6 +159,7 @@ class RunningPeer implements Peer {
       replacing: () => compactor.pause(),
       replaced: () => this.#stateReplaced(),
     });
+    const { metering, reports } = memberActivity(context);
     const services: Services = {
       get appliedIndex() {
         return state.appliedIndex;
@@ -170,6 +172,8 @@ class RunningPeer implements Peer {
       cluster: this.#cluster,
       maintenance: new MemberMaintenance(context, { quota, hashes, clock: this.#leaseClock }),
       auth: new ReplicatedUsers(context, tokens),
+      reports,
+      storage: this.#storage,
       functions: config.app?.functions,
       order: {
         isKept: true,
@@ -177,7 +181,7 @@ class RunningPeer implements Peer {
         isReadOnlyFunction: (name) => config.app?.functions?.isReadOnly(name) === true,
       },
     };
-    this.services = withActivity(guardServices(services, this.#storage), context);
+    this.services = intercept(services, [metering, guarding(this.#storage)]);
     this.#backup =
       config.backup &&
       new ContinuousBackup(context, config.backup, {

@@ -31,7 +31,7 @@ export interface Tracer {
 }
 
 /** The same call, within a span. */
-export class TracedCall implements CallContext {
+export class TracedCall implements Required<CallContext> {
   readonly #call: CallContext;
   readonly traceparent: string;
   readonly note: (step: string) => void;
@@ -54,7 +54,7 @@ export class TracedCall implements CallContext {
     return this.#call.origin;
   }
 
-  get connection(): object | undefined {
+  get connection(): CallContext["connection"] {
     return this.#call.connection;
   }
 
@@ -72,6 +72,18 @@ export class TracedCall implements CallContext {
 
   get identity(): CallContext["identity"] {
     return this.#call.identity;
+  }
+
+  get hasReserve(): boolean | undefined {
+    return this.#call.hasReserve;
+  }
+
+  get isLocalFunction(): boolean | undefined {
+    return this.#call.isLocalFunction;
+  }
+
+  delayedBy(check: Promise<void>): void {
+    this.#call.delayedBy?.(check);
   }
 
   onCancel(callback: () => void): void {

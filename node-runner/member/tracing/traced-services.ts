@@ -1,50 +1,39 @@
 /** Wraps the services in a span for each operation, with etcd's names and attributes. */
 import { shortened } from "../../../shared/base/shortened.ts";
-import type {
-  CallContext,
-  KvService,
-  LeaseService,
-  Services,
-  WatchService,
-  WatchStream,
-} from "../../../shared/peer/services.ts";
+import type { RangeQuery } from "../../../shared/mvcc/types.ts";
+import type { Interceptor, MethodWrappers } from "../../../shared/peer/interceptor.ts";
+import type { CallContext, WatchStream } from "../../../shared/peer/services.ts";
 import type { Op } from "../../../shared/wire/command.ts";
 import { TracedCall, type Attributes, type Tracer } from "./spans.ts";
 
-export function tracedServices(services: Services, tracer: Tracer): Services {
-  return {
-    get appliedIndex() {
-      return services.appliedIndex;
-    },
-    itemLimit: services.itemLimit,
-    kv: tracedKv(services.kv, tracer),
-    lease: tracedLeases(services.lease, tracer),
-    watch: tracedWatches(services.watch, tracer),
-    streams: services.streams,
-    cluster: services.cluster,
-    maintenance: services.maintenance,
-    auth: services.auth,
-    reports: services.reports,
-  };
+export function tracing(tracer: Tracer): Interceptor {
+  return { kv: tracedKv(tracer), lease: tracedLeases(tracer), watch: tracedWatches(tracer) };
 }
 
-/** Runs a call within a span of its own. */
-async function within<Reply>(
+/**
+ * Runs a call within a span of its own. The caller gets the service's own promise, so the order of
+ * responses stays the same.
+ */
+function within<Reply>(
   tracer: Tracer,
   operation: { readonly name: string; readonly attributes: () => Attributes },
   call: CallContext,
   body: (call: CallContext) => Promise<Reply>,
 ): Promise<Reply> {
   const span = tracer.begin({ ...operation, parent: call.traceparent });
+  const end = (): void => span.end();
   try {
-    return await body(new TracedCall(call, span));
-  } finally {
-    span.end();
+    const pending = body(new TracedCall(call, span));
+    void pending.then(end, end);
+    return pending;
+  } catch (error) {
+    end();
+    throw error;
   }
 }
 
-function tracedKv(kv: KvService, tracer: Tracer): KvService {
-  const rangeOf = (query: Parameters<KvService["range"]>[0]) => ({
+function tracedKv(tracer: Tracer): MethodWrappers<"kv"> {
+  const rangeOf = (query: RangeQuery) => ({
     range_begin: textOf(query.key),
     range_end: textOf(query.rangeEnd),
     rev: query.revision,
@@ -52,32 +41,37 @@ function tracedKv(kv: KvService, tracer: Tracer): KvService {
     count_only: query.countOnly,
   });
   return {
-    range(query, level, call, taker) {
+    range: (next) => (query, level, call, taker) => {
       const attributes = () => ({ ...rangeOf(query), keys_only: query.keysOnly });
       return within(tracer, { name: "range", attributes }, call, (traced) =>
-        kv.range(query, level, traced, taker),
+        next(query, level, traced, taker),
       );
     },
-    async *rangeStream(query, options, call) {
-      const attributes = () => rangeOf(query);
-      const span = tracer.begin({ name: "range_streaming", attributes, parent: call.traceparent });
-      try {
-        yield* kv.rangeStream(query, options, new TracedCall(call, span));
-      } finally {
-        span.end();
-      }
-    },
-    put(op, call) {
+    rangeStream: (next) =>
+      async function* (query, options, call) {
+        const attributes = () => rangeOf(query);
+        const span = tracer.begin({
+          name: "range_streaming",
+          attributes,
+          parent: call.traceparent,
+        });
+        try {
+          yield* next(query, options, new TracedCall(call, span));
+        } finally {
+          span.end();
+        }
+      },
+    put: (next) => (op, call) => {
       const attributes = () => ({ key: textOf(op.key) });
-      return within(tracer, { name: "put", attributes }, call, (traced) => kv.put(op, traced));
+      return within(tracer, { name: "put", attributes }, call, (traced) => next(op, traced));
     },
-    deleteRange(op, call) {
+    deleteRange: (next) => (op, call) => {
       const attributes = () => ({ range_begin: textOf(op.key), range_end: textOf(op.rangeEnd) });
       return within(tracer, { name: "delete_range", attributes }, call, (traced) =>
-        kv.deleteRange(op, traced),
+        next(op, traced),
       );
     },
-    txn(op, options, call) {
+    txn: (next) => (op, options, call) => {
       const attributes = () => ({
         compare_first_key: firstKey(op.compares),
         success_first_key: firstKey(op.success.filter((each) => each.kind !== "txn")),
@@ -91,13 +85,13 @@ function tracedKv(kv: KvService, tracer: Tracer): KvService {
         read_only: isReadOnly([...op.success, ...op.failure]),
       });
       return within(tracer, { name: "txn", attributes }, call, (traced) =>
-        kv.txn(op, options, traced),
+        next(op, options, traced),
       );
     },
-    compact(options, call) {
+    compact: (next) => (options, call) => {
       const attributes = () => ({ is_physical: options.physical, rev: options.revision });
       return within(tracer, { name: "compact", attributes }, call, (traced) =>
-        kv.compact(options, traced),
+        next(options, traced),
       );
     },
   };
@@ -121,64 +115,66 @@ function isReadOnly(operations: readonly Op[]): boolean {
   );
 }
 
-function tracedLeases(lease: LeaseService, tracer: Tracer): LeaseService {
+function tracedLeases(tracer: Tracer): MethodWrappers<"lease"> {
   return {
-    grant(options, call) {
+    grant: (next) => (options, call) => {
       const attributes = () => ({
         id: integerOf(options.id),
         ttl: integerOf(options.ttlSeconds),
       });
       return within(tracer, { name: "lease_grant", attributes }, call, (traced) =>
-        lease.grant(options, traced),
+        next(options, traced),
       );
     },
-    revoke(id, call) {
+    revoke: (next) => (id, call) => {
       const attributes = () => ({ id: integerOf(id) });
       return within(tracer, { name: "lease_revoke", attributes }, call, (traced) =>
-        lease.revoke(id, traced),
+        next(id, traced),
       );
     },
-    keepAlive(ids, call) {
+    keepAlive: (next) => (ids, call) => {
       const attributes = () => ({
         id: integerOf(ids[0] ?? 0n),
         // Links renew many at once.
         ...(ids.length > 1 && { ids: ids.length }),
       });
       return within(tracer, { name: "lease_renew", attributes }, call, (traced) =>
-        lease.keepAlive(ids, traced),
+        next(ids, traced),
       );
     },
-    timeToLive: (options, call) => lease.timeToLive(options, call),
-    leases: (call) => lease.leases(call),
   };
 }
 
 /** Traces the creation of each watch; its later events belong to other traces. */
-function tracedWatches(watch: WatchService, tracer: Tracer): WatchService {
+function tracedWatches(tracer: Tracer): MethodWrappers<"watch"> {
   return {
-    open(sink, call): WatchStream {
-      const stream = watch.open(sink, call);
-      return {
-        create(request) {
-          const attributes = () => ({
-            key: textOf(request.key),
-            range_end: textOf(request.rangeEnd),
-            start_rev: request.startRevision,
-            progress_notify: request.progressNotify,
-            prev_kv: request.previousKv,
-            fragment: request.fragment,
-          });
-          const span = tracer.begin({ name: "watch", attributes, parent: call.traceparent });
-          stream.create(request);
-          span.end();
-        },
-        cancel: (watchId) => stream.cancel(watchId),
-        progress: () => stream.progress(),
-        notifyProgress: () => stream.notifyProgress?.(),
-        resume: () => stream.resume(),
-        close: () => stream.close(),
-      };
-    },
+    open:
+      (next) =>
+      (sink, call): Required<WatchStream> => {
+        const stream = next(sink, call);
+        return {
+          create(request) {
+            const attributes = () => ({
+              key: textOf(request.key),
+              range_end: textOf(request.rangeEnd),
+              start_rev: request.startRevision,
+              progress_notify: request.progressNotify,
+              prev_kv: request.previousKv,
+              fragment: request.fragment,
+            });
+            const span = tracer.begin({ name: "watch", attributes, parent: call.traceparent });
+            stream.create(request);
+            span.end();
+          },
+          cancel: (watchId) => stream.cancel(watchId),
+          progress: () => stream.progress(),
+          notifyProgress: () => stream.notifyProgress?.(),
+          resume: () => stream.resume(),
+          close: () => stream.close(),
+          save: () => stream.save?.(),
+          restore: (saved) => stream.restore?.(saved),
+        };
+      },
   };
 }
 

@@ -6,15 +6,9 @@ import { EMPTY } from "../../base/bytes.ts";
 import type { KeyValueTaker } from "../../mvcc/store.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
 import type { PutOp } from "../../wire/command.ts";
+import type { Interceptor, MethodWrappers } from "../interceptor.ts";
 import { requestBytes } from "../service/kv/request-size.ts";
-import type {
-  CallContext,
-  KvService,
-  LeaseService,
-  OpResult,
-  RangeResponse,
-  TxnResponse,
-} from "../services.ts";
+import type { CallContext, OpResult, RangeResponse, TxnResponse } from "../services.ts";
 import type { CallMeter, MeasuredCall } from "./call-meter.ts";
 import { NAME_BYTES_MAX } from "./key-names.ts";
 import type { Touched } from "./key-names.ts";
@@ -100,55 +94,61 @@ class Measurement implements MeasuredCall {
   }
 }
 
-export function meteredKv(kv: KvService, meter: CallMeter): KvService {
+export function metering(meter: CallMeter): Interceptor {
+  return { kv: meteredKv(meter), lease: meteredLeases(meter) };
+}
+
+function meteredKv(meter: CallMeter): Required<MethodWrappers<"kv">> {
   const begin = (method: string, call: CallContext) => new Measurement(meter, method, call);
   return {
-    range(query, level, call, taker) {
+    range: (next) => (query, level, call, taker) => {
       const own = begin(METERED_METHODS.range, call).of(query, query.key.length);
-      return own.until(kv.range(query, level, call, taker && own.tap(taker)), readRange);
+      return own.until(next(query, level, call, taker && own.tap(taker)), readRange);
     },
-    async *rangeStream(query, options, call) {
-      const own = begin(METERED_METHODS.rangeStream, call).of(query, query.key.length);
-      try {
-        for await (const part of kv.rangeStream(query, options, call)) {
-          readRange(own, part);
-          yield part;
+    rangeStream: (next) =>
+      async function* (query, options, call) {
+        const own = begin(METERED_METHODS.rangeStream, call).of(query, query.key.length);
+        try {
+          for await (const part of next(query, options, call)) {
+            readRange(own, part);
+            yield part;
+          }
+        } catch (error) {
+          own.outcome = "refused";
+          throw error;
+        } finally {
+          own.end();
         }
-      } catch (error) {
-        own.outcome = "refused";
-        throw error;
-      } finally {
-        own.end();
-      }
-    },
-    put(op, call) {
+      },
+    put: (next) => (op, call) => {
       const own = begin(METERED_METHODS.put, call).of(targetOfPut(op), requestBytes(op));
-      return own.until(kv.put(op, call), readPut);
+      return own.until(next(op, call), readPut);
     },
-    deleteRange(op, call) {
+    deleteRange: (next) => (op, call) => {
       const own = begin(METERED_METHODS.deleteRange, call).of(op, requestBytes(op));
-      return own.until(kv.deleteRange(op, call), readDelete);
+      return own.until(next(op, call), readDelete);
     },
-    txn(op, options, call) {
+    txn: (next) => (op, options, call) => {
       const own = begin(METERED_METHODS.txn, call).of(op, requestBytes(op));
       const { takerAt } = options;
       const tapped = takerAt && { ...options, takerAt: (at: number) => own.tap(takerAt(at)) };
-      return own.until(kv.txn(op, tapped ?? options, call), readTxn);
+      return own.until(next(op, tapped ?? options, call), readTxn);
     },
-    compact: (options, call) =>
-      begin(METERED_METHODS.compact, call).until(kv.compact(options, call), markWritten),
+    compact: (next) => (options, call) =>
+      begin(METERED_METHODS.compact, call).until(next(options, call), markWritten),
   };
 }
 
-export function meteredLeases(lease: LeaseService, meter: CallMeter): LeaseService {
-  const begin = (name: keyof LeaseService, call: CallContext) =>
+function meteredLeases(meter: CallMeter): Required<MethodWrappers<"lease">> {
+  const begin = (name: keyof typeof METERED_METHODS, call: CallContext) =>
     new Measurement(meter, METERED_METHODS[name], call);
   return {
-    grant: (options, call) => begin("grant", call).until(lease.grant(options, call), markWritten),
-    revoke: (id, call) => begin("revoke", call).until(lease.revoke(id, call), markWritten),
-    keepAlive: (ids, call) => begin("keepAlive", call).until(lease.keepAlive(ids, call)),
-    timeToLive: (options, call) => begin("timeToLive", call).until(lease.timeToLive(options, call)),
-    leases: (call) => begin("leases", call).until(lease.leases(call)),
+    grant: (next) => (options, call) =>
+      begin("grant", call).until(next(options, call), markWritten),
+    revoke: (next) => (id, call) => begin("revoke", call).until(next(id, call), markWritten),
+    keepAlive: (next) => (ids, call) => begin("keepAlive", call).until(next(ids, call)),
+    timeToLive: (next) => (options, call) => begin("timeToLive", call).until(next(options, call)),
+    leases: (next) => (call) => begin("leases", call).until(next(call)),
   };
 }
 

@@ -5,7 +5,7 @@ import { utf8 } from "../../../shared/base/bytes.ts";
 import { CallMeter } from "../../../shared/peer/activity/call-meter.ts";
 import type { MeasuredCall } from "../../../shared/peer/activity/call-meter.ts";
 import { LoadTable } from "../../../shared/peer/activity/load-table.ts";
-import { meteredLeases } from "../../../shared/peer/activity/metered-services.ts";
+import { metering } from "../../../shared/peer/activity/metered-services.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { LeaseService } from "../../../shared/peer/services.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
@@ -171,11 +171,11 @@ test("the edge logs ten callers that it refuses each minute, once each", async (
 
 test("a connection's call is counted without parsing its credentials, and the member's own is not counted", async () => {
   const { meter } = openMeter();
-  const service = meteredLeases({ leases: async () => ({}) } as unknown as LeaseService, meter);
-  const parse = vi.fn<() => undefined>();
-  await service.leases(
-    Object.defineProperty({ ...OWN_CALL, connection: {} }, "caller", { get: parse }),
+  const leases = metering(meter).lease?.leases?.(
+    vi.fn<LeaseService["leases"]>(async () => ({}) as never),
   );
-  await service.leases(OWN_CALL);
+  const parse = vi.fn<() => undefined>();
+  await leases?.(Object.defineProperty({ ...OWN_CALL, connection: {} }, "caller", { get: parse }));
+  await leases?.(OWN_CALL);
   expect([meter.callsTotal, parse.mock.calls.length]).toEqual([1, 0]);
 });
