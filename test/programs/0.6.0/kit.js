@@ -6,52 +6,54 @@ import { setTimeout as sleep } from "node:timers/promises";
 /** A result that the program knows to be wrong or unsafe. */
 export class Wrong extends Error {}
 
-/** Runs a case, and prints its result. */
+const toJson = (result) =>
+  JSON.stringify(result, (_, value) => (typeof value === "bigint" ? `${value}n` : value));
+
+/** Runs a case, and prints its result. A later release may add fields to its objects, and change nothing else. */
 export async function show(title, run) {
-  const plain = (_, value) => (typeof value === "bigint" ? `${value}n` : value);
   let result;
   try {
-    result = JSON.stringify(await run(), plain);
+    result = toJson((await run()) ?? null);
   } catch (error) {
     result = `${error instanceof Wrong ? "WRONG" : "FAILED"} ${JSON.stringify(error.message)}`;
   }
   console.log(`case ${title} => ${result}`);
 }
 
-/** Returns the status with which a call is refused. Its message is no part of the promise. */
+/** Returns a set of names as a result to which a later release may add. */
+export const setOf = (names) => Object.fromEntries([...names].map((name) => [name, true]));
+
+/** Returns the error of a call that must fail. Its message is no part of the promise. */
 export async function refusal(call) {
   try {
     await call();
   } catch (error) {
-    return error.status ?? error.name;
+    return { ...error, name: error.name, retryable: error.retryable };
   }
   throw new Error("the call was not refused");
 }
 
-/** A case for a limit: `call` must accept `within`, and refuse `beyond`. */
-export function showLimit(title, call, within, beyond = within + 1) {
-  return show(title, async () => {
-    await call(within);
-    return refusal(() => call(beyond));
-  });
-}
+/** These belong to the HTTP server, or vary with the length of a message. */
+const TRANSPORT_HEADERS = /^(connection|content-length|date|keep-alive|transfer-encoding)$/;
+/** Only the presence of these headers and fields is compared. */
+const VOLATILE =
+  /^(message|title|x-quorate-(session|served-by|age|term)|cluster_id|member_id|raft_term)$/;
+const LIST_HEADERS = /^(allow|vary|access-control-\w+-(headers|methods))$/;
 
-/** A case that prints the largest size which `call` accepts. It must accept `within`, and refuse `beyond`. */
-export function showLargest(title, call, within, beyond) {
-  return show(title, async () => {
-    await call(within);
-    const status = await refusal(() => call(beyond));
-    while (beyond - within > 1) {
-      const size = Math.floor((within + beyond) / 2);
-      const isAccepted = await call(size).then(
-        () => true,
-        () => false,
-      );
-      if (isAccepted) within = size;
-      else beyond = size;
-    }
-    return [within, status];
-  });
+/** Returns a response's status, headers and body. */
+export async function responseOf(response) {
+  const mask = (name, value) => (VOLATILE.test(name) ? typeof value : value);
+  const headers = [...response.headers]
+    .filter(([name]) => !TRANSPORT_HEADERS.test(name))
+    .map(([name, value]) => [name, value.replace(/, error_description=.*/, "")])
+    .map(([name, value]) => [
+      name,
+      LIST_HEADERS.test(name) ? setOf(value.split(", ")) : mask(name, value),
+    ]);
+  const text = await response.text();
+  const isJson = text !== "" && response.headers.get("content-type")?.includes("json");
+  const body = isJson ? JSON.parse(text, mask) : text;
+  return { status: response.status, headers: Object.fromEntries(headers), body };
 }
 
 /** Waits for a truthy result. */
