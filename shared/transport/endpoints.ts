@@ -1,7 +1,11 @@
 /** The client's endpoints: a ring of servers that speak the link, one of which is current until it fails. */
 import { invalid } from "../api/arguments.ts";
 import { within } from "../base/time/timers.ts";
-import { Census } from "./census.ts";
+import { isBrowser } from "../base/is-browser.ts";
+import { CLUSTER_HEADER, OTHER_CLUSTER_STATUS } from "../wire/cluster-identity.ts";
+import type { PresentedToken } from "../wire/link.ts";
+import type { AskMember } from "./census.ts";
+import { RingMemory } from "./ring-memory.ts";
 import { Connection } from "./connection.ts";
 import { fetchWelcome, postedReplies } from "./unary-call.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
@@ -36,10 +40,13 @@ export function endpointsOf<Each extends Endpoint>(ring: Ring<Each>, offset = 0)
 export class FixedRing<Each extends Endpoint> implements Ring<Each> {
   readonly pace = { patienceMilliseconds: 0 };
   readonly #all: readonly Each[];
-  #position = 0;
+  readonly #memory: RingMemory | undefined;
+  /** It is chosen at the first use, because a client that only reads its cache tries no endpoint. */
+  #position: number | undefined;
 
-  constructor(all: readonly Each[]) {
+  constructor(all: readonly Each[], memory?: RingMemory) {
     this.#all = all;
+    this.#memory = memory;
   }
 
   get count(): number {
@@ -51,11 +58,15 @@ export class FixedRing<Each extends Endpoint> implements Ring<Each> {
   }
 
   at(offset: number): Each {
+    this.#position ??= this.#memory?.start() ?? 0;
     return this.#all[(this.#position + offset) % this.count] as Each;
   }
 
   leave(failed: Endpoint): void {
-    if (failed === this.current) this.#position = (this.#position + 1) % this.count;
+    if (failed !== this.current) return;
+    const from = this.#position as number;
+    this.#position = (from + 1) % this.count;
+    this.#memory?.failedOver({ from, to: this.#position });
   }
 }
 
@@ -85,25 +96,39 @@ export class Endpoints extends Connection {
 export function endpointsAt(
   given: string | readonly string[],
   platform: ClientPlatform,
+  memory: RingMemory = new RingMemory(baseUrls(given), () => platform.now()),
 ): Endpoints {
+  const { census } = memory;
+  // With this header, a member of another cluster doesn't run a POST's calls. CORS forbids it in a browser.
+  const meantFor = isBrowser() ? undefined : census.pinned?.toString(16);
   const at = (name: string): Endpoint => ({
     name,
-    async link(body, { headers, aborter: { signal } }) {
+    async link(body, { headers: usual, aborter: { signal } }) {
+      const headers = meantFor ? { ...usual, [CLUSTER_HEADER]: meantFor } : usual;
       const init = { method: "POST", headers, body, signal };
-      return postedReplies(name, await platform.fetch(postUrl(name), init));
+      const response = await platform.fetch(postUrl(name), init);
+      if (!meantFor || response.status !== OTHER_CLUSTER_STATUS)
+        return postedReplies(name, response);
+      await response.arrayBuffer();
+      const text = `${name} belongs to another cluster than ${meantFor}: check endpoints and clusterId`;
+      throw new RpcError("unavailable", text, { code: "wrongCluster" });
     },
     dial: () => openSocket(platform, socketUrl(name)),
   });
-  const names = baseUrls(given);
-  const census = new Census(names, () => platform.now());
-  const all = names.map((name): Endpoint => ({
+  const askWith =
+    (token: PresentedToken): AskMember =>
+    (name) =>
+      fetchWelcome(at(name), { role: "client", token }, clientConnectMilliseconds);
+  const all = baseUrls(given).map((name, position): Endpoint => ({
     ...at(name),
-    admit: (welcome, token) =>
-      census.admit(name, welcome, (other) =>
-        fetchWelcome(at(other), { role: "client", token }, clientConnectMilliseconds),
-      ),
+    admit(welcome, token) {
+      const doubt = census.admit(name, welcome, askWith(token));
+      if (!doubt) memory.responded(position);
+      return doubt;
+    },
+    standing: (welcome, token) => census.standing(name, welcome, askWith(token)),
   }));
-  return new Endpoints(new FixedRing(all));
+  return new Endpoints(new FixedRing(all, memory));
 }
 
 /**

@@ -3,6 +3,7 @@
  * are POST requests; watches are WebSocket upgrades.
  */
 import { EMPTY } from "../base/bytes.ts";
+import { isWorkerd } from "../base/is-workerd.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { within } from "../base/time/timers.ts";
 import { ResponseError } from "./unary-call.ts";
@@ -32,6 +33,16 @@ type Upgrade = ResponseLike & { readonly webSocket?: (SocketLike & { accept?(): 
  * local.
  */
 export const FETCHER_URL = "http://localhost";
+
+/**
+ * Whether the fetcher's `fetch` is workerd's own method, so that no code of the app sees its requests. workerd
+ * exports no class to test for. A bound function and a proxy of one also print as native, but without a name.
+ */
+export function isServiceBinding(fetcher: Fetcher): boolean {
+  const method: unknown = Reflect.get(Object(fetcher), "fetch");
+  if (!isWorkerd() || typeof method !== "function") return false;
+  return Function.prototype.toString.call(method) === "function fetch() { [native code] }";
+}
 
 export function fetcherPlatform(fetcher: Fetcher): Pick<ClientPlatform, "fetch" | "openSocket"> {
   return {

@@ -426,6 +426,7 @@ export class LinkCaller implements Caller {
         const doubt = connection.endpoint.admit?.(welcome, this.presented ?? "");
         doubt?.catch(() => connection.close());
         if (doubt) await doubt;
+        connection.followCensus();
         if (this.closed) connection.close();
         else this.#open = connection;
         this.#failedDials = 0;

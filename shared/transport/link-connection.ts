@@ -7,7 +7,8 @@
  *       |                     |                   | its last call or watch ends
  *       +---------------------+-------------------+--> closed
  *
- * Any state also ends with an error of the socket, with `close`, or by the verdict of its `FailureDetector`.
+ * Any state also ends with an error of the socket, with `close`, or by the verdict of its `FailureDetector`
+ * or its `ClusterGuard`.
  */
 import { RpcError } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -35,6 +36,7 @@ import {
   withOutcome,
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
+import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector, WATCH_TICK_MILLISECONDS } from "./failure-detector.ts";
 import { onWake, whenOpen } from "./platform.ts";
@@ -85,6 +87,7 @@ export class LinkConnection {
   #state: State = { kind: "connecting" };
   /** Undefined before the handshake. */
   #detector: FailureDetector | undefined;
+  #guard: ClusterGuard | undefined;
   #stopListening = (): void => undefined;
   /**
    * Whether a call has timed out since the member's last frame. The platform responds to the pings of a
@@ -136,6 +139,17 @@ export class LinkConnection {
     return this.#state.kind === "closed";
   }
 
+  /**
+   * Makes an admitted connection end if its cluster is replaced.
+   * @internal
+   */
+  followCensus(): void {
+    const standing = this.welcome && this.endpoint.standing?.(this.welcome, this.#greeting.token);
+    if (!standing || this.isDrained) return;
+    this.#guard = new ClusterGuard(standing, (error) => this.#fail(error));
+    this.#guard.check();
+  }
+
   call(
     request: LinkRequest,
     options: {
@@ -149,6 +163,7 @@ export class LinkConnection {
   ): Promise<LinkResponse> {
     const write = isLinkWrite(request);
     const { timeoutMilliseconds, signal, schedule } = options;
+    this.#guard?.check();
     return new Promise((resolve, reject) => {
       if (this.#state.kind === "closed") throw withOutcome(this.#state.error, "none");
       const id = this.#nextNumber++;
@@ -252,6 +267,7 @@ export class LinkConnection {
   }
 
   #receive(data: unknown): void {
+    this.#guard?.check();
     if (this.isDrained) return;
     if (data !== LINK_PONG) this.#isDoubted = false;
     if (!this.#isDoubted) this.#detector?.received();
@@ -397,6 +413,7 @@ export class LinkConnection {
     this.#state = { kind: "closed", error };
     this.#stopListening();
     this.#detector?.stop();
+    this.#guard?.stop();
     this.#welcomed?.(error);
     for (const [id, call] of this.#calls) {
       this.#settle(id);

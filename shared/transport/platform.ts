@@ -7,6 +7,7 @@ import type { Bytes } from "../base/bytes.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import type { LinkRequest, LinkWelcome, PresentedToken } from "../wire/link.ts";
 import type { Aborter } from "./aborter.ts";
+import type { Standing } from "./census.ts";
 
 /** The part of the WHATWG WebSocket that the client uses. */
 export interface SocketLike {
@@ -61,6 +62,8 @@ export interface Endpoint {
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
   /** @internal Checks the cluster in its welcome, as `Census.admit` does. No reply counts before that. */
   admit?(welcome: LinkWelcome, token: PresentedToken): Promise<void> | undefined;
+  /** @internal Returns what an open socket must go on checking after `admit`, as `Census.standing` does. */
+  standing?(welcome: LinkWelcome, token: PresentedToken): Standing | undefined;
   /** @internal Returns the error for its refusal of credentials that aren't the caller's. */
   refused?(error: RpcError): RpcError;
 }

@@ -17,6 +17,7 @@ import { KV } from "../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { textOf, utf8 } from "../../shared/base/bytes.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
+import { VOTE_MILLISECONDS } from "../../shared/transport/census.ts";
 import { openStore } from "../../worker/api/binding/open-store.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { commandNamed } from "../support/command-named.ts";
@@ -112,6 +113,8 @@ async function deploy(places: string[], variables: Record<string, string> = {}, 
     env,
     url,
     urls,
+    /** Where new connections lead. */
+    places,
     how: { token: SECRET, timeoutMilliseconds: Number(env.QUORATE_TIMEOUT_MS) },
     async send(method: string, path: string, body: string | null = null): Promise<string> {
       const headers = { authorization: `Bearer ${SECRET}` };
@@ -287,6 +290,54 @@ test.each(["socket", "post"] as const)(
     const use = through(({ urls, how }) => connect({ ...how, endpoints: urls, transport }));
     await expectRightResult(use, await deploy(["stray", "b", "c"]));
     await expectRightResult(use, await deploy(["notFound", "b", "c"]));
+  },
+);
+
+test("an open socket leaves a stray member when the right ones return, and never goes back", async () => {
+  const deployment = await deploy(["stray", "down", "down"]);
+  const { how, url, urls } = deployment;
+  await using direct = connect({ ...how, endpoints: urls });
+  await using atEdge = connect({ ...how, edge: url, transport: "socket" });
+  const plans = (options = {}): Promise<unknown[]> =>
+    Promise.all(
+      [direct, atEdge].map((store) =>
+        store.get("plan", options).then(
+          (entry) => entry?.value,
+          () => "failed",
+        ),
+      ),
+    );
+  expect(await plans()).toEqual(["free", "free"]);
+  deployment.places.splice(1, 2, "b", "c");
+  await expect.poll(plans, PATIENT).toEqual(["paid", "paid"]);
+  await deployment.rewire("stray", "down", "down");
+  expect(await plans({ timeoutMilliseconds: VOTE_MILLISECONDS + 2000 })).toEqual([
+    "failed",
+    "failed",
+  ]);
+  await deployment.rewire("stray", "down", "c");
+  expect(await plans()).toEqual(["paid", "paid"]);
+});
+
+test.each(["socket", "post"] as const)(
+  "by %s, a client with clusterId sends a stray member no write",
+  async (transport) => {
+    const deployment = await deploy(["a", "stray", "c"]);
+    const options = { ...deployment.how, transport, clusterId: pinned().QUORATE_CLUSTER_ID };
+    await using store = connect({ ...options, endpoints: deployment.urls });
+    await store.get("plan");
+    await deployment.rewire("stray");
+    const key = crypto.randomUUID();
+    await store.put(key, "");
+    expect([await ours.count(key), await stray.count(key)]).toEqual([1, 0]);
+    await using lost = connect({
+      ...options,
+      endpoints: urlAt(ports["stray"]),
+      timeoutMilliseconds: 500,
+    });
+    await expect
+      .poll(() => lost.get("plan").catch(messageOf), PATIENT)
+      .toContain(options.clusterId);
   },
 );
 

@@ -25,7 +25,7 @@ import { connect } from "../../shared/sdk/client/index.ts";
 import { watched } from "../../shared/sdk/client/store/binding-watch.ts";
 import { recordWrite } from "../../shared/sdk/client/store/cache/recent-writes.ts";
 import { takeSlot } from "../../shared/sdk/client/store/cache/slots.ts";
-import { memoryOf } from "../../shared/sdk/client/store/user-memory.ts";
+import { ringMemoryOf, userMemoryOf } from "../../shared/sdk/client/store/client-memory.ts";
 import { startTestCluster } from "../../shared/sdk/testing/index.ts";
 import { defaultPlatform } from "../../shared/transport/platform.ts";
 import { callerTag } from "../../shared/wire/caller-tag.ts";
@@ -106,7 +106,10 @@ const TABLES: Record<string, () => (name: string, number: number) => unknown> = 
   "a client's cache": () => (name) => takeSlot({ key: name }, "").store(name, 10_000),
   "a client's users": () => {
     const platform = defaultPlatform();
-    return (name) => memoryOf(name, platform, { fetcher: undefined, names: [] });
+    return (key) => {
+      userMemoryOf({ hasCache: true, key }, platform);
+      ringMemoryOf({ ringKey: key }, platform, ["http://a", "http://b"], undefined);
+    };
   },
 };
 

@@ -76,7 +76,9 @@ export interface QuorateDriver {
  */
 export default function quorate(options: QuorateDriverOptions): QuorateDriver {
   const { store, base = "unstorage:", ttl, binding, driver: _name, ...given } = options;
-  const how = binding === undefined ? given : { ...throughBinding(binding), ...given };
+  // The driver's own wrapper of the binding changes no request, but the app may have replaced it.
+  const share = given.fetcher || given.platform ? undefined : true;
+  const how = binding === undefined ? given : { ...throughBinding(binding), share, ...given };
   // Node 20 has no WebSocket, so there each call is a POST, and `watch` needs a `store`.
   const transport = "WebSocket" in globalThis ? undefined : "post";
   const whole = typeof store === "object" ? store : connect({ transport, store, ...how });

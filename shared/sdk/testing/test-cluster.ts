@@ -146,7 +146,7 @@ export class TestCluster implements AsyncDisposable {
       fetch: (url: string, init: Parameters<FetchLike>[1]) =>
         memberAt(this.members, url).fetch(init, caller),
     };
-    const store = connect({ ...rest, endpoints, platform });
+    const store = connect({ share: true, ...rest, endpoints, platform });
     this.#stores.push(store);
     return store;
   }

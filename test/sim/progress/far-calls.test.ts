@@ -160,8 +160,12 @@ test("the clients of a page's worker share no cache, because its cookies may nam
     onTestFinished(() => void Reflect.deleteProperty(globalThis, "importScripts"));
     const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };
     const consistency = { maxAgeMilliseconds: 60_000 };
-    await connect({ fetcher, token: "app", transport: "post" }).get("k", { consistency });
-    await connect({ fetcher, token: "app", transport: "post" }).get("k", { consistency });
+    await connect({ fetcher, share: true, token: "app", transport: "post" }).get("k", {
+      consistency,
+    });
+    await connect({ fetcher, share: true, token: "app", transport: "post" }).get("k", {
+      consistency,
+    });
     expect(site.calls).toBe(2);
   }));
 
@@ -177,7 +181,7 @@ test("a server's clients without a token share no cache, because their fetcher m
 test("clients that are made for each request cost what one client does, and only one token's share anything", () =>
   withFarClient({ ...FAR, members: 1, path: "edge post" }, async ({ site }) => {
     const fetcher = { fetch: (_: string, init: object) => site.fetch("/link", init) };
-    const client = (token = "ada") => connect({ fetcher, token, transport: "post" });
+    const client = (token = "ada") => connect({ fetcher, share: true, token, transport: "post" });
     const postsOf = async (work: () => Promise<unknown>): Promise<number> => {
       const before = site.subrequests.length;
       await work();

@@ -58,12 +58,19 @@ export class Site {
         fetch: this.#postToMember,
         openSocket: (url: string) => this.#dialMember(url),
       };
-      return connect({ ...options, endpoints: this.#env.QUORATE_PEERS, transport: path, platform });
+      return connect({
+        ...options,
+        endpoints: this.#env.QUORATE_PEERS,
+        transport: path,
+        share: true,
+        platform,
+      });
     }
     return connect({
       ...options,
       edge: "http://localhost",
       transport: path === "edge socket" ? "socket" : "post",
+      share: true,
       platform: {
         fetch: (_url, init) => this.fetch("/link", init),
         openSocket: () => this.#dialEdge(),

@@ -48,6 +48,7 @@ export class PageNetwork {
     return connect({
       ...options,
       endpoints: members.map(({ url }) => url),
+      share: true,
       platform: {
         openSocket: (url) => {
           this.#checkUp();

@@ -510,6 +510,10 @@ describe("over POST", () => {
 
 test.each([
   [{}, "one of endpoints, edge and fetcher"],
+  [{ endpoints: "http://a", clusterId: "staging" }, "clusterId"],
+  [{ endpoints: "http://a", clusterId: "0" }, "clusterId"],
+  [{ edge: "http://a", clusterId: "1f" }, "QUORATE_CLUSTER_ID"],
+  [{ edge: "http://a", share: "false" as never }, "share"],
   [{ endpoints: [] }, 'endpoint "" is not a URL'],
   [{ endpoints: ["127.0.0.1:2379"] }, "not a URL of the form http://host:port"],
 ])("connect refuses %j", (options, text) => {

@@ -58,6 +58,29 @@ test("a lone member is used only until the others contradict it", async () => {
   expect(await verdictOn([STRAY])).toBe("refused");
 });
 
+test("an outvoted cluster needs a majority, however long the others are down", async () => {
+  const verdictOn = newCensus();
+  await verdictOn([STRAY, undefined, OURS]);
+  expect(await verdictOn([STRAY], 100 * VOTE_MILLISECONDS)).toBe("refused");
+  expect(await verdictOn([STRAY, STRAY])).toBe("confirmed");
+});
+
+test("a restore to one machine is followed, although the old cluster's last vote refused it at first", async () => {
+  let time = 0;
+  const census = new Census(NAMES, () => time);
+  const down = (): Promise<LinkWelcome> => Promise.reject(new Error("down"));
+  await census.admit("http://b", OURS, down);
+  await expect(census.admit("http://a", STRAY, down)).rejects.toThrow("belongs to the cluster 2");
+  time += 2 * VOTE_MILLISECONDS;
+  await census.admit("http://a", STRAY, down);
+  // The choice is provisional, so a socket that still reaches the old cluster stays open.
+  expect(census.standing("http://b", OURS, down)?.refusal()).toBeUndefined();
+  await census.admit("http://a", STRAY, async () => STRAY);
+  time += VOTE_MILLISECONDS;
+  await census.admit("http://a", STRAY, async () => STRAY);
+  expect(census.standing("http://b", OURS, down)?.refusal()?.code).toBe("wrongCluster");
+});
+
 test("a recount doesn't hold a call for silent members, and their late votes count", async () => {
   const verdictOn = newCensus();
   vi.useFakeTimers();

@@ -11,6 +11,7 @@ import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
 import { pause, runtimeTimer, within, type Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { ClusterGuard } from "../../../shared/transport/cluster-guard.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import {
   FailureDetector,
@@ -84,6 +85,7 @@ export class UpstreamSocket {
   /** Whether the hello has a caller's own credentials, whose refusal is the caller's to hear. */
   readonly #isUser: boolean;
   #detector: FailureDetector | undefined;
+  #guard: ClusterGuard | undefined;
   /** The detector's pings in flight, whose pongs the client doesn't get. */
   #ownPings = 0;
   /** Responses pass undecoded, so a call counts as in flight until the next ping. */
@@ -128,6 +130,7 @@ export class UpstreamSocket {
   }
 
   send(frames: readonly LinkCallFrame[]): void {
+    this.#guard?.check();
     if (this.#isClosed) return;
     this.#hasCalledSincePing ||= frames.some(({ kind }) => kind === "call");
     this.#hasWatched ||= frames.some(({ kind }) => kind === "watchCreate");
@@ -149,6 +152,7 @@ export class UpstreamSocket {
     this.#isClosed = true;
     this.#waiting = [];
     this.#detector?.stop();
+    this.#guard?.stop();
     this.#cancelDetourCheck();
     // The request may end with its client's socket, and then `open` never resumes.
     this.#releaseDial();
@@ -205,6 +209,7 @@ export class UpstreamSocket {
   }
 
   #receive(member: Member, data: unknown): void {
+    this.#guard?.check();
     if (this.#isClosed) return;
     this.#detector?.received();
     if (data === LINK_PONG) {
@@ -236,16 +241,24 @@ export class UpstreamSocket {
     this.#carriesPulse = first.server === "member" || this.#members.count === 1;
     this.#monitor(member, first);
     const doubt = member.admit?.(first, "");
-    if (doubt === undefined) return;
+    if (doubt === undefined) return this.#followCensus(member, first);
     const held: Bytes[] = [];
     this.#unadmitted = held;
     doubt.then(
       () => {
         this.#unadmitted = undefined;
+        this.#followCensus(member, first);
         for (const batch of held) this.#deliver(member, batch);
       },
       (error: unknown) => this.#abandon(member, error),
     );
+  }
+
+  #followCensus(member: Member, welcome: LinkWelcome): void {
+    const standing = member.standing?.(welcome, "");
+    if (standing === undefined || this.#isClosed) return;
+    this.#guard = new ClusterGuard(standing, (error) => this.#abandon(member, error));
+    this.#guard.check();
   }
 
   #abandon(member: Member, error: unknown): void {

@@ -11,7 +11,7 @@ import { hidePasswords } from "../../../shared/base/hide-passwords.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { logJson } from "../../../shared/base/log-json.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { Census } from "../../../shared/transport/census.ts";
+import { Census, type AskMember } from "../../../shared/transport/census.ts";
 import { brokenError, fetchWelcome, ResponseError } from "../../../shared/transport/unary-call.ts";
 import { CLUSTER_HEADER, OTHER_CLUSTER_STATUS } from "../../../shared/wire/cluster-identity.ts";
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
@@ -65,11 +65,12 @@ export class ListedMembers {
   readonly #states: ReadonlyMap<string, MemberState>;
   readonly #settings: ListSettings;
   readonly #census: Census;
+  readonly #askByName: AskMember = (name) => this.#ask(this.#stateOf(name));
 
   constructor(members: readonly Member[], settings: ListSettings) {
     this.#states = new Map(members.map((direct) => [direct.name, { direct, loggedAt: {} }]));
     this.#settings = settings;
-    this.#census = new Census([...this.#states.keys()], () => Date.now());
+    this.#census = new Census([...this.#states.keys()], () => Date.now(), settings.clusterId);
     this.members = members.map(({ name }) => this.#checked(this.#stateOf(name)));
   }
 
@@ -109,6 +110,7 @@ export class ListedMembers {
         }
       },
       admit: (welcome) => this.#admit(state, welcome),
+      standing: (welcome) => this.#census.standing(direct.name, welcome, this.#askByName),
       refused: (error) => this.#refused(state, error),
     };
   }
@@ -116,21 +118,11 @@ export class ListedMembers {
   #admit(state: MemberState, welcome: LinkWelcome): Promise<void> | undefined {
     state.clusterId = welcome.clusterId;
     const passed = (): undefined => (state.failure = undefined);
-    const doubt = this.#checkCluster(state.direct.name, welcome);
+    const doubt = this.#census.admit(state.direct.name, welcome, this.#askByName);
     if (doubt === undefined) return passed();
     return doubt.then(passed, (error: unknown) => {
       throw this.#fail(state, "foreign", messageOf(error));
     });
-  }
-
-  #checkCluster(name: string, welcome: LinkWelcome): Promise<void> | undefined {
-    const { clusterId: pinned } = this.#settings;
-    if (pinned === undefined) {
-      return this.#census.admit(name, welcome, (other) => this.#ask(this.#stateOf(other)));
-    }
-    if (pinned === welcome.clusterId) return undefined;
-    const text = `${name} belongs to the cluster ${welcome.clusterId.toString(16)}, and not to ${pinned.toString(16)}`;
-    return Promise.reject(new Error(text));
   }
 
   #refused(state: MemberState, error: RpcError): RpcError {

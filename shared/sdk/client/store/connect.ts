@@ -3,7 +3,7 @@ import { isWorkerd } from "../../../base/is-workerd.ts";
 import { Store } from "./store.ts";
 import { storeNameFault, storePath } from "../../../api/stores.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
-import { endpointsAt } from "../../../transport/endpoints.ts";
+import { baseUrls, endpointsAt } from "../../../transport/endpoints.ts";
 import { FETCHER_URL, fetcherPlatform } from "../../../transport/fetcher.ts";
 import type { Fetcher } from "../../../transport/fetcher.ts";
 import { HttpFallback } from "../../../transport/http-fallback.ts";
@@ -12,6 +12,9 @@ import { KeySpace } from "../data/keys.ts";
 import type { Key } from "../data/keys.ts";
 import { defaultPlatform } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
+import { parsePastedId } from "../../../base/pasted-id.ts";
+import { ringMemoryOf } from "./client-memory.ts";
+import { sharingOf } from "./sharing.ts";
 import { RemoteCore } from "./core.ts";
 import type { ClientCore } from "./core.ts";
 import type { Credentials } from "../../../transport/token.ts";
@@ -25,10 +28,21 @@ export interface ConnectOptions extends Credentials {
    * them.
    */
   readonly endpoints?: string | readonly string[] | undefined;
+  /**
+   * The ID of the cluster that `endpoints` must belong to: a `connection.clusterId`, or the `cluster_id` that
+   * `quorate member list --hex -w json` prints. The client then uses no member of another cluster.
+   */
+  readonly clusterId?: bigint | string | undefined;
   /** The base URL of an edge Worker. In a web page it may be a path, such as "/store". */
   readonly edge?: string | undefined;
   /** A service binding to the edge: `connect({ fetcher: env.STORE })`. */
   readonly fetcher?: Fetcher | undefined;
+  /**
+   * Whether calls with equal tokens may share POSTs and cached results, also between clients. By default they
+   * do, unless they go through your own `fetcher` or `platform.fetch`, which might add a visitor's credentials.
+   * Set it to true if yours changes neither the user nor the store. A service binding needs no option.
+   */
+  readonly share?: boolean | undefined;
   /** A named store of the edge, in place of its default store. */
   readonly store?: string | undefined;
   /**
@@ -89,6 +103,8 @@ const OPTIONS = [
   "warnBeforeUnload",
   "sessionToken",
   "platform",
+  "clusterId",
+  "share",
 ] as const;
 
 /**
@@ -104,6 +120,14 @@ const OPTIONS = [
  * @throws {RpcError} `invalidArgument` for an unknown option or a malformed URL.
  */
 export function connect(options: ConnectOptions): Store<string> {
+  return connectOn({}, options);
+}
+
+/** `connect` for an entry point that replaces parts of the runtime. Unlike an app's parts, they hide no user. */
+export function connectOn(
+  runtime: Partial<ClientPlatform>,
+  options: ConnectOptions,
+): Store<string> {
   checkOptions(options, OPTIONS);
   const { endpoints, edge, fetcher, store } = options;
   const given = [endpoints, edge, fetcher].filter((each) => each !== undefined);
@@ -113,22 +137,27 @@ export function connect(options: ConnectOptions): Store<string> {
   if (typeof ordered !== "boolean") refuse("ordered", "true or false", ordered);
   const { warnBeforeUnload: warns = true } = options;
   if (typeof warns !== "boolean") refuse("warnBeforeUnload", "true or false", warns);
+  if (typeof (options.share ?? true) !== "boolean") refuse("share", "true or false", options.share);
   const redialMilliseconds = options.redialMilliseconds ?? 0;
   if (!Number.isFinite(redialMilliseconds) || redialMilliseconds < 0)
     refuse("redialMilliseconds", "a finite number that isn't negative", redialMilliseconds);
   const binding = fetcher && fetcherPlatform(fetcher);
   const usual = isWorkerd() ? "post" : "socket";
   const located = edgeOf(edge);
-  const platform = { ...defaultPlatform(), ...binding, ...located.platform, ...options.platform };
+  const platform = {
+    ...defaultPlatform(),
+    ...runtime,
+    ...binding,
+    ...located.platform,
+    ...options.platform,
+  };
   const transport = nameFrom(options.transport ?? usual, ["socket", "post"], "transport");
-  // A browser's cookies and an app's own fetcher or platform may stand for a user, whom no token names.
-  const isBrowser = "document" in globalThis || "importScripts" in globalThis;
-  const mayHideUser = isBrowser || (fetcher !== undefined && !options.token && !options.user);
-  const isShared = (isWorkerd() || (transport === "post" && !mayHideUser)) && !options.platform;
-  const target = isShared ? { fetcher, names: [endpoints, edge, store] } : undefined;
+  const urls = baseUrls(endpoints ?? storeUrl(located.url ?? FETCHER_URL, store));
+  const sharing = sharingOf(options, transport);
+  const memory = ringMemoryOf(sharing, platform, urls, clusterIdOf(options));
   const core = new RemoteCore(options, {
-    target,
-    endpoints: endpointsAt(endpoints ?? storeUrl(located.url ?? FETCHER_URL, store), platform),
+    sharing,
+    endpoints: endpointsAt(urls, platform, memory),
     platform,
     transport,
     ordered,
@@ -137,10 +166,19 @@ export function connect(options: ConnectOptions): Store<string> {
     timeoutMilliseconds: options.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds,
   });
   // The store's name may also be part of the edge's URL.
-  const [, named] = /\/stores\/([^/]+)$/.exec(core.endpoints.ring.current.name) ?? [];
+  const [, named] = /\/stores\/([^/]+)$/.exec(urls[0] as string) ?? [];
   if (!endpoints) core.endpoints.storeName = named;
   if (warns && "document" in globalThis) warnBeforeUnload(core.endpoints);
   return rootStore(core, options);
+}
+
+function clusterIdOf({ clusterId, endpoints }: ConnectOptions): bigint | undefined {
+  if (clusterId === undefined) return undefined;
+  // An edge chooses the member, so only the edge can keep a call from a stray one.
+  if (!endpoints) throw invalid("clusterId needs endpoints: at an edge, set QUORATE_CLUSTER_ID");
+  const id = typeof clusterId === "string" ? parsePastedId(clusterId) : clusterId;
+  if (typeof id === "bigint" && id > 0n && id < 2n ** 64n) return id;
+  return refuse("clusterId", 'the cluster_id in "quorate member list --hex -w json"', clusterId);
 }
 
 /**

@@ -18,7 +18,8 @@ import { OrderedCaller } from "../../../transport/ordered-caller.ts";
 import { UnaryCaller } from "../../../transport/unary-caller.ts";
 import type { Credentials } from "../../../transport/token.ts";
 import { batchedExchange } from "../../../transport/post-batcher.ts";
-import { memoryOf, type Target } from "./user-memory.ts";
+import { userMemoryOf } from "./client-memory.ts";
+import type { Sharing } from "./sharing.ts";
 import type { Lanes } from "../../../transport/write-lanes.ts";
 
 export interface ClientCore {
@@ -49,8 +50,7 @@ interface Settings extends Pick<
   readonly transport: "socket" | "post";
   readonly ordered: boolean;
   readonly redialMilliseconds: number;
-  /** Set if the client shares its user's lanes and cache with the other clients of this store. */
-  readonly target: Target | undefined;
+  readonly sharing: Sharing;
 }
 
 /** The core of a client that `connect` made. */
@@ -85,14 +85,14 @@ export class RemoteCore implements ClientCore {
   }
 
   #open(token: CallerOptions["token"]): [CallerOptions, Caller, LeaseKeeper] {
-    const { transport, ordered, target, ...settings } = this.#settings;
+    const { transport, ordered, sharing, ...settings } = this.#settings;
     const { platform } = settings;
-    const { lanes, cache } = memoryOf(token, platform, target);
+    const { lanes, cache } = userMemoryOf(sharing.forUser(token), platform);
     this.cache = cache;
     const options = { ...settings, lanes, token, role: "client" } as const;
     const posts = new UnaryCaller(
       options,
-      batchedExchange(() => platform.now()),
+      sharing.batchesPosts ? batchedExchange(() => platform.now()) : undefined,
     );
     const onlyPosts = transport === "post";
     const link = new LinkCaller(

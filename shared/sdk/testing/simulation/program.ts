@@ -152,7 +152,7 @@ export function connectBy(
   options: ProgramConnectOptions = {},
 ): Store<string> {
   const { caller, ...rest } = options;
-  return connect({ ...rest, ...transportOptions(links, callerFrom(caller)) });
+  return connect({ share: true, ...rest, ...transportOptions(links, callerFrom(caller)) });
 }
 
 function transportOptions(

@@ -1,0 +1,39 @@
+/**
+ * What the clients of one list of endpoints have learnt about it: its cluster, and the endpoint that they have
+ * failed over to. A client that is made for one request would otherwise wait for a silent endpoint each time.
+ * It is plain data, which any Worker request may use.
+ */
+import { Census } from "./census.ts";
+
+/** After a failover, one new client in this time starts at the first endpoint, which is the preferred one. */
+const FAILBACK_MILLISECONDS = 60_000;
+
+export class RingMemory {
+  readonly census: Census;
+  readonly #now: () => number;
+  #position = 0;
+  #failbackAt = 0;
+
+  constructor(names: readonly string[], now: () => number, clusterId?: bigint) {
+    this.census = new Census(names, now, clusterId);
+    this.#now = now;
+  }
+
+  /** Returns the position in the list at which a client makes its first attempt. */
+  start(): number {
+    if (this.#now() < this.#failbackAt) return this.#position;
+    this.#failbackAt = this.#now() + FAILBACK_MILLISECONDS;
+    return 0;
+  }
+
+  /** A client that leaves an endpoint which the others have left already doesn't move them. */
+  failedOver({ from, to }: { readonly from: number; readonly to: number }): void {
+    if (from !== this.#position) return;
+    this.#position = to;
+    this.#failbackAt = this.#now() + FAILBACK_MILLISECONDS;
+  }
+
+  responded(position: number): void {
+    this.#position = Math.min(this.#position, position);
+  }
+}
