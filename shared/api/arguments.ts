@@ -42,10 +42,15 @@ export function bytesFrom(value: unknown, name: string): Bytes {
     if (kindOf(value) === "Uint8Array") return new Uint8Array(value as Uint8Array);
     refuse(name, "a string or a Uint8Array", value);
   }
-  if (/[\ud800-\udfff]/u.test(value)) {
+  checkWellFormed(value, name);
+  return utf8(value);
+}
+
+/** Throws if UTF-8 cannot encode the text. */
+export function checkWellFormed(text: string, name: string): void {
+  if (/[\ud800-\udfff]/u.test(text)) {
     throw invalid(`${name} contains an unpaired surrogate: was the string cut inside an emoji?`);
   }
-  return utf8(value);
 }
 
 /** Checks a string that becomes part of a key: a template literal would accept any value. */

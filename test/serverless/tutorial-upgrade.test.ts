@@ -129,9 +129,14 @@ test.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, LAST_RELEASE])(
 
     await roundsWith('"state":"ready"');
     await deploy({ app: old, package: ROOT });
-    await roundsWith('"identity":"probed:');
+    // Since 0.5.0, the tutorial declares the fields of its indexes.
+    const hasFields = release === LAST_RELEASE;
+    await roundsWith(hasFields ? '"identity":"fields:' : '"identity":"version:none:');
     await deploy({ app: ROOT, package: ROOT });
     await roundsWith('"identity":"fields:');
+
+    expect(page.running).toBe(true);
+    if (hasFields) return;
 
     // A page with today's package and the old declarations makes the voter compare its keys.
     const newerPage = await openPage("bob", packageIn(ROOT));

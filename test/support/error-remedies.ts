@@ -221,7 +221,7 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
     ],
     [
       ["indexMismatch"],
-      "The store's indexes differ from this program's. Reload the page, or run the release that is deployed.",
+      "The store's indexes differ from this program's. Reload the page, or run the release that is deployed. Outside `defineFunctions`, call `build()`.",
     ],
     [["indexMissing"], "The index was dropped, or never built. Call `build()`."],
     [

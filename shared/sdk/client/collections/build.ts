@@ -4,9 +4,12 @@
  * step of that pass is a transaction that also stores its position: a build can be resumed, and several
  * can run at once. Then the build repairs the other indexes (`repair.ts`).
  *
- * A duplicate, or a record that can't be indexed, stops a build until a person corrects it. But a write
- * of a new unique key must wait until the other records have their entries. So the build of a unique index
- * first passes over such records, and stops at them in a second pass (`CatalogIndex.faults`).
+ * Duplicates in a unique index all get their entries, so that the index is complete and serves queries.
+ * The repair then reports them.
+ *
+ * A record that can't be indexed stops a build until a person corrects it. But a write of a new unique
+ * key must wait until the other records have their entries. So the build of a unique index first passes
+ * over such records, and stops at them in a second pass (`CatalogIndex.faults`).
  */
 import { RpcError } from "../../../api/errors.ts";
 import { assert } from "../../../base/assert.ts";
@@ -129,8 +132,25 @@ async function endComparisons<Value>(
   await besideWriters(keys, end, wait);
 }
 
+/**
+ * Drops the indexes that are no longer declared. One of them may be a unique index that has been renamed.
+ * So the declared ones are registered first, or old code could write while neither guards the keys.
+ */
+export async function dropUndeclared<Value>(site: Site<Value>): Promise<void> {
+  const { declared, keys, wait } = site;
+  const catalog = await enterIndexes({ ...site, dropsUndeclared: true });
+  for (const { name } of declared.unknownIn(catalog)) {
+    await dropFirst(keys, wait, (index) => index.name === name);
+  }
+}
+
+interface Registration<Value> extends Site<Value> {
+  /** Whether the catalog may have indexes that the declaration lacks, because those are dropped next. */
+  readonly dropsUndeclared?: boolean;
+}
+
 /** Makes the catalog follow the declaration, and returns it. */
-async function enterIndexes<Value>(site: Site<Value>): Promise<readonly CatalogIndex[]> {
+async function enterIndexes<Value>(site: Registration<Value>): Promise<readonly CatalogIndex[]> {
   const { declared, keys, wait } = site;
   const unlessChanged = async (
     run: StmRun<Bytes>,
@@ -151,7 +171,7 @@ async function enterIndexes<Value>(site: Site<Value>): Promise<readonly CatalogI
  * queries of older code, which would otherwise follow the new keys.
  */
 async function restart<Value>(
-  { declared, keys, wait }: Site<Value>,
+  { declared, keys, wait, dropsUndeclared }: Registration<Value>,
   hasChanged: (index: CatalogIndex) => boolean,
 ): Promise<void> {
   const { view } = keys;
@@ -160,7 +180,7 @@ async function restart<Value>(
       const listed = parseCatalog(stored) ?? [];
       const known = listed.find((index) => index.name === name);
       if (known === undefined || !hasChanged(known)) return undefined;
-      declared.checkKnows(declared.unknownIn(listed), view);
+      if (!dropsUndeclared) declared.checkKnows(declared.unknownIn(listed), view);
       const refusals = refusalsAfter(declared.identityOf(name), known);
       return { ...declared.listing(name, "building", view), ...refusals };
     });
@@ -169,7 +189,7 @@ async function restart<Value>(
 
 /** Enters the declared indexes in the catalog, and returns it. A damaged one is rebuilt. */
 async function register<Value>(
-  { declared, keys }: Site<Value>,
+  { declared, keys, dropsUndeclared }: Registration<Value>,
   run: StmRun<Bytes>,
 ): Promise<readonly CatalogIndex[]> {
   const stored = await run.get(CATALOG);
@@ -186,7 +206,8 @@ async function register<Value>(
       continue;
     }
     const { identity, signature, isManaged = known.isManaged } = fresh;
-    const identified = isManaged
+    const isCompared = isManaged || declared.agreementWith(known, keys.view) === "doubtful";
+    const identified = isCompared
       ? adopted(declared.identityOf(name), known)
       : { ...known, identity, signature };
     const entered = { ...identified, unique, isManaged };
@@ -194,7 +215,8 @@ async function register<Value>(
   }
   if (changed.length === 0 && parsed !== undefined) return listed;
   // A build is a write, so it is refused like one, and before it locks other releases out.
-  declared.checkKnows(listed, run.store.view);
+  const staying = dropsUndeclared ? listed.filter(({ name }) => declared.declares(name)) : listed;
+  declared.checkKnows(staying, run.store.view);
   // Without records there is nothing to build, and queries must not fail meanwhile. Only that case
   // is read in the run, since a comparison of the first records would conflict with their writes.
   const first = { ...run.state.call, ...NAMES, limit: 1, revision: run.revision };
@@ -262,7 +284,7 @@ async function indexNext<Value>(
   const entries = found.filter((record) => record !== undefined);
   pass.firstId = entries[0] && idOf(entries[0]);
   const writer = new CollectionWriter(declared, run, clock);
-  for (const record of entries) writer.prefetch(idOf(record), record.bytes, building);
+  for (const record of entries) writer.prefetch(idOf(record));
   let hasPassedFault = false;
   for (const record of entries) {
     try {
@@ -296,10 +318,16 @@ function asReady(index: CatalogIndex): CatalogIndex {
 
 /** Marks an index as dropped and deletes its entries. Returns whether it existed. */
 export function dropIndex(keys: Store<Bytes>, name: string, call: CallOptions): Promise<boolean> {
+  return dropFirst(keys, call, (index) => declaredName(index.name) === declaredName(name));
+}
+
+function dropFirst(
+  keys: Store<Bytes>,
+  call: CallOptions,
+  matches: (index: CatalogIndex) => boolean,
+): Promise<boolean> {
   return emptyIndex(keys, call, (stored) => {
-    const known = decodeCatalog(stored).find(
-      (index) => declaredName(index.name) === declaredName(name) && isMaintained(index),
-    );
+    const known = decodeCatalog(stored).find((index) => matches(index) && isMaintained(index));
     return known && { name: known.name, unique: known.unique, state: "dropped" };
   });
 }

@@ -56,6 +56,8 @@ export interface CheckResult {
 export interface Finding extends IndexProblem {
   /** A key among the entries that belongs to no record. */
   readonly strayKey?: string;
+  /** The record before a duplicate, which has the same key. */
+  readonly twinId?: string | undefined;
   /** Whether the declaration gives the record other keys than its writer did. */
   readonly hasOtherKeys?: boolean;
 }
@@ -264,7 +266,7 @@ async function checkEntries(page: Page): Promise<Finding[]> {
     const isShared = previous?.index === index && previous.encoded === encoded;
     if (isShared && isUnique && !hasNull(encoded)) {
       const message = `${quoted(id)} has the same key as ${JSON.stringify(previous?.id)} in the unique index ${index}`;
-      findings.push({ kind: "duplicate", index, id, message });
+      findings.push({ kind: "duplicate", index, id, twinId: previous?.id, message });
     }
     previous = parsed;
   }

@@ -3,13 +3,20 @@ import { RpcError } from "../../../api/errors.ts";
 import { textOf } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
-import { checkOptions, invalid, kindOf, refuse, textFrom } from "../../../api/arguments.ts";
+import {
+  checkOptions,
+  checkWellFormed,
+  invalid,
+  kindOf,
+  refuse,
+  textFrom,
+} from "../../../api/arguments.ts";
 import type { View } from "../data/operations.ts";
 import { ValueError, json } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { ProbedIdentity } from "./compat/probed-identity.ts";
 import { fingerprintOf } from "./fingerprint.ts";
-import { agreementOf } from "./identity.ts";
+import { agreementOf, unmanagedAgreementOf } from "./identity.ts";
 import type { Agreement, Identity } from "./identity.ts";
 import { declaredIndex } from "./index-definition.ts";
 import type { DeclaredIndex, IndexDefinition } from "./index-definition.ts";
@@ -109,15 +116,15 @@ export class Declaration<Value> {
   }
 
   /**
-   * Whether this release gives a managed index the keys that it has. An index that only `build()` keeps
-   * is not compared, because nothing would end a conflict by itself.
+   * Whether this release gives an index the keys that it has.
    * @internal
    */
-  agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | "uncompared" {
+  agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | "doubtful" | "uncompared" {
     const { name, isManaged = false } = index;
     if (!isMaintained(index) || !this.declares(name)) return "uncompared";
-    if (!isManaged && !this.isManagedIn(view)) return "uncompared";
-    return agreementOf(this.identityOf(name), index);
+    if (isManaged || this.isManagedIn(view)) return agreementOf(this.identityOf(name), index);
+    const own = this.index(name).declaredIdentity;
+    return own === undefined ? "uncompared" : unmanagedAgreementOf(own, index);
   }
 
   conflictsWith(index: CatalogIndex, view: View<Bytes>): boolean {
@@ -126,12 +133,20 @@ export class Declaration<Value> {
 
   /** Throws if this release would write or look for other keys than the store's index has. */
   checkAgrees(index: CatalogIndex, view: View<Bytes>): void {
-    if (!this.conflictsWith(index, view)) return;
+    if (this.conflictsWith(index, view)) throw this.mismatch(index, view);
+  }
+
+  /**
+   * The error for an index that has other keys than this release gives it.
+   * @internal
+   */
+  mismatch(index: CatalogIndex, view: View<Bytes>): RpcError {
     const fault = `the store has ${this.describe(index.name)} with another function or version than this release, or with other fields`;
-    if (this.isManagedIn(view)) throw new IndexPendingError(fault);
-    const remedy =
-      "reload the page, or run the release that is deployed. If no release has the collection in defineFunctions any more, call build()";
-    throw new RpcError("failedPrecondition", `${fault}: ${remedy}`, { code: "indexMismatch" });
+    if (this.isManagedIn(view)) return new IndexPendingError(fault);
+    const remedy = index.isManaged
+      ? "reload the page, or run the release that is deployed. If no release has the collection in defineFunctions any more, call build()"
+      : "call build() if this release is the current one, or else reload the page";
+    return new RpcError("failedPrecondition", `${fault}: ${remedy}`, { code: "indexMismatch" });
   }
 
   /** Whether a catalog is as this release's upkeep enters it. An index that somebody has dropped may stay so. */
@@ -268,7 +283,10 @@ function encodedKeys<Value>(
   const keys = index.keysOf(record) ?? [];
   if (!Array.isArray(keys)) refuse("the result of keys", "an array", keys);
   const prefix = indexPrefix(index.name);
-  return new Set(keys.map((key: IndexKey) => encodeRecordKey(key, prefix, listed)));
+  const encoded = new Set(keys.map((key: IndexKey) => encodeRecordKey(key, prefix, listed)));
+  // The entry's own put would refuse such text too, but only after the record has been buffered.
+  for (const key of encoded) checkWellFormed(key, "an index key");
+  return encoded;
 }
 
 /** Runs the app's code for a record, and names the record in its error. */

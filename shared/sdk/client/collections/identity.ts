@@ -28,6 +28,9 @@ export interface Identity {
   compare(index: CatalogIndex): Agreement;
 }
 
+/** It begins the identity of a function without a version. */
+export const UNVERSIONED = "version:none:";
+
 /** Every write reads the catalog, so it lists only the latest identities. */
 const LISTED_IDENTITIES_MAX = 8;
 
@@ -43,7 +46,7 @@ export function declaredIdentity(kind: "fields" | "version", value: unknown): Id
 }
 
 export function isDeclaredIdentity(text: string): boolean {
-  return /^(?:fields|version):/.test(text);
+  return /^(?:fields|version):/.test(text) && !text.startsWith(UNVERSIONED);
 }
 
 export function agreementOf(own: Identity, index: CatalogIndex): Agreement {
@@ -54,6 +57,21 @@ export function agreementOf(own: Identity, index: CatalogIndex): Agreement {
   const areDeclared = isDeclaredIdentity(own.text) && isDeclaredIdentity(index.identity ?? "");
   if (!areDeclared && index.accepted?.includes(own.text)) return "presumed";
   return own.compare(index);
+}
+
+/**
+ * `agreementOf` for an index that only `build()` keeps. Nothing ends a conflict there by itself, so code is
+ * refused only on evidence. Other fields give other keys. Another version may not, so it is "doubtful"
+ * until a build has compared all records, and each call checks a sample meanwhile (`sample.ts`).
+ */
+export function unmanagedAgreementOf(
+  { text }: Identity,
+  { identity = "", accepted, refused }: CatalogIndex,
+): "different" | "doubtful" | "uncompared" {
+  if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
+  const areFields = [text, identity].every((each) => each.startsWith("fields:"));
+  if (areFields || refused?.includes(text)) return "different";
+  return accepted?.includes(text) ? "uncompared" : "doubtful";
 }
 
 /** Returns the index after a write of presumed code; undefined if the catalog needs no change. */

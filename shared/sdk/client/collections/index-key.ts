@@ -201,7 +201,9 @@ export function boundsOf(prefix: string, range: IndexRange): Selection {
   const { equals, gt, gte, lt, lte, startsWith } = range;
   // A variable that was never set must not select everybody's records, or nobody's.
   if ("equals" in range && [equals].flat().includes(undefined)) {
-    throw invalid("equals is or contains undefined: omit it, or use null for a missing field");
+    throw invalid(
+      "equals is or contains undefined: omit it, or pass a value. null matches a missing part of a tuple, but an index of one field leaves out the records that lack it",
+    );
   }
   const base = prefix + (equals === undefined ? "" : encodeKey(equals, "equals"));
   checkAtMostOne({ gt, gte, startsWith });

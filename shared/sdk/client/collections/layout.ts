@@ -17,7 +17,8 @@
  * - A record and its manifest exist together, and change in one transaction with the entries.
  * - In a ready index, a record has exactly the entries that the index's function gives it.
  * - Each entry is listed in its record's manifest, and has the record's lease. A copy has its value.
- * - In a unique index, no two entries have one key, unless that contains null.
+ * - In a unique index, no two entries have one key, unless that contains null. Only a build enters
+ *   duplicates, which the records had already. Each repair reports them until a person corrects one.
  */
 import { RpcError } from "../../../api/errors.ts";
 import { assert } from "../../../base/assert.ts";
@@ -80,7 +81,7 @@ export interface CatalogIndex {
   /** Whether the store keeps the index, so that code with other keys may neither put nor query. */
   readonly isManaged?: true | undefined;
   /**
-   * How a build has dealt with records that it can't accept. "passing": it has met one, and goes on to
+   * How a build has dealt with records that it can't index. "passing": it has met one, and goes on to
    * give every record its entries. "passed": all have them, and it now stops at such a record.
    */
   readonly faults?: "passing" | "passed" | undefined;

@@ -31,6 +31,8 @@ import type { Declaration } from "./declaration.ts";
 import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
 import type { IndexRange, Selection } from "./index-key.ts";
 import { CATALOG, RECORDS, decodeCatalog, idOf, indexPrefix, isIdsOnly } from "./layout.ts";
+import { checkSample } from "./sample.ts";
+import type { ListFirst } from "./sample.ts";
 import { Opaque } from "../data/opaque.ts";
 import { isDescending } from "../data/order.ts";
 
@@ -183,12 +185,13 @@ async function checkReady<Value>(
   view: View<Bytes>,
   catalog: Bytes | undefined,
   hasRecords: () => Promise<boolean>,
+  list: ListFirst,
 ): Promise<void> {
   if (index === undefined) return;
   const known = decodeCatalog(catalog).find(({ name }) => name === index);
   if (known !== undefined) declared.checkAgrees(known, view);
   const state = known?.state;
-  if (state === "ready") return;
+  if (known?.state === "ready") return checkSample(declared, known, view, list);
   if (state === undefined && !(await hasRecords())) return;
   throw declared.notReady(index, state, view);
 }
@@ -399,7 +402,9 @@ export class Query<Value> extends Opaque implements LiveQuery<Value>, AsyncItera
     }
     const hasRecords = async (): Promise<boolean> =>
       (await keys.list({ prefix: RECORDS }, { ...atRead, ...ANY_KEY })).entries.length > 0;
-    await checkReady(this.#plan, keys.view, catalog?.bytes, hasRecords);
+    const list: ListFirst = (range, first) =>
+      keys.list(range, { ...atRead, ...first, skipsCount: true });
+    await checkReady(this.#plan, keys.view, catalog?.bytes, hasRecords, list);
     return read;
   }
 }
@@ -461,7 +466,8 @@ export class TxQuery<Value> implements AsyncIterable<Entry<Value>> {
       return entries.length > 0;
     };
     const catalog = await this.#run.get(CATALOG);
-    await checkReady(this.#plan, this.#run.store.view, catalog, hasRecords);
+    const list: ListFirst = (range, first) => this.#run.list(range, first);
+    await checkReady(this.#plan, this.#run.store.view, catalog, hasRecords, list);
   }
 
   /**

@@ -136,7 +136,9 @@ export class Repair<Value> {
     findings: readonly Finding[],
   ): Promise<{ handled: number; repaired: number; failedId: string | undefined }> {
     const writer = new CollectionWriter(this.#site.declared, run, this.#site.clock);
-    const ids = new Set(findings.flatMap(({ id }) => id ?? []));
+    const ids = new Set(
+      findings.flatMap(({ twinId, id }) => [twinId, id]).filter((id) => id !== undefined),
+    );
     await Promise.allSettled([...ids].map((id) => writer.prefetchRepair(id)));
     let repaired = 0;
     let failedId: string | undefined;

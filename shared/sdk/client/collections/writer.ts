@@ -34,6 +34,7 @@ import {
   keyAfterPosition,
 } from "./layout.ts";
 import type { CatalogIndex, Manifest } from "./layout.ts";
+import { checkSample } from "./sample.ts";
 
 /** Another record has the same key in a unique index. Nothing was written. */
 export class UniqueError extends RpcError {
@@ -118,13 +119,9 @@ export class CollectionWriter<Value> {
    * Starts the reads that writing a record will need, so that they share one request. The write
    * repeats them, and reports their errors.
    */
-  prefetch(
-    id: string,
-    stored?: Bytes,
-    indexes: readonly Omit<CatalogIndex, "state">[] = this.#declared.indexes,
-  ): void {
+  prefetch(id: string, stored?: Bytes): void {
     const run = this.#run;
-    const unique = indexes.filter((index) => index.unique);
+    const unique = this.#declared.indexes.filter((index) => index.unique);
     const readUniqueKeys = async (): Promise<void> => {
       if (stored === undefined) return;
       const entries = this.#entriesOf(id, stored, unique);
@@ -146,6 +143,12 @@ export class CollectionWriter<Value> {
     const catalog = await run.get(CATALOG);
     if (catalog === undefined) await checkMayCreate(this.#declared, run);
     const listed = this.#indexesIn(catalog);
+    // A build corrects the entries that this write gives a doubtful index, but can't undo a duplicate.
+    for (const index of listed.filter(({ unique }) => unique)) {
+      await checkSample(this.#declared, index, run.store.view, (range, first) =>
+        run.list(range, first),
+      );
+    }
     const added = await this.#indexesToRegister(listed);
     const kept = listed.filter(({ name }) => !added.some((index) => index.name === name));
     const indexes = [...kept, ...added].filter(isMaintained);
@@ -191,18 +194,17 @@ export class CollectionWriter<Value> {
     if (added.some(({ state }) => state === "building")) run.delete(BUILD);
   }
 
-  /** Gives a stored record its entries in the indexes that are building, and leaves the others. */
+  /** Gives a stored record its entries in the indexes that are building, even if they are duplicates. */
   async index(id: string, record: Entry<Bytes>): Promise<void> {
     const listed = await this.#catalog();
     const building = listed.filter(({ state }) => state === "building");
     assert(building.length > 0, "a build has registered its indexes");
     const manifest = await this.#manifestOf(id);
     const entries = this.#entriesOf(id, record.bytes, building, manifest);
-    await this.#checkHolders(id, entries);
     await this.#addToBuilding(id, record, entries);
   }
 
-  /** After `index` has refused a record, gives it those of its entries that it can have, also duplicates. */
+  /** After `index` has refused a record, gives it those of its entries that it can have. */
   async indexDespiteFault(id: string, record: Entry<Bytes>): Promise<void> {
     const building = (await this.#catalog()).filter(({ state }) => state === "building");
     const manifest = await this.#manifestOf(id);
@@ -417,7 +419,7 @@ export class CollectionWriter<Value> {
     await Promise.all(entries.map(check));
   }
 
-  /** `#checkUnique` for a build or a repair, which ignores entries that are themselves out of date. */
+  /** `#checkUnique` for a repair, which ignores entries that are themselves out of date. */
   async #checkHolders(id: string, entries: readonly IndexEntry[]): Promise<void> {
     const found = await Promise.all(entries.map((entry) => this.#othersUnder(entry, { limit: 2 })));
     for (const entry of entries.filter((_, position) => found[position]?.length !== 0)) {

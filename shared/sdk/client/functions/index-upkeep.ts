@@ -18,7 +18,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { get } from "../data/operations.ts";
 import { atomically } from "../transactions/stm.ts";
-import { buildSteps, dropIndex } from "../collections/build.ts";
+import { buildSteps, dropUndeclared } from "../collections/build.ts";
 import { clockOf } from "../collections/collection.ts";
 import type { CollectionDefinition } from "../collections/collection.ts";
 import { CATALOG, INDEXES, MANIFESTS, RECORDS, parseCatalog } from "../collections/layout.ts";
@@ -301,10 +301,10 @@ async function buildPlace(
     const records = await keys.count({ prefix: RECORDS }, wait);
     if (records === 0) return;
   }
-  for (const { name } of declared.unknownIn(parseCatalog(catalog?.bytes) ?? [])) {
-    await dropIndex(keys, name, wait);
-  }
-  const steps = buildSteps({ declared, keys, clock: clockOf(keys, wait), wait }, job);
+  const site = { declared, keys, clock: clockOf(keys, wait), wait };
+  const undeclared = declared.unknownIn(parseCatalog(catalog?.bytes) ?? []);
+  if (undeclared.length > 0) await dropUndeclared(site);
+  const steps = buildSteps(site, job);
   for (let step = 0; step < STEPS_PER_JOB; step += 1) {
     const { done } = await steps.next();
     if (done === true) return removeDeadLetters(queue, job.place);

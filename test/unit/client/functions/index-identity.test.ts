@@ -11,6 +11,7 @@ import { simulate } from "../../../../shared/sdk/testing/index.ts";
 import * as current from "../../../support/clients/collection-code.ts";
 import { connectBeside } from "../../../support/clients/connect-beside.ts";
 import {
+  LAST_RELEASE,
   RELEASE_0_3,
   RELEASE_0_4,
   hasLastRelease,
@@ -70,13 +71,19 @@ function after(
   });
 }
 
-describe.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, "today"])(
+describe.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, LAST_RELEASE, "today"])(
   "with a page of %s",
   (release) => {
     const load = async (): Promise<Code> =>
       release === "today" ? current : importReleased(ENTRY, release);
 
     test.for<[string, Declared, Declared]>([
+      ["an unchanged function", unique(lower), unique(lower)],
+      [
+        "an unchanged function that probing can't see",
+        unique(ifActive(exact)),
+        unique(ifActive(exact)),
+      ],
       ["a move to fields", unique(exact), BY_FIELD],
       ["a move to a version", unique(ifActive(exact)), unique(ifActive(exact), 1)],
       [
@@ -113,6 +120,7 @@ describe.skipIf(!hasLastRelease()).for([RELEASE_0_3, RELEASE_0_4, "today"])(
     });
 
     test.skipIf(release === RELEASE_0_3).for<[string, string, Declared[]]>([
+      ["another function", "ada", [unique(lower)]],
       ["a move with other keys", "ADA", [unique(ifActive(lower), 1)]],
       [
         "a move, and then a raised version",
@@ -185,6 +193,61 @@ test("code that was presumed to give equal keys is refused once it has written a
   });
 });
 
+describe.skipIf(!hasLastRelease())("beside the last release", () => {
+  const dated: Declared = { index: (user) => Date.parse(user.mail) };
+
+  test.for<[string, Declared]>([
+    ["text", unique(lower)],
+    ["a date", dated],
+    ["a condition", unique(ifActive(exact))],
+  ])(
+    "a new index on %s serves both, and no rollback or upgrade rebuilds it",
+    async ([, declared]) => {
+      const code = await importReleased<Code>(ENTRY);
+      await after({ declared, mail: "2020-01-01" }, async (store) => {
+        const oldStore = connectBeside(store, code);
+        const pages = [usersOf(declared).in(store), usersOf(declared, code).in(oldStore)];
+        const first = await pages[0]?.query("index").first();
+        let year = 2020;
+        for (const deployed of [current, code, current, code]) {
+          await using _jobs = await deploy(
+            deployed === code ? oldStore : store,
+            declared,
+            deployed,
+          );
+          for (const page of pages) {
+            year += 1;
+            await page.put(`${year}`, { mail: `${year}-01-01` });
+            await sleep(10_000);
+            expect((await page.query("index").first())?.modRevision).toBe(first?.modRevision);
+          }
+        }
+        oldStore.close();
+      });
+    },
+  );
+});
+
+test("an index on a date serves an engine that parses only ISO dates", async () => {
+  const parse = (text: string): number => Date.parse(text);
+  const parseIso = (text: string): number => (/^\d{4}-/.test(text) ? parse(text) : NaN);
+  const mail = "2026-03-01";
+  await after({ declared: { index: (user) => parse(user.mail) }, mail }, async (store) => {
+    const page = usersOf({ index: (user) => parseIso(user.mail) }).in(store);
+    await page.put("bob", { mail });
+    expect(await page.query("index").count()).toBe(2);
+  });
+});
+
+test("a function without a version gets no number that is too large for a loop", () => {
+  const seen: unknown[] = [];
+  const index = ({ mail }: User): undefined => void seen.push(mail);
+  expect(current.defineFunctions({ users: usersOf({ index }) }).upkeep.fingerprint).not.toBe("");
+  const numbers = seen.filter((each) => typeof each === "number");
+  expect(numbers).toHaveLength(1);
+  expect(numbers[0]).toBeLessThan(2235);
+});
+
 test("a repair leaves and reports the keys that it can't prove to be its own", async () => {
   await after({ declared: BY_FIELD }, async (store) => {
     const keys = ["index/title", "index/index/title", "index/other/sa!/#ada", "manifests/title"];
@@ -212,7 +275,7 @@ test("one warning names an index that probing can't see", () => {
   };
   for (let count = 0; count < 2; count += 1) {
     const users = current.collection("warned/", { codec, indexes });
-    expect(current.defineFunctions({ users }).upkeep.fingerprint).toContain("probed");
+    expect(current.defineFunctions({ users }).upkeep.fingerprint).toContain("version:none");
   }
   expect(warn.mock.calls).toEqual([[expect.stringMatching(/blind.*warned.*version: 1/)]]);
 });
@@ -224,7 +287,10 @@ test("probing tells functions apart, with the same result in every time zone and
   );
   const program = `
     import { Declaration } from "${declaration.href}";
+    const hourOf = (text) => new Date(text).getHours();
+    const dayOf = (text) => new Date(text).toDateString();
     const functions = [
+      (e) => hourOf(e.due), (e) => dayOf(e.due),
       (e) => Date.parse(e.start), (e) => Date.parse(e.end), (e) => -Date.parse(e.start),
       (e) => new Date(e.start), (e) => [1, new Date(String(e.start))], (e) => new Date(e.start).getHours(),
       (e) => new Date(e.start).toLocaleDateString(), (e) => Date.parse(e.day + " 2026") || 0,

@@ -85,12 +85,12 @@ test("a collection without indexes leaves no key behind when its records have ex
   });
 });
 
-test("a page adds no duplicate while a changed unique index is built", async () => {
+test("a page adds no duplicate to a changed unique index that has one", async () => {
   const store = await start();
   await usersBy(exact).in(store).put("zed", { mail: "Ada" });
   await deploy(store, releaseOf(lower));
   const page = usersBy(lower).in(store);
-  await expect(page.query("byMail").list()).rejects.toThrow("is being built");
+  expect(await page.query("byMail", { equals: "ada" }).count()).toBe(2);
   await expect(page.put("bob", { mail: "ada" })).rejects.toMatchObject({ holder: "ada" });
   await page.put("zed", { mail: "Zed" });
   await page.build();
@@ -159,12 +159,13 @@ describe("a unique index that is built over 260 records", () => {
   test("and stops at bad records, lets them be corrected, and guards every key meanwhile", async () => {
     const records = users.in(await startWith([{}, "twice", "twice"]));
     await expect(records.build()).rejects.toThrow('the record "1000" has no key');
+    await expect(records.query("byMail").count()).rejects.toThrow("is being built");
     await records.put(idOf(0), { mail: "mended" });
     await expect(records.build()).rejects.toMatchObject({ status: "alreadyExists" });
     await records.put(idOf(1), { mail: "once" });
     await expect(records.put("new", { mail: "twice" })).rejects.toMatchObject({ holder: "1002" });
     await expect(records.put("new", { mail: "mail259" })).rejects.toMatchObject({ holder: "1259" });
-    await expect(records.query("byMail").count()).rejects.toThrow("is being built");
+    expect(await records.query("byMail").count()).toBe(260);
     await records.build();
     expect(await records.check()).toMatchObject({ entries: 260, problems: [] });
   });
@@ -364,7 +365,7 @@ test("signatures stay as catalogs have stored them, and follow the version", () 
   expect(signatureOf(0)).toMatchInlineSnapshot(`"b5e5bdf7"`);
   expect(
     new Declaration("users/", { indexes: { exact } }).identityOf("exact").text,
-  ).toMatchInlineSnapshot(`"probed:f07cd5ff:0"`);
+  ).toMatchInlineSnapshot(`"version:none:affd8eb6::0"`);
   expect(signatureOf(1)).not.toBe(signatureOf(0));
 });
 

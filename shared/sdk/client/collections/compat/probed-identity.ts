@@ -3,15 +3,22 @@
  * Its source differs between bundles, so it is recognized by its keys for made-up records. That misses
  * any change behind a condition which those records don't pass.
  *
- * Catalogs store two digests of such keys, so a change of the made-up records rebuilds every such index:
+ * The made-up records are exactly those of 0.4.0. Don't add one: an app's function may loop over a field,
+ * and is only known to survive these values. Catalogs store two digests of the keys:
  *
- * - The *identity*, `probed:DIGEST:VERSION`, is the same in every time zone and locale.
  * - The *signature* is what 0.4.0 stores and compares. Its numbers, such as 1834.5, parse as local dates.
+ * - The *identity*, `version:none:DIGEST:TYPES:VERSION`, is the same in every time zone and locale. Where
+ *   keys may depend on those, it covers only the fields that were read, and the types of the keys' parts.
+ *   Release 0.5.0 takes it for a declared version, and so checks its own function by the signature.
+ *
+ * Release 0.5.0 stored `probed:DIGEST:VERSION`, from records that are no longer made up. Such an index is
+ * presumed to have this function's keys, unless its signature or its version shows otherwise.
  */
+import { kindOf } from "../../../../api/arguments.ts";
 import { utf8 } from "../../../../base/bytes.ts";
 import { crc32c } from "../../../../base/crc32c.ts";
 import { logJson } from "../../../../base/log-json.ts";
-import { isDeclaredIdentity } from "../identity.ts";
+import { UNVERSIONED, isDeclaredIdentity } from "../identity.ts";
 import type { Agreement, Identity } from "../identity.ts";
 import { encodeKey } from "../index-key.ts";
 import type { IndexKey } from "../index-key.ts";
@@ -35,29 +42,28 @@ const REJECTED = "rejected";
 const EARLIER_VERSIONS_MAX = 100;
 /** An app may declare collections without end, so the warnings stop after this many indexes. */
 const WARNINGS_MAX = 100;
-/** No time zone changes its offset, or begins another minute, in the seconds after this time. */
-const INSTANT = Date.UTC(2021, 5, 15, 10, 20, 5);
+/** A number of this size is more likely a time than the result of arithmetic on a made-up number. */
+const TIME_MIN = 1e6;
 
 const numberFor = (field: string): number => crc32c(utf8(field)) % 1000;
 
-const signatureNumber: Probe = (field) => 1234.5 + numberFor(field);
-const SIGNATURE_PROBES: readonly Probe[] = [
+const numberProbe: Probe = (field) => 1234.5 + numberFor(field);
+const PROBES: readonly Probe[] = [
   (field) => ` Éa ${field}@B.c `,
-  signatureNumber,
+  numberProbe,
   (field) => [` Éa ${field}@B.c `],
   (outer) => madeUp((field) => ` Éa ${outer}.${field}@B.c `),
 ];
 
-/** No date has a word after a number. The text has no letter I, whose case depends on the locale. */
-const text: Probe = (field) => ` Éa 7 x${crc32c(utf8(field)).toString(16)}@B.c `;
-const TEXT_PROBES: readonly Probe[] = [
-  text,
-  (field) => [text(field)],
-  (outer) => madeUp((field) => text(`${outer}.${field}`)),
-];
-/** It is too large for a `Date`. */
-const hugeNumber: Probe = (field) => 8.7e15 + numberFor(field);
-const isoText = (time: number): string => new Date(time).toISOString();
+/** What a function has done with one made-up record. */
+interface Outcome {
+  readonly probe: Probe;
+  /** The fields that it has read. */
+  readonly fields: readonly string[];
+  /** Its distinct keys, encoded and sorted. */
+  readonly keys: readonly string[] | typeof REJECTED;
+  readonly parts: readonly unknown[];
+}
 
 const warned = new Set<string>();
 
@@ -66,33 +72,37 @@ export class ProbedIdentity implements Identity {
   readonly signature: string;
   readonly firstSignature: string | undefined;
   readonly fingerprint: string;
-  readonly #index: ProbedIndex;
-  /** The identity without the version. */
+  readonly #version: number;
+  /** The identity without the types and the version. */
   readonly #stem: string;
+  /** It is empty in a JavaScript engine that parses no made-up number as a date. */
+  readonly #types: string;
   readonly #signedKeys: readonly unknown[];
   /** Whether only the version keeps old code from adding duplicates, because probing sees nothing. */
   readonly #reliesOnVersion: boolean;
 
   constructor(index: ProbedIndex) {
-    this.#index = index;
-    const forNumber = partsFor(index, hugeNumber).map(withoutLocale);
-    const forDates = shiftsFor(index, isoText);
-    const forTexts = TEXT_PROBES.map((probe) => encodedKeysFor(index, probe));
-    const results = [...forTexts, forNumber, forDates, shiftsFor(index, Number)];
-    this.#stem = `probed:${digestOf(results)}:`;
-    this.text = this.#stem + index.version;
-    // A function may fill a missing field from the clock, so this probe is no part of the identity.
-    const forMissing = partsFor(index, () => undefined).map(withoutTime);
-    this.fingerprint = this.text + digestOf(forMissing);
-
-    this.#signedKeys = SIGNATURE_PROBES.map((probe) => encodedKeysFor(index, probe));
+    this.#version = index.version;
+    const outcomes = PROBES.map((probe) => outcomeOf(index, probe));
+    this.#signedKeys = outcomes.map(({ keys }) => keys);
     this.signature = this.#signatureAt(index.version);
-    const needsDate = forNumber.length === 0 && partsFor(index, signatureNumber).length > 0;
-    const parsesDates = forDates.some((shift) => typeof shift === "number" && shift !== 0);
-    const mayVary = needsDate || parsesDates || /toLocale|\bIntl\b/.test(index.source);
-    this.firstSignature = mayVary ? undefined : this.signature;
 
-    const isBlind = results.every((result) => result === REJECTED || result.length === 0);
+    const local = outcomes.filter((outcome) => mayBeLocal(outcome, index.source));
+    this.firstSignature = local.length > 0 ? undefined : this.signature;
+    const rejectsAll = outcomes.every(({ keys }) => keys === REJECTED);
+    const portable = outcomes.map((each) => {
+      const mayNeedDate = rejectsAll && each.probe === numberProbe;
+      return mayNeedDate || local.includes(each) ? each.fields : each.keys;
+    });
+    this.#stem = `${UNVERSIONED}${digestOf(withoutTurkishI(JSON.stringify(portable)))}:`;
+    const types = new Set(local.flatMap(({ parts }) => parts.map(typeOf)));
+    this.#types = [...types].sort().join();
+    this.text = `${this.#stem}${this.#types}:${index.version}`;
+    // A function may fill a missing field from the clock, so this probe is no part of the identity.
+    const forMissing = outcomeOf(index, () => undefined).parts.filter((part) => !mayBeTime(part));
+    this.fingerprint = this.text + digestOf(forMissing.join());
+
+    const isBlind = outcomes.every(({ parts }) => parts.length === 0);
     this.#reliesOnVersion = isBlind && index.unique;
     if (isBlind) warnOnce(index.description);
   }
@@ -100,25 +110,43 @@ export class ProbedIdentity implements Identity {
   compare({ identity, signature, refused }: CatalogIndex): Agreement {
     const wasRebuilt = refused !== undefined;
     if (identity !== undefined && !isDeclaredIdentity(identity)) {
-      if (!identity.startsWith(this.#stem) || this.#reliesOnVersion) return "different";
-      const isRaised = this.#index.version > Number(identity.slice(this.#stem.length));
-      return isRaised || !wasRebuilt ? "presumed" : "different";
+      const version = Number(identity.split(":").at(-1));
+      const isOutdated = this.#version < version && wasRebuilt;
+      if (isOutdated || (this.#version !== version && this.#reliesOnVersion)) return "different";
+      if (this.#isDescribedBy(identity)) return this.#version === version ? "same" : "presumed";
+      const mayBeEqual = identity.startsWith(UNVERSIONED)
+        ? signature === this.signature
+        : this.#isInconclusive(signature) || this.#signedUpTo(version, signature);
+      return mayBeEqual ? "presumed" : "different";
     }
     if (signature === this.signature) return identity === undefined ? "same" : "presumed";
     if (wasRebuilt) return "different";
-    // A signature from another time zone or locale proves nothing, so the records decide.
-    if (signature === undefined || this.firstSignature === undefined) return "presumed";
-    return !this.#reliesOnVersion && this.#signedEarlier(signature) ? "presumed" : "different";
+    if (this.#isInconclusive(signature)) return "presumed";
+    const isRaised = !this.#reliesOnVersion && this.#signedUpTo(this.#version, signature);
+    return isRaised ? "presumed" : "different";
   }
 
-  #signedEarlier(signature: string): boolean {
-    const { version } = this.#index;
-    const earlier = Array.from({ length: EARLIER_VERSIONS_MAX }, (_, back) => version - 1 - back);
-    return [0, ...earlier].some((each) => this.#signatureAt(each) === signature);
+  /** Whether an identity of this form describes this function, whatever its version is. */
+  #isDescribedBy(identity: string): boolean {
+    const types = identity.split(":").at(-2);
+    const typesFit = types === this.#types || types === "" || this.#types === "";
+    return identity.startsWith(this.#stem) && typesFit;
+  }
+
+  /** A signature from another time zone or locale proves nothing, so the records decide. */
+  #isInconclusive(signature: string | undefined): boolean {
+    return signature === undefined || this.firstSignature === undefined;
+  }
+
+  /** Whether this function has that signature at this version, or at an earlier one. */
+  #signedUpTo(version: number, signature: string | undefined): boolean {
+    if (signature === this.signature) return true;
+    const versions = Array.from({ length: EARLIER_VERSIONS_MAX + 1 }, (_, back) => version - back);
+    return [0, ...versions].some((each) => this.#signatureAt(each) === signature);
   }
 
   #signatureAt(version: number): string {
-    return digestOf([version, this.#signedKeys]);
+    return digestOf(JSON.stringify([version, this.#signedKeys]));
   }
 }
 
@@ -130,8 +158,8 @@ function warnOnce(description: string): void {
   console.warn(logJson({ level: "warn", message, remedy }));
 }
 
-function digestOf(results: unknown): string {
-  return crc32c(utf8(JSON.stringify(results))).toString(16);
+function digestOf(text: string): string {
+  return crc32c(utf8(text)).toString(16);
 }
 
 /** It has no symbols, so that a transpiler's helpers treat it as the syntax that they replace does. */
@@ -142,50 +170,46 @@ function madeUp(probe: Probe): object {
   );
 }
 
-/** Returns the distinct keys by their encodings; undefined if the function rejects the record. */
-function keysFor({ keysOf }: ProbedIndex, probe: Probe): Map<string, IndexKey> | undefined {
+function outcomeOf({ keysOf }: ProbedIndex, probe: Probe): Outcome {
+  const read = new Set<string>();
+  const record = madeUp((field) => {
+    read.add(field);
+    return probe(field);
+  });
   try {
-    const keys = keysOf(madeUp(probe) as never) ?? [];
-    return new Map(keys.map((key) => [encodeKey(key, "an index key"), key]));
+    const keys = keysOf(record as never) ?? [];
+    const encoded = new Set(keys.map((key) => encodeKey(key, "an index key")));
+    return { probe, fields: [...read].sort(), keys: [...encoded].sort(), parts: keys.flat() };
   } catch {
-    return undefined;
+    return { probe, fields: [...read].sort(), keys: REJECTED, parts: [] };
   }
 }
 
-function encodedKeysFor(index: ProbedIndex, probe: Probe): string[] | typeof REJECTED {
-  const keys = keysFor(index, probe);
-  return keys === undefined ? REJECTED : [...keys.keys()].sort();
-}
-
-/** Returns the parts of the lowest key, because the order in which a function returns keys means nothing. */
-function partsFor(index: ProbedIndex, probe: Probe): unknown[] {
-  const keys = keysFor(index, probe);
-  const [lowest] = [...(keys?.keys() ?? [])].sort();
-  return lowest === undefined ? [] : [keys?.get(lowest)].flat();
-}
-
-/** A date or a large number may come from the clock, or depend on the time zone. */
-function withoutTime(part: unknown): string {
-  const mayBeTime = part instanceof Date || (typeof part === "number" && /\d{9}/.test(`${part}`));
-  return mayBeTime ? "time" : String(part);
-}
-
-/** Text that lacks the plain digits of `hugeNumber` may have been formatted for a locale. */
-function withoutLocale(part: unknown): string {
-  const mayBeFormatted = typeof part === "string" && !/\d{15}/.test(part);
-  return mayBeFormatted ? "text" : encodeKey(part as IndexKey, "an index key");
-}
-
-/**
- * Returns how a key's parts change when each field's time advances by a few seconds: numbers by how much,
- * and others whether they do. A time zone's offset is in both keys, so it cancels out.
- */
-function shiftsFor(index: ProbedIndex, format: (time: number) => unknown): (number | boolean)[] {
-  const before = partsFor(index, () => format(INSTANT));
-  const after = partsFor(index, (field) => format(INSTANT + 1000.5 + 37 * numberFor(field)));
-  return after.map((part, position) => {
-    const earlier = before[position];
-    const isNumeric = typeof part === "number" || typeof part === "bigint" || part instanceof Date;
-    return isNumeric ? Number(part) - Number(earlier) : String(part) !== String(earlier);
+/** Whether the function may give this record other keys in another time zone or locale. */
+function mayBeLocal({ probe, parts }: Outcome, source: string): boolean {
+  if (parts.some(mayBeTime)) return true;
+  if (probe !== numberProbe) return false;
+  if (/\bDate\b|toLocale|\bIntl\b/.test(source)) return true;
+  // Other digits than the made-up ones may be a date's, unless the function's own arithmetic explains them.
+  const calculates = /[-+*/%]|\bMath\b/.test(source);
+  return parts.some((part) => {
+    const hasOtherDigits = /\p{Nd}/u.test(String(part).replaceAll(/\d{4}\.5/g, ""));
+    return hasOtherDigits && (typeof part === "string" || !calculates);
   });
+}
+
+/** A time's sign is part of its type, because a negated time sorts in reverse. */
+function typeOf(part: unknown): string {
+  if (part instanceof Date || !mayBeTime(part)) return kindOf(part);
+  return Number(part) < 0 ? "-Time" : "Time";
+}
+
+function mayBeTime(part: unknown): boolean {
+  const isNumeric = typeof part === "number" || typeof part === "bigint";
+  return part instanceof Date || (isNumeric && Math.abs(Number(part)) >= TIME_MIN);
+}
+
+/** The made-up texts contain the fields' names, and the other case of an I depends on the locale. */
+function withoutTurkishI(text: string): string {
+  return text.replaceAll("İ", "I").replaceAll("ı", "i");
 }

@@ -1,0 +1,148 @@
+/** An index changes while old code still runs: no query gets wrong records, and no duplicate stops the others. */
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { queueIn } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
+import {
+  atomically,
+  collection,
+  defineFunctions,
+  json,
+  runJobs,
+} from "../../../../shared/sdk/client/index.ts";
+import type { IndexDefinition, Store } from "../../../../shared/sdk/client/index.ts";
+import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
+
+interface User {
+  readonly mail: string;
+  readonly team?: string;
+}
+type Index = IndexDefinition<User>;
+
+const QUIET = { onError: () => undefined };
+const MISMATCH = { code: "indexMismatch", message: expect.stringContaining("call build()") };
+const BY_MAIL = { fields: ["mail"], unique: true } as const;
+const exact = (version?: number): Index => ({ key: ({ mail }) => mail, version, unique: true });
+const lower = (version: number): Index => ({
+  key: ({ mail }) => mail.toLowerCase(),
+  version,
+  unique: true,
+});
+const usersBy = (index: Index, name = "index") =>
+  collection("users/", { codec: json<User>(), indexes: { [name]: index } });
+
+async function startWith(index: Index, mail = "Ada"): Promise<[Store<string>, Store<string>]> {
+  const cluster = await startTestCluster({ members: 1 });
+  onTestFinished(() => cluster.stop());
+  const store = cluster.connect();
+  await usersBy(index).in(store).put("ada", { mail, team: "red" });
+  return [store, cluster.connect()];
+}
+
+describe("outside defineFunctions", () => {
+  test.for<[string, Index, Index]>([
+    ["another field", BY_MAIL, { fields: ["team"] }],
+    ["one more field", BY_MAIL, { fields: ["mail", "team"] }],
+    ["a version with other keys", exact(1), lower(2)],
+    ["a function with other keys", BY_MAIL, lower(1)],
+  ])("%s needs a build, and so does the rollback", async ([, first, second]) => {
+    const [store] = await startWith(first);
+    for (const index of [second, first]) {
+      const users = usersBy(index).in(store);
+      const inRun = () => atomically(store, (tx) => usersBy(index).in(tx).query("index").list());
+      await expect(inRun()).rejects.toMatchObject(MISMATCH);
+      await expect(users.query("index").count()).rejects.toMatchObject(MISMATCH);
+      await expect(users.put("twin", { mail: "Ada" })).rejects.toMatchObject(MISMATCH);
+      expect(await users.get("ada")).toBeDefined();
+      await users.build();
+      await users.put("bob", { mail: "bob", team: "blue" });
+      expect((await inRun()).result.entries).toHaveLength(2);
+      expect(await users.check()).toMatchObject({ problems: [] });
+    }
+  });
+
+  test.for<[string, Index, Index]>([
+    ["a raised version", exact(1), exact(2)],
+    ["a move from a version to fields", exact(1), BY_MAIL],
+    ["a move from a plain function to fields", exact(), BY_MAIL],
+  ])("%s with equal keys fails no call", async ([, first, second]) => {
+    const [store] = await startWith(first);
+    let count = 1;
+    for (const built of [second, first, second]) {
+      for (const users of [first, second].map((index) => usersBy(index).in(store))) {
+        count += 1;
+        await users.put(`${count}`, { mail: `User${count}` });
+        expect(await users.query("index").count()).toBe(count);
+      }
+      expect(await usersBy(built).in(store).build()).toEqual({ indexes: [], records: 0 });
+    }
+  });
+
+  test("a build finds other keys beyond the sample, and then refuses the old code", async () => {
+    const [store] = await startWith(exact(1));
+    const old = usersBy(exact(1)).in(store);
+    for (let id = 0; id < 20; id += 1) await old.put(`${id}`, { mail: `${id}` });
+    await usersBy(lower(2)).in(store).build();
+    await expect(old.put("twin", { mail: "Ada" })).rejects.toMatchObject(MISMATCH);
+  });
+});
+
+test("a duplicate from an old page is reported until it is corrected, and lookups work", async () => {
+  const [store] = await startWith(exact(), "ada");
+  const users = usersBy(lower(1)).in(store);
+  await users.put("eve", { mail: "eve" });
+  await using _jobs = await runJobs(store, defineFunctions({ users: usersBy(lower(1)) }), QUIET);
+  await new Promise((resolve) => setTimeout(resolve, 8000));
+  await usersBy(exact()).in(store).put("twin", { mail: "Ada" });
+  await expect
+    .poll(() => queueIn(store).counts(), { timeout: 30_000, interval: 1000 })
+    .toMatchObject({ dead: 1 });
+
+  expect(await users.query("index", { equals: "eve" }).count()).toBe(1);
+  await users.put("bob", { mail: "Bob" });
+  await expect(users.put("third", { mail: "ADA" })).rejects.toMatchObject({ code: "notUnique" });
+  expect((await users.check()).problems).toMatchObject([{ kind: "duplicate", id: "twin" }]);
+  await expect(users.build()).rejects.toMatchObject({ id: "ada", holder: "twin" });
+  await users.delete("twin");
+  await users.build();
+  expect(await users.check()).toMatchObject({ entries: 3, problems: [] });
+});
+
+test.for<[string, Index, string]>([
+  ["renamed", BY_MAIL, "byMail"],
+  ["made idsOnly", { ...BY_MAIL, idsOnly: true }, "index"],
+])(
+  "a unique index that is %s admits no duplicate at any step, or on the way back",
+  async ([, index, name]) => {
+    const [store, worker] = await startWith(BY_MAIL);
+    const pages = [usersBy(BY_MAIL).in(store), usersBy(index, name).in(store)];
+    const { client } = worker.scope;
+    const call = client.call.bind(client);
+    const calls = vi.spyOn(client, "call").mockImplementation(async (request, options) => {
+      await Promise.allSettled(pages.map((page) => page.put("twin", { mail: "Ada" })));
+      return call(request, options);
+    });
+    for (const users of [usersBy(index, name), usersBy(BY_MAIL)]) {
+      const jobs = await runJobs(worker, defineFunctions({ users }), {
+        ...QUIET,
+        untilEmpty: true,
+      });
+      await jobs.done;
+      expect(await users.in(store).check()).toMatchObject({ records: 1, entries: 1, problems: [] });
+    }
+    expect(calls.mock.calls.length).toBeGreaterThan(20);
+  },
+);
+
+test("a put whose index key is cut inside an emoji leaves the record as it was", async () => {
+  const index: Index = { key: ({ mail }) => mail.slice(0, 3), version: 1 };
+  const [store] = await startWith(index);
+  await atomically(store, async (tx) => {
+    await expect(usersBy(index).in(tx).put("ada", { mail: "Ad😀" })).rejects.toThrow("emoji");
+  });
+  const users = usersBy(index).in(store);
+  await users.put("bob", { mail: "B😀" });
+  expect(await users.get("ada")).toMatchObject({ mail: "Ada" });
+  expect(await users.check()).toMatchObject({ entries: 2, problems: [] });
+});
