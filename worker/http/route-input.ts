@@ -1,6 +1,9 @@
 /**
  * Input that arrives where a route doesn't expect it: parameters in a body, and conditions without a key.
  * What would change the call's meaning is honored or refused here. Anything else is harmless, and passes.
+ *
+ * A webhook that counts its events chooses its own body, whose fields may have our parameters' names.
+ * `isForIncrement` tells such a body from one that was written for the route.
  */
 import { textOf } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
@@ -56,12 +59,15 @@ export async function urlWithBody(
   names: readonly ParameterName[],
 ): Promise<string> {
   const body = await readBody(request, LIMITS.edgeJsonBytesMax);
-  const fields = fieldsOf(textOf(body).trim(), names);
   const url = new URL(request.url);
+  // Only a range that has a start can have an end.
+  const relevant = names.filter((name) => name !== "to" || url.searchParams.has("from"));
+  const fields = fieldsOf(textOf(body).trim(), relevant);
+  if (names.includes("by") && !isForIncrement(fields, url.searchParams)) return request.url;
   const added = new URLSearchParams();
-  for (const name of names) {
+  for (const name of relevant) {
     const value = fields.get(name) ?? null;
-    if (value === null || (name === "to" && !url.searchParams.has("from"))) continue;
+    if (value === null) continue;
     // A delete may carry its record, whose `previous` is no flag.
     if (name === "previous" && !FLAGS.includes(value)) continue;
     const text = parameterText(name, value);
@@ -76,18 +82,50 @@ export async function urlWithBody(
   return `${url.origin}${url.pathname}?${url.search.slice(1)}&${added.toString()}`;
 }
 
+/** Whether the body holds an increment's parameters, as opposed to its sender's own record. */
+function isForIncrement(fields: ReadonlyMap<string, unknown>, query: URLSearchParams): boolean {
+  const key = fields.get("key") ?? null;
+  const by = fields.get("by");
+  if (!query.has("key")) return true;
+  const hasOnlyParameters = [...fields].every(([name, value]) => mayBeParameter(name, value));
+  if (hasOnlyParameters && (key === null || isNumber(by))) return true;
+  // Beside other fields, only the counter's own key or an amount shows that the sender knows the route.
+  if (key !== null) return (isNumber(key) ? String(key) : key) === query.get("key");
+  return isNumber(by) && (!query.has("by") || query.get("by") === String(by));
+}
+
+/** A mistaken parameter counts too, so that it is refused. A `by` that names an author does not. */
+function mayBeParameter(name: string, value: unknown): boolean {
+  if (name === "key" || name === "ttl") return true;
+  if (name !== "by") return NAMES_FOR_BY.includes(name) && isNumber(value);
+  if (typeof value === "string") return !/^[\p{L}@]/u.test(value);
+  return value === null || typeof value !== "object";
+}
+
+function isNumber(value: unknown): value is number | string {
+  return typeof value === "number" || (typeof value === "string" && NUMBER.test(value));
+}
+
 /** `curl --data` labels JSON as a form, so the text decides and not its content type. */
 function fieldsOf(text: string, names: readonly string[]): ReadonlyMap<string, unknown> {
   if (NUMBER.test(text)) return new Map([["by", text]]);
+  // A JSON array or XML is no form, although a URL in it may have a query.
+  if (text.startsWith("[") || text.startsWith("<")) return new Map();
   if (!text.startsWith("{")) return new Map(new URLSearchParams(text));
   try {
     return new Map(Object.entries(JSON.parse(text) as object));
   } catch {
-    // An amount has many names, so any text may hold one.
-    const mayMatter = names.some((name) => name === "by" || new RegExp(`\\b${name}\\b`).test(text));
-    if (!mayMatter) return new Map();
+    if (!mayHoldParameter(text, names)) return new Map();
     throw new HttpError(400, "the body is not valid JSON");
   }
+}
+
+/** Whether text that only begins like JSON may have been meant to give a parameter. */
+function mayHoldParameter(text: string, names: readonly string[]): boolean {
+  if (!names.includes("by")) return names.some((name) => new RegExp(`\\b${name}\\b`).test(text));
+  // A webhook may send several events, one on each line.
+  const first = /\w+/.exec(text)?.[0] ?? "";
+  return [...names, ...NAMES_FOR_BY].includes(first) || /\bby\W{1,8}\d/.test(text);
 }
 
 function parameterText(name: string, value: unknown): string {
