@@ -8,7 +8,9 @@ import type { LinkRequestOf } from "../../shared/wire/link.ts";
 import { PATIENT, startServerless, type StrictEdge, untilHealthy } from "../edge/edge.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
-type Crunching = { definitions: { crunch: FunctionDefinition<[steps: number], void> } };
+type Crunching = {
+  definitions: Record<"crunch" | "race", FunctionDefinition<[steps: number], void>>;
+};
 
 const entry = join(import.meta.dirname, "..", "worker", "timers-app.ts");
 const STEPS = 60;
@@ -65,6 +67,25 @@ describe.each([true, false])("SQLite's clock is held: %s", (isSqlClockHeld) => {
       expect((await beaconCalls()) > 0).toBe(isSqlClockHeld);
     },
   );
+
+  // The strict platform fails the test if an input meets a clock that is held.
+  test.runIf(isSqlClockHeld)("many reads that race a timeout shorten no TTL", async () => {
+    const store = open("socket");
+    await store.status();
+    // The doubt of the tests before must have ended.
+    await pause(2500);
+    const before = await beaconCalls();
+    const progress = { isDone: false };
+    const working = functionsOf<Crunching>(open("post"))
+      .race(200)
+      .finally(() => (progress.isDone = true));
+    while (!progress.isDone) {
+      await store.put("session", "", { ttl: 7 });
+      await pause(20);
+    }
+    await working;
+    expect(await beaconCalls()).toBeGreaterThan(before);
+  });
 
   test("a function's own TTL counts from its commit", async () => {
     const store = open("post");

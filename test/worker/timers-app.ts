@@ -36,6 +36,19 @@ const functions = defineFunctions({
       tx.put("crunched", String(sum), { ttl: 60 });
     },
   }),
+  race: defineFunction({
+    timeoutMilliseconds: 60_000,
+    async run(tx, steps: number) {
+      let sum = 0;
+      for (let step = 0; step < steps; step += 1) {
+        await Promise.race([tx.get(`step/${step}`), new Promise((done) => setTimeout(done, 1))]);
+        // The voter trusts a run's first reads.
+        if (step < 16) continue;
+        for (let term = 0; term < 2_000_000; term += 1) sum += Math.sqrt(term);
+      }
+      tx.put("crunched", String(sum), { ttl: 60 });
+    },
+  }),
 });
 
 export class PeerObject extends withFunctions(functions) {}

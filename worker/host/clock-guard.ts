@@ -14,7 +14,11 @@
  * The time can't come with the inputs instead: a client's socket may end at the voter, an older edge
  * sends no time, and the clock of an edge's request can be held too.
  *
- * The guard doesn't notice timers that run only beside a read of the store, or after the function returns.
+ * A timer can also hide beside a read, as when each read races a timeout. So a run that reads many times in
+ * a row puts the clock in doubt too, until it asks for a correction. Most such runs have no timer, so they
+ * go on if the beacon fails.
+ *
+ * The guard doesn't notice timers beside a run's first reads, or after the function returns.
  */
 import { within } from "../../shared/base/time/timers.ts";
 import type { Schedule } from "../../shared/base/time/timers.ts";
@@ -26,6 +30,8 @@ const SKEW_MILLISECONDS = 250;
 const LINGER_MILLISECONDS = 2000;
 const ASK_MILLISECONDS = 1000;
 const RETRY_MILLISECONDS = 100;
+/** A run may wait for the store so many times in a row without the cost of a beacon's call. */
+const TRUSTED_ROUNDS_MAX = 16;
 
 export interface Beacon {
   /** Resolves with milliseconds since 1970. */
@@ -45,7 +51,7 @@ export interface GuardedClock {
 export class ClockGuard {
   readonly #clock: GuardedClock;
   readonly #beacon: Beacon;
-  /** The runs that have strayed, or that aren't waiting for the store right now. */
+  /** The runs that have strayed or read many times, or that aren't waiting for the store right now. */
   readonly #suspects = new Set<WatchedRun>();
   #lingersUntil = -Infinity;
   /** The inputs that wait, oldest first. `#serveWaiting` runs exactly while there are some. */
@@ -126,7 +132,10 @@ class WatchedRun implements RunWatch {
   /** How many things it expects from its host. */
   #waits = 0;
   #hasStrayed = false;
-  /** Whether it has strayed since `#correction` began. */
+  /** How often it has begun to wait after it was resumed. Reads that start together are one round. */
+  #rounds = 0;
+  #wasResumed = true;
+  /** Whether it may have set a timer since `#correction` began. */
   #needsCorrection = false;
   #correction: Promise<void> | undefined;
   #isOver = false;
@@ -138,6 +147,13 @@ class WatchedRun implements RunWatch {
   }
 
   beginWait(): () => void {
+    if (this.#wasResumed) this.#rounds += 1;
+    this.#wasResumed = false;
+    if (this.#rounds > TRUSTED_ROUNDS_MAX) this.#needsCorrection = true;
+    return this.#wait();
+  }
+
+  #wait(): () => void {
     let isWaiting = true;
     this.#waits += 1;
     this.#update();
@@ -145,6 +161,7 @@ class WatchedRun implements RunWatch {
       if (!isWaiting) return;
       isWaiting = false;
       this.#waits -= 1;
+      this.#wasResumed = true;
       this.#update();
     };
   }
@@ -152,7 +169,7 @@ class WatchedRun implements RunWatch {
   corrected(): Promise<void> | undefined {
     if (this.#needsCorrection) {
       this.#needsCorrection = false;
-      this.#correction = this.#parts.correct().then(this.beginWait());
+      this.#correction = this.#parts.correct().then(this.#wait());
     }
     return this.#correction;
   }
@@ -161,14 +178,18 @@ class WatchedRun implements RunWatch {
     this.#isOver = true;
     this.#update();
     // Nothing can stop a function at its time limit, so its timers may go on.
-    if (this.#hasStrayed && !hasReturned) this.#parts.linger();
+    if (this.#mayHaveTimers && !hasReturned) this.#parts.linger();
+  }
+
+  get #mayHaveTimers(): boolean {
+    return this.#hasStrayed || this.#needsCorrection;
   }
 
   #update(): void {
     const { suspects, after } = this.#parts;
     const isOnItsOwn = this.#waits === 0;
     this.#cancelCheck?.();
-    if (!this.#isOver && (isOnItsOwn || this.#hasStrayed)) suspects.add(this);
+    if (!this.#isOver && (isOnItsOwn || this.#mayHaveTimers)) suspects.add(this);
     else suspects.delete(this);
     if (this.#isOver || !isOnItsOwn) return;
     // Code that only computes returns or reads again within this event, which cancels the check.

@@ -77,3 +77,24 @@ test("after a run's time limit, the doubt lasts as long as the clock is found he
   vi.advanceTimersByTime(500);
   expect(guard.mustWait).toBe(false);
 });
+
+test("many reads in a row put the clock in doubt, and as many at once do not", () => {
+  const run = guard.watchRun();
+  const ends = Array.from({ length: 100 }, () => run.beginWait());
+  expect(guard.mustWait).toBe(false);
+  for (const endWait of ends.slice(0, 20)) {
+    endWait();
+    run.beginWait();
+  }
+  expect(guard.mustWait).toBe(true);
+  run.end(true);
+  expect(guard.mustWait).toBe(false);
+});
+
+test("a run that has only read many times commits although the beacon is silent", async () => {
+  const run = guard.watchRun();
+  for (let round = 0; round < 20; round += 1) run.beginWait()();
+  void run.corrected()?.then(() => served.push("commit"));
+  await vi.advanceTimersByTimeAsync(1100);
+  expect(served).toEqual(["commit"]);
+});
