@@ -37,7 +37,7 @@ import {
 import type { StoredJob } from "./job-layout.ts";
 import { folder, scanQueue } from "./job-scan.ts";
 import type { MemberClock } from "./member-clock.ts";
-import { confirmHeld } from "../store/confirm.ts";
+import { confirmHeld, hideConfirm } from "../store/confirm.ts";
 import type { Confirmable } from "../store/confirm.ts";
 import { openSession } from "../coordination/session.ts";
 import type { Session } from "../coordination/session.ts";
@@ -391,6 +391,7 @@ export class JobWorker<Value> implements AsyncDisposable {
         return codec.decode(held.bytes);
       },
     };
+    hideConfirm(job);
     const running = (async () => this.#handler(job))();
     if (!milliseconds) return void (await running);
     await within(running, { milliseconds }, () => {

@@ -7,7 +7,7 @@ import { checkOptions, nameFrom, refuse, textFrom } from "../../../api/arguments
 import { ownRequest } from "../store/own-request.ts";
 import { json } from "../data/values.ts";
 import { DEFAULT_ATTEMPTS, defaultBackoff } from "./job.ts";
-import { confirmHeld } from "../store/confirm.ts";
+import { confirmHeld, hideConfirm } from "../store/confirm.ts";
 import type { Confirmable } from "../store/confirm.ts";
 import type { Job, WorkOptions } from "./job.ts";
 import type { JobWorker } from "./job-worker.ts";
@@ -152,6 +152,7 @@ export function runTicks(
       signal,
       confirm: (call) => confirmHeld(job, call),
     };
+    hideConfirm(due);
     await handler(due);
   };
   return plan.queue.work(run, {

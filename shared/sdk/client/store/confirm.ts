@@ -10,6 +10,18 @@ export interface Confirmable {
   readonly confirm: (options?: CallOptions) => Promise<void>;
 }
 
+/** The symbol is registered, because an app may load both the ES module and the CommonJS build. */
+const CONFIRM = /* @__PURE__ */ Symbol.for("quorate.confirm");
+
+/**
+ * Lets an app clone the rest of a job or tick, as in `({ signal, ...job })`. `structuredClone` refuses
+ * an enumerable function, but skips symbols. A spread copies symbols, so a copy can still be confirmed.
+ */
+export function hideConfirm(held: Confirmable): void {
+  Object.assign(held, { [CONFIRM]: held.confirm });
+  Object.defineProperty(held, "confirm", { enumerable: false });
+}
+
 /**
  * Renews the lease behind a lock, permit, leadership, job or tick, or a lease itself, and resolves if
  * the store confirms that it is still held. Await it between the steps of a long computation in a
@@ -28,6 +40,7 @@ export async function confirmHeld(
   held: { readonly signal: AbortSignal } & ({ readonly token: number } | { readonly id: bigint }),
   options?: CallOptions,
 ): Promise<void> {
-  await (held as Partial<Confirmable>).confirm?.(options);
+  const own = held as Partial<Record<"confirm" | typeof CONFIRM, Confirmable["confirm"]>>;
+  await (own.confirm ?? own[CONFIRM])?.call(held, options);
   throwIfAborted(held.signal);
 }

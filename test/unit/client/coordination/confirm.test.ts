@@ -97,3 +97,13 @@ test("an app's own lease or lock fits the client's methods, and only its signal 
   lost.abort();
   await expect(confirmHeld(mock)).rejects.toMatchObject({ status: "canceled" });
 });
+
+test.each(["job", "tick"])("the rest of a %s can be cloned, and its copy confirmed", (kind) =>
+  simulate(CALM, async ({ store }) => {
+    const { signal, ...rest } = (await WITH_KEYS[kind]?.(store)) as Held;
+    expect(structuredClone(rest)).toMatchObject({ attempt: 1 });
+    await confirmHeld({ ...rest, signal });
+    await store.delete({ prefix: "a/" });
+    await expect(confirmHeld({ ...rest, signal })).rejects.toMatchObject(GONE);
+  }),
+);
