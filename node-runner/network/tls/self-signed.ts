@@ -5,7 +5,7 @@
 // The X.509 library needs this polyfill to be loaded first.
 import "reflect-metadata";
 import { randomBytes, webcrypto } from "node:crypto";
-import { chmodSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import {
@@ -18,6 +18,9 @@ import {
   SubjectAlternativeNameExtension,
   X509CertificateGenerator,
 } from "@peculiar/x509";
+import { utf8 } from "../../../shared/base/bytes.ts";
+import { NodeFiles } from "../../system/files/node-files.ts";
+import { replaceFile } from "../../system/files/replace-file.ts";
 
 export interface SelfSignedOptions {
   /** The directory for `cert.pem` and `key.pem`, created if missing. */
@@ -38,11 +41,15 @@ export async function ensureSelfSigned(
 ): Promise<{ certFile: string; keyFile: string }> {
   const { folder } = options;
   const files = { certFile: join(folder, "cert.pem"), keyFile: join(folder, "key.pem") };
-  if (existsSync(files.certFile) && existsSync(files.keyFile)) return files;
+  if (hasContent(files.certFile) && hasContent(files.keyFile)) return files;
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const { certificate, key } = await selfSigned(options);
-  writeWhole(files.keyFile, key, 0o600);
-  writeWhole(files.certFile, certificate, 0o644);
+  const disk = new NodeFiles();
+  // The certificate is written last, so that a crash never leaves an old one beside a new key.
+  rmSync(files.certFile, { force: true });
+  replaceFile(disk, files.keyFile, utf8(`${key}\n`));
+  replaceFile(disk, files.certFile, utf8(`${certificate}\n`));
+  chmodSync(files.certFile, 0o644);
   return files;
 }
 
@@ -76,10 +83,7 @@ async function selfSigned({ hosts, validityYears, now }: SelfSignedOptions) {
   return { certificate: certificate.toString("pem"), key: PemConverter.encode(key, "PRIVATE KEY") };
 }
 
-/** Writes a file atomically. */
-function writeWhole(path: string, text: string, mode: number): void {
-  const unfinished = `${path}.tmp`;
-  writeFileSync(unfinished, `${text}\n`, { mode });
-  chmodSync(unfinished, mode);
-  renameSync(unfinished, path);
+/** Releases up to 0.5.0 did not sync these files, so a power cut may have left one empty. */
+function hasContent(path: string): boolean {
+  return (statSync(path, { throwIfNoEntry: false })?.size ?? 0) > 0;
 }
