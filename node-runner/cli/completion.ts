@@ -44,7 +44,7 @@ function bash(table: CommandTable, isZsh: boolean): string {
     return words.length === 0 ? [] : [`    ${first}) words="${words.join(" ")}" ;;`];
   });
   const flags = commands.map(
-    ({ name, flags }) => `    "${name}"*) words="${flagWords(flags).join(" ")}" ;;`,
+    ({ name, flags }) => `    "${name} "*) words="${flagWords(flags).join(" ")}" ;;`,
   );
   return `${isZsh ? "#compdef quorate\nautoload -U +X bashcompinit && bashcompinit\n" : ""}_quorate() {
   local line="\${COMP_LINE:0:COMP_POINT}" word words=""

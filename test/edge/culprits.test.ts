@@ -136,6 +136,10 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
       .toMatch(/holds.*"ann", 2.*\n.*holds.*"bob".*\n.*waits \(1\).*"cy"/);
     expect(await run("locks catalog/write")).toMatch(/^catalog\/write, waits \(1\).*\n$/);
     expect((await run("locks")).match(/uploads, holds.*semaphore of 2/g)).toHaveLength(2);
+    // Scripts count these columns.
+    expect(await run("locks catalog/write")).toMatch(
+      /^catalog\/write, waits \(1\), [\da-f]+, revision \d+, \d+s ago, TTL \d+s, "", write[^,]*, "cy", 2[^,]+\n$/,
+    );
     await Promise.all([...readers, ...permits].map((held) => held.release()));
     await (await writer).release();
   });
@@ -162,8 +166,20 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     expect(firstRow(screen, /^SPACE.* KEY$/)).toEqual(["1.4 MB", "1.3 MB", "20", "t7/state"]);
     expect(firstRow(screen, /^SPACE.* PREFIX$/).at(-1)).toBe("t7/");
     expect(firstRow(screen, /^LOCK/).slice(0, 4)).toEqual(["t9/export", "1", "mutex", '"web-3"']);
+    const load = `CALLS BYTES CONFLICTS REFUSALS${cluster === undefined ? " ROWS" : ""}`;
+    // Scripts count these columns.
+    expect(screen.replaceAll(/ +/g, " ").match(/^[A-Z][A-Z/ ]+$/gm)).toEqual([
+      "MEMBER ROLE VERSION LAG CALLS/S PUTS/S LATENCY DISK DB",
+      ...["CALLER", "KEY", "PREFIX"].map((name) => `${load} ${name}`),
+      // This table appears only while an earlier test's function is recent.
+      ...(screen.includes(" FUNCTION\n") ? [`${load} FUNCTION`] : []),
+      "TIME BYTES SLOWEST CALLER RANGE",
+      "TIME BYTES LARGEST CALLER RANGE",
+      "LOCK WAITERS KIND OWNER ASKED LEASE",
+      "SPACE HISTORY VERSIONS KEY",
+      "SPACE HISTORY VERSIONS PREFIX",
+    ]);
     expect(screen).toContain("t42/items/*");
-    expect(screen.includes(" ROWS ")).toBe(cluster === undefined);
     const direct = cluster && `--endpoints=${cluster.addresses[0]}`;
     const byBytes = await run("top --by=bytes --interval=100ms", direct);
     expect(firstRow(byBytes, /^CALLS.* CALLER$/).at(-1)).toBe("tenant t7");

@@ -1,4 +1,5 @@
 /** Tests a subcommand's output for an incomplete or wrong name, and for a request for help. */
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
@@ -96,3 +97,21 @@ test.each([
   socket.destroy();
   expect((await called).code).toBe(1);
 });
+
+test.skipIf(process.platform === "win32")(
+  "bash completes each command with its own flags",
+  async () => {
+    const commands = Object.values(COMMAND_TABLE.groups).flat();
+    const lines = commands.map(
+      ({ name }) =>
+        `COMP_LINE="quorate ${name} --"; COMP_POINT=99; _quorate; echo "\${COMPREPLY[*]}"`,
+    );
+    const input = (await run("completion", "bash")).out + lines.join("\n");
+    const offers = execFileSync("bash", { input, encoding: "utf8" }).split("\n");
+    for (const [position, { name, flags, isClient }] of commands.entries()) {
+      const own = [...flags, ...(isClient ? COMMAND_TABLE.clientFlags : [])];
+      const offered = new Set(offers[position]?.match(/(?<=--)[\w-]+/g));
+      expect([name, offered]).toEqual([name, new Set(own.map((flag) => flag.name))]);
+    }
+  },
+);
