@@ -192,6 +192,7 @@ export class ReplicaCore extends Follower<ReplicaStore> {
       },
       cancel: (id) => stream.cancel(id),
       progress: () => stream.progress(),
+      notifyProgress: () => stream.notifyProgress?.(),
       resume: () => stream.resume(),
       close: () => stream.close(),
     };

@@ -39,7 +39,7 @@ export function tracedMethods(methods: ProtoServices, tracer: Tracer): ProtoServ
         const span = begin(call.traceparent);
         // A stream that closes without a status was cancelled by its client.
         let [status, reason]: [StatusName, unknown] = ["canceled", undefined];
-        const told = {
+        const told: typeof sink = {
           send: (response: unknown) => sink.send(response),
           ...(sink.sendRow && { sendRow: sink.sendRow.bind(sink) }),
           ...(sink.isCrowded && { isCrowded: sink.isCrowded.bind(sink) }),
@@ -65,7 +65,7 @@ export function tracedMethods(methods: ProtoServices, tracer: Tracer): ProtoServ
             end(span, status, reason);
             handler.closed();
           },
-        };
+        } satisfies Required<typeof handler>;
       },
     };
   });

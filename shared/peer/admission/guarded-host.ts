@@ -60,7 +60,7 @@ interface Waiting {
   readonly cancel: () => void;
 }
 
-class GuardedTransport implements PeerTransport {
+class GuardedTransport implements Required<PeerTransport> {
   readonly #host: Host;
   readonly #transport: PeerTransport;
   readonly #admission: Admission;

@@ -29,6 +29,11 @@ export class NearStore<Value> extends Store<Value> {
         },
         session,
         endpoints: store.connection,
+        // The copies are fresher than a cache, so reads use none.
+        cache: undefined,
+        get originCache() {
+          return core.cache ?? core.originCache;
+        },
       },
       { space: new KeySpace(prefix), codec: store.codec },
       store.defaults,

@@ -73,7 +73,7 @@ export function readRange(
 }
 
 /** A range that fails as soon as it exceeds its bounds. */
-class BoundedRange implements Cursor<RangeResult> {
+class BoundedRange implements Required<Cursor<RangeResult>> {
   readonly #cursor: Cursor<RangeResult>;
   readonly #bounds: ReadBounds;
   readonly #isEncoded: boolean;
@@ -86,6 +86,10 @@ class BoundedRange implements Cursor<RangeResult> {
 
   get heldBytes(): number {
     return this.#cursor.heldBytes ?? 0;
+  }
+
+  get gathered(): Cursor<RangeResult>["gathered"] {
+    return this.#cursor.gathered;
   }
 
   advance(budget: StepBudget): boolean {

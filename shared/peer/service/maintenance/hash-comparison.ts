@@ -100,7 +100,13 @@ export class HashComparison {
   /** Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state. */
   async read<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
     const { state, turns } = this.#context;
-    const stoppable: Cursor<Result | undefined> = {
+    const stoppable: Required<Cursor<Result | undefined>> = {
+      get heldBytes() {
+        return cursor.heldBytes ?? 0;
+      },
+      get gathered() {
+        return cursor.gathered;
+      },
       advance: (budget) => this.#isStopped || cursor.advance(budget),
       result: () => (this.#isStopped ? undefined : cursor.result()),
       close: () => cursor.close(),

@@ -37,6 +37,8 @@ export interface ClientCore {
   readonly sharedLanes?: Lanes;
   /** The current user's cache. Absent if every read must reach `caller`, which authorizes it. */
   readonly cache?: ClientCache | undefined;
+  /** @internal The cache of the store that this one was made from, which its writes must invalidate. */
+  readonly originCache?: ClientCache | undefined;
   /** Absent if the client's credentials are fixed. */
   signIn?(credentials: Credentials | undefined): void;
   /** Called when the client is closed. */

@@ -619,7 +619,7 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     request: LinkRequestOf<Method>,
     options: CallOptions,
   ): Promise<LinkResponseOf<Method>> {
-    const { caller, cache, session } = this.#core;
+    const { caller, cache = this.#core.originCache, session } = this.#core;
     let revision: number | undefined;
     try {
       const response = await caller.call(request, this.#filled(options));
