@@ -118,8 +118,13 @@ const encoded = (bytes: Uint8Array) => Buffer.from(bytes.buffer, bytes.byteOffse
 export class GrpcChannel implements RpcChannel {
   readonly #client: Client;
 
-  constructor(address: string, options: { readonly failover?: boolean } = {}) {
-    this.#client = new Client(address, credentials.createInsecure(), {
+  /** With `ca`, the channel uses TLS and trusts that certificate. */
+  constructor(
+    address: string,
+    options: { readonly failover?: boolean; readonly ca?: Buffer } = {},
+  ) {
+    const security = options.ca ? credentials.createSsl(options.ca) : credentials.createInsecure();
+    this.#client = new Client(address, security, {
       "grpc.use_local_subchannel_pool": 1,
       "grpc.max_receive_message_length": -1,
       "grpc.max_send_message_length": -1,

@@ -11,7 +11,7 @@ export const EDGE_USER = { QUORATE_USER: "edge", QUORATE_PASSWORD: "the edge's p
 let authority: Promise<CertificateAuthority> | undefined;
 
 /** Returns the CA of every secured cluster. From then on this process trusts only that CA. */
-function trustedAuthority(): Promise<CertificateAuthority> {
+export function trustedAuthority(): Promise<CertificateAuthority> {
   authority ??= CertificateAuthority.create(makeTempDir("ca")).then((created) => {
     setDefaultCACertificates([readFileSync(created.caFile, "utf8")]);
     return created;
@@ -43,10 +43,12 @@ export async function startSecured({ members }: { members: number }): Promise<Cl
   return cluster;
 }
 
-async function enableUsers(cluster: Cluster): Promise<void> {
+/** `secret` is for members that have `--require-secret`. */
+export async function enableUsers(cluster: Cluster, secret?: string): Promise<void> {
+  const headers = secret === undefined ? {} : { authorization: `Bearer ${secret}` };
   const call = async (path: string, request: object): Promise<void> => {
     const url = `https://${cluster.addresses[0]}/v3/auth/${path}`;
-    const response = await fetch(url, { method: "POST", body: JSON.stringify(request) });
+    const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(request) });
     const text = await response.text();
     if (!response.ok) throw new Error(`${url} failed: ${text}`);
   };
