@@ -1,6 +1,6 @@
 /** The suites of `test/process/options`, on a serverless store with every neutral setting on. */
 import { afterAll, beforeAll } from "vitest";
-import { PATIENT, startServerless, untilHealthy, type StrictEdge } from "../edge/edge.ts";
+import { PATIENT, answered, startServerless, type StrictEdge } from "../edge/edge.ts";
 import {
   GUEST,
   QUOTA_BYTES,
@@ -25,7 +25,8 @@ beforeAll(async () => {
     QUORATE_JWT_KEYS: JSON.stringify(key.jwk),
     QUORATE_QUOTA_BYTES: `${QUOTA_BYTES}`,
   });
-  await untilHealthy(edge);
+  const headers = { authorization: `Bearer ${SECRET}` };
+  await (await answered(() => edge.fetch("/kv/first", { headers }))).text();
 });
 afterAll(async () => {
   await edge?.stop();
