@@ -67,7 +67,8 @@ async function inJob(name, use) {
 }
 
 await show("the clone of a job", () =>
-  inJob("cloned", async ({ signal: _, ...job }) => {
+  inJob("cloned", async ({ signal, ...job }) => {
+    signal.throwIfAborted();
     try {
       return structuredClone(job).value;
     } catch (error) {

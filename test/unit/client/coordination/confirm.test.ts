@@ -98,12 +98,16 @@ test("an app's own lease or lock fits the client's methods, and only its signal 
   await expect(confirmHeld(mock)).rejects.toMatchObject({ status: "canceled" });
 });
 
-test.each(["job", "tick"])("the rest of a %s can be cloned, and its copy confirmed", (kind) =>
-  simulate(CALM, async ({ store }) => {
-    const { signal, ...rest } = (await WITH_KEYS[kind]?.(store)) as Held;
-    expect(structuredClone(rest)).toMatchObject({ attempt: 1 });
-    await confirmHeld({ ...rest, signal });
-    await store.delete({ prefix: "a/" });
-    await expect(confirmHeld({ ...rest, signal })).rejects.toMatchObject(GONE);
-  }),
+test.for(["job", "tick"])(
+  "the rest of a %s can be cloned, and its copy confirmed",
+  async (kind) => {
+    await simulate(CALM, async ({ store }) => {
+      const held = await WITH_KEYS[kind]?.(store);
+      const { signal, ...rest } = held as Held;
+      expect(structuredClone(rest)).toMatchObject({ attempt: 1 });
+      await confirmHeld({ ...rest, signal });
+      await store.delete({ prefix: "a/" });
+      await expect(confirmHeld({ ...rest, signal })).rejects.toMatchObject(GONE);
+    });
+  },
 );
