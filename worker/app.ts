@@ -55,6 +55,7 @@ import { errorJson } from "../shared/base/log-json.ts";
 import type { Functions } from "../shared/sdk/client/functions/functions.ts";
 import { checkFunctions } from "./upstream/edge-functions.ts";
 import { ENTRY_POINTS } from "./upstream/path/entry-points.ts";
+import { visibleError } from "./upstream/members/visible-error.ts";
 import { Upstream } from "./upstream/upstream.ts";
 
 /** The app's bindings and per-request variables. */
@@ -274,7 +275,8 @@ async function authenticate(context: EdgeContext, hooks: TokenHooks): Promise<vo
   context.set("grant", grant);
 }
 
-async function refusal(error: unknown, context: EdgeContext): Promise<Response> {
+async function refusal(thrown: unknown, context: EdgeContext): Promise<Response> {
+  const error = visibleError(thrown, context.get("config")?.listed, context.get("grant"));
   // Any other error is a bug in the edge, so it is logged for the operator.
   const known = error instanceof RpcError || error instanceof HttpError;
   if (!known) console.error(errorJson("error", "a request failed unexpectedly", error));

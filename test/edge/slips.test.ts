@@ -19,6 +19,7 @@ import { messageOf } from "../../shared/base/message-of.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { VOTE_MILLISECONDS } from "../../shared/transport/census.ts";
 import { openStore } from "../../worker/api/binding/open-store.ts";
+import { signToken } from "../../worker/auth/sign-token.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
 import { commandNamed } from "../support/command-named.ts";
 import { freePorts } from "../support/processes/ports.ts";
@@ -338,6 +339,45 @@ test.each(["socket", "post"] as const)(
     await expect
       .poll(() => lost.get("plan").catch(messageOf), PATIENT)
       .toContain(options.clusterId);
+  },
+);
+
+test.each(["down", "stray", "notFound"])(
+  "only an administrator learns the URLs of members that are %s",
+  async (place) => {
+    const { url, urls, env } = await deploy([place, place], {
+      ...pinned(),
+      QUORATE_TIMEOUT_MS: "600",
+      QUORATE_JWT_KEYS: JSON.stringify({ kty: "oct", alg: "HS256", k: "A".repeat(43) }),
+    });
+    const errorsFor = async (token: string): Promise<string> => {
+      const headers = { authorization: `Bearer ${token}` };
+      const requests = [
+        ...["/kv/k", "/kv?prefix=k", "/watch?key=k", "/healthz", "/health"].map((path) =>
+          fetch(url + path, { headers }),
+        ),
+        ...["/v3/kv/range", "/v3/kv/put"].map((path) =>
+          fetch(url + path, { method: "POST", headers, body: '{"key":"aw=="}' }),
+        ),
+      ];
+      const calls = (["socket", "post"] as const).map(async (transport) => {
+        await using store = connect({ edge: url, token, transport, timeoutMilliseconds: 1500 });
+        const failing = [store.get("k"), store.put("k", ""), store.watch("k").ready];
+        return (
+          await Promise.all(failing.map((call) => call.then(() => "served", messageOf)))
+        ).join("\n");
+      });
+      return (
+        await Promise.all([...requests.map(async (each) => (await each).text()), ...calls])
+      ).join("\n");
+    };
+    const addresses = new RegExp(urls.map((each) => new URL(each).host).join("|"));
+    await expect.poll(() => errorsFor(SECRET), PATIENT).toMatch(addresses);
+    const errors = await errorsFor(
+      await signToken(env, { subject: "ada", read: ["k"], write: ["k"] }),
+    );
+    expect(errors).not.toMatch(addresses);
+    expect(errors).toContain("an administrator finds the reason");
   },
 );
 

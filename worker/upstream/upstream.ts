@@ -87,6 +87,8 @@ export class Upstream implements Caller {
     let responded: Responded;
     try {
       responded = await callRetrying(this.route, authorized, traced, this.#demandedCluster);
+    } catch (error) {
+      throw this.route.visible(error);
     } finally {
       this.#checkCluster();
     }
@@ -139,7 +141,12 @@ export class Upstream implements Caller {
     const { route } = this;
     route.seekNearestVoter();
     this.#link ??= route.client.openLink(this.#config.members);
-    return this.#link.watch(create, listener, this.origin.traceparent);
+    const end = (error: RpcError): void => listener.end(route.visible(error));
+    try {
+      return await this.#link.watch(create, { ...listener, end }, this.origin.traceparent);
+    } catch (error) {
+      throw route.visible(error);
+    }
   }
 
   async #nearReplicas(): Promise<ReplicaWatches | undefined> {

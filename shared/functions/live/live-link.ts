@@ -33,6 +33,8 @@ const MESSAGE_BYTES_MAX = 128 * 1024;
 export interface LinkEnds {
   toMember(frames: readonly LinkCallFrame[]): void;
   toClient(batch: Bytes): void;
+  /** Returns an error as the client may see it. Without this, the client sees every error unchanged. */
+  visible?(error: unknown): unknown;
 }
 
 export class LiveLink {
@@ -119,7 +121,8 @@ export class LiveLink {
       this.#subscriptions.delete(stream);
       // The edge looks for the ends of watches only in batches that begin with a failure.
       this.#flush();
-      this.#reply({ kind: "watchEnd", stream, failure: linkFailure(error, false) });
+      const failure = linkFailure(this.#ends.visible?.(error) ?? error, false);
+      this.#reply({ kind: "watchEnd", stream, failure });
     };
     try {
       const subscription = this.#session.subscribe(call, {

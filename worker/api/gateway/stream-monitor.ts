@@ -56,7 +56,9 @@ export class StreamMonitor {
   /** Leaves the member, and returns the error for the client. */
   fail(): RpcError {
     this.#members.leave(this.#member);
-    return new RpcError("unavailable", `${this.#member.name} stopped responding`, {
+    // A listed member's name is its URL, which not every reader may learn.
+    const name = this.#member.name.includes("://") ? "the member" : this.#member.name;
+    return new RpcError("unavailable", `${name} stopped responding`, {
       code: "unreachable",
     });
   }

@@ -45,7 +45,7 @@ export async function watchOverEvents(exchange: Exchange): Promise<Response> {
       if (response.created) stream.identify(config.store?.id);
       stream.send({ kind: "watchResponse", stream: 1, response });
     },
-    end: (error) => stream.end(error),
+    end: (error) => stream.end(upstream.route.visible(error)),
   };
   try {
     if (frame.kind === "watchCreate") await upstream.watch(frame.create, listener);

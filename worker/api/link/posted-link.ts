@@ -70,7 +70,7 @@ async function serveSoleCall(
   } catch (error) {
     // Monitors and proxies learn of an unreachable member from the HTTP status.
     if (transport.hasFailed && !isUnsentWrite(frame, error)) throw error;
-    return encodeReplies([route.welcome, errorReply(frame, error)]);
+    return encodeReplies([route.welcome, errorReply(frame, route.visible(error))]);
   }
 }
 
@@ -109,7 +109,7 @@ async function serveWhole(route: CallRoute, batch: PostedBatch): Promise<MemberR
     return encodeReplies([
       route.welcome,
       ...refusals,
-      ...calls.map((frame) => errorReply(frame, error)),
+      ...calls.map((frame) => errorReply(frame, route.visible(error))),
     ]);
   }
   const isComplete = review === undefined && refusals.length === 0 && !calls.some(isRun);
@@ -165,7 +165,7 @@ async function serveRun(
     assert(outcome.kind === "responded", "the edge runs the function");
     return { kind: "result", id: frame.id, response: outcome.response };
   } catch (error) {
-    return errorReply(frame, error);
+    return errorReply(frame, route.visible(error));
   }
 }
 

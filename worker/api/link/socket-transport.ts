@@ -92,8 +92,10 @@ export class SocketTransport implements Transport {
     this.#replicas = new ReplicaLinks(route.client);
     const members = isUser && voters ? votersForUser(route.members, client.address) : route.members;
     const { window } = client;
+    const visible = (error: unknown): unknown => route.visible(error);
     const listener: UpstreamListener = {
       batch: (batch) => this.#fromSocket(batch),
+      visible,
       pong: () => {
         if (this.#voterReads?.heardPong() !== "edge") client.pong();
       },
@@ -117,7 +119,7 @@ export class SocketTransport implements Transport {
     const sharedCalls = sharedCallsOf(config);
     const timers = { ...RUNTIME_TIMERS, after: this.after };
     const host = { ...hostBehind(gate, route.functions), timers, isBacklogged, sharedCalls };
-    this.#live = new LiveLink({ toMember, toClient }, host);
+    this.#live = new LiveLink({ toMember, toClient, visible }, host);
     if (voters === undefined) return;
     this.#voterReads = new VoterReads(
       route.client,
@@ -237,7 +239,7 @@ export class SocketTransport implements Transport {
   }
 
   #fail(frame: CallFrame, error: unknown): void {
-    this.#reply(errorReply(frame, error));
+    this.#reply(errorReply(frame, this.#route.visible(error)));
   }
 
   #deliver(batch: Bytes): void {

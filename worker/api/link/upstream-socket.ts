@@ -60,6 +60,8 @@ interface UpstreamHost {
 
 export interface UpstreamListener {
   batch(batch: Bytes): void;
+  /** Returns one of the edge's own errors as the client may see it. */
+  visible(error: unknown): unknown;
   /** The member has responded to the client's ping. */
   pong(): void;
   /** The link can't go on. The listener closes both sides. */
@@ -270,7 +272,10 @@ export class UpstreamSocket {
   /** A close frame has no room for the reason. */
   #sayBye(error: unknown): void {
     if (this.#isClosed) return;
-    const bye = encodeReplyFrame({ kind: "bye", failure: linkFailure(error, false) });
+    const bye = encodeReplyFrame({
+      kind: "bye",
+      failure: linkFailure(this.#listener.visible(error), false),
+    });
     this.#listener.batch(joinFrames([bye]));
   }
 

@@ -1,4 +1,5 @@
 /** What all calls of one caller share on the call path: its store, its tenant, its region and its entry point. */
+import type { RpcError } from "../../../shared/api/errors.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import type { LinkRequest, LinkRequestOf, LinkWelcome } from "../../../shared/wire/link.ts";
 import { mayWriteAny, type Grant } from "../../auth/grant.ts";
@@ -9,6 +10,7 @@ import { EdgeFunctions } from "../edge-functions.ts";
 import { LeaseHubs } from "../lease-hubs.ts";
 import { MemberCaller, type ClientOptions } from "../members/member-caller.ts";
 import { membersAs, observedMembers, type Members } from "../members/members.ts";
+import { visibleError } from "../members/visible-error.ts";
 import { ownRegion } from "../voters/own-region.ts";
 import type { EntryPoint } from "./entry-points.ts";
 
@@ -46,6 +48,7 @@ export class CallRoute {
   /** The caller's cluster, once the Worker's hubs have turned out to serve another. */
   clusterWithoutHubs: bigint | undefined;
   readonly #options: RouteOptions;
+  readonly #grant: Grant | undefined;
   /** Undefined in a serverless store, because its voters run the functions. */
   readonly #declared: Functions | undefined;
   #functions: EdgeFunctions | undefined;
@@ -66,6 +69,7 @@ export class CallRoute {
     this.mayWrite = grant !== undefined && mayWriteAny(grant);
     this.hedgesLeft = options.entry.hedgesMax;
     this.#options = options;
+    this.#grant = grant;
     this.#declared = isServerless ? undefined : options.functions;
     const members = isServerless ? membersAs(relayTenant(grant), config.members) : config.members;
     this.members = options.onFailure ? observedMembers(members, options.onFailure) : members;
@@ -87,6 +91,11 @@ export class CallRoute {
 
   get firstRoundMilliseconds(): number {
     return this.#options.firstRoundMilliseconds ?? Infinity;
+  }
+
+  /** Returns the error as this caller may see it. */
+  visible<Thrown>(error: Thrown): Thrown | RpcError {
+    return visibleError(error, this.config.listed, this.#grant);
   }
 
   /** Whether the request calls a function that the edge itself must run. */

@@ -86,7 +86,7 @@ async function edgeWith(watchers: number) {
   const open = ({ watches = true } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
       { members: ring, pulses, after: new SharedTimer(() => Date.now()).after },
-      { batch() {}, pong() {}, end },
+      { batch() {}, pong() {}, visible: (error) => error, end },
       new ClientWindow(),
     );
     if (watches) socket.send([WATCH]);
