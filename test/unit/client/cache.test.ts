@@ -1,6 +1,6 @@
 /** Reads with `maxAgeMilliseconds`: served from memory, never older than their bound, and never another user's. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { bytes, collection, json, put } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
@@ -162,6 +162,34 @@ test("a reader outlasts another whose call never ends", () =>
     callsOf(store).mockReturnValueOnce(new Promise(() => undefined));
     void store.get("flag", MINUTE);
     expect((await store.get("flag", { ...MINUTE, timeoutMilliseconds: 400 }))?.value).toBe("on");
+  }));
+
+test("in a Worker, one reader takes over a lost call after two round trips, and few do from a slow one", () =>
+  simulate(CALM, async ({ store }) => {
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    let trip = 40;
+    const calls = callsOf(store).mockImplementation((...args) =>
+      sleep(trip).then(() => call(...args)),
+    );
+    const crowd = async (): Promise<number> => {
+      const began = performance.now();
+      await Promise.all(Array.from({ length: 20 }, () => store.get("flag", within(5000))));
+      return performance.now() - began;
+    };
+    vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+    onTestFinished(() => void vi.unstubAllGlobals());
+    const usual = await crowd();
+    await sleep(5000);
+    calls.mockClear().mockReturnValueOnce(new Promise(() => undefined));
+    void store.get("flag", within(5000));
+    expect(await crowd()).toBeLessThan(4 * usual);
+    expect(calls).toHaveBeenCalledTimes(2);
+    await sleep(5000);
+    calls.mockClear();
+    trip = 900;
+    await crowd();
+    expect(calls.mock.calls.length).toBeLessThanOrEqual(4);
   }));
 
 test.each([0, 1100])(

@@ -11,6 +11,7 @@
  * A Worker's request may end at any line, and must not use another's promises. So readers share only plain
  * data: one that waits for another polls, and gives up after a time.
  */
+import { isWorkerd } from "../../../../base/is-workerd.ts";
 import type { KeyValue } from "../../../../base/key-value.ts";
 import { doubledDelay } from "../../../../base/time/backoff.ts";
 import { realTimer } from "../../../../base/time/real-time.ts";
@@ -26,6 +27,11 @@ import type { Slot } from "./slots.ts";
 const RESULT_BYTES_MAX = 1024 * 1024;
 /** A reader waits for another's call until that is this old, and for this share of its own timeout. */
 const WAIT = { millisecondsMax: 1000, share: 0.25 };
+/**
+ * In a Worker, the other's request may have ended, and nothing reports that. So a reader takes over after this many
+ * round trips. Until a result has measured the trip, it is assumed. The minimum allows for a near store's jitter.
+ */
+const TAKEOVER = { trips: 2, assumedTripMilliseconds: 100, millisecondsMin: 50 };
 const POLL_MILLISECONDS = { first: 1, max: 16 };
 /**
  * A result with this many hits is refreshed this many round trips before it expires. The refresh allows only a
@@ -73,6 +79,8 @@ export interface SharedRead<Result> {
   cached?: Cached<Result> | undefined;
   /** When the latest call was sent, while that is in flight. */
   sentAt?: number | undefined;
+  /** The calls since the last response that were sent while another was in flight. */
+  takeovers?: number;
   /** Whether the last result couldn't be kept, so that nobody should wait for the next. */
   isUnshared?: boolean;
 }
@@ -141,9 +149,18 @@ export class BoundedRead<Result extends Cacheable> {
     const now = this.#now();
     return (
       Math.abs(this.#beganAt - sentAt) < maxAgeMilliseconds / 2 &&
-      Math.abs(now - sentAt) < WAIT.millisecondsMax &&
+      Math.abs(now - sentAt) < this.#waitMilliseconds &&
       Math.abs(now - this.#beganAt) < WAIT.share * timeoutMilliseconds
     );
+  }
+
+  /** The store may only be slow, so each takeover doubles the wait. */
+  get #waitMilliseconds(): number {
+    if (!isWorkerd()) return WAIT.millisecondsMax;
+    const { cached, takeovers = 0 } = this.#shared;
+    const trip = cached?.tripMilliseconds ?? TAKEOVER.assumedTripMilliseconds;
+    const first = Math.max(TAKEOVER.trips * trip, TAKEOVER.millisecondsMin);
+    return doubledDelay(takeovers, { first, max: WAIT.millisecondsMax });
   }
 
   /** The reader waits for its refresh, because a Worker ends a request's calls with the response. */
@@ -162,9 +179,12 @@ export class BoundedRead<Result extends Cacheable> {
   async #load(options: LoadOptions): Promise<Result> {
     const written = lastWriteOf(this.#scope, this.#read.keys);
     const sentAt = this.#now();
+    if (this.#shared.sentAt !== undefined)
+      this.#shared.takeovers = (this.#shared.takeovers ?? 0) + 1;
     this.#shared.sentAt = sentAt;
     try {
       const result = await this.#read.load(options);
+      this.#shared.takeovers = 0;
       const floor = Math.max(written, this.#cachedRevision);
       if (result.header.revision >= floor) return this.#keep(result, sentAt);
       // A later call's response has overtaken this one.
