@@ -32,6 +32,7 @@ import { Child } from "../support/processes/child.ts";
 import { findOldNode } from "../support/processes/old-node.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
+import { conditionsSuite } from "./conditions/suite.ts";
 import { checkThroughCrash } from "./consistency.ts";
 import { followRecipes } from "./recipes.ts";
 import { VENDORED_OUTPUT, VENDORED_PROGRAM, serveCredentials } from "./vendored.ts";
@@ -122,6 +123,10 @@ describe("the published package", () => {
     JSON.parse(
       readFileSync(join(project, "node_modules", "quorate", "package.json"), "utf8"),
     ) as Manifest;
+
+  describe("under each export condition", () => {
+    conditionsSuite(() => project);
+  });
 
   test("publint and attw report no problems", async () => {
     expect(

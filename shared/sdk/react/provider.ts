@@ -63,6 +63,8 @@ export function StoreProvider(props: StoreProviderProps): Rendered {
       transport,
       options.timeoutMilliseconds,
       options.redialMilliseconds,
+      options.clusterId?.toString(),
+      options.share,
       options.ordered,
       options.warnBeforeUnload,
     ],
