@@ -61,6 +61,7 @@ export class Page implements PageRecord {
       ordered,
       transport: ordered && prng.chance(0.15) ? "post" : undefined,
       platform: this.line.platform,
+      share: true,
     });
     this.#writer = this.#store.withDefaults({ timeoutMilliseconds: prng.pick([2500, undefined]) });
     if (ordered) while (this.#views.size < VIEWS) this.#mountAnother();

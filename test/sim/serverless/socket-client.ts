@@ -59,7 +59,7 @@ export class SocketClient {
     this.#isolate = run.platform.newIsolate(name);
     const transport = run.prng.chance(0.25) ? "post" : "socket";
     const fetcher = { fetch: (url: string, init: object) => this.#fetch(url, init) };
-    this.#store = connect({ fetcher, store, transport, token: SECRET });
+    this.#store = connect({ fetcher, share: true, store, transport, token: SECRET });
   }
 
   /** Whether it has a watch, and that has all its events. */
