@@ -82,7 +82,7 @@ function clientOf(serve: Serve, parts: Partial<EdgeConfig> = {}) {
     statuses.push(response.status);
     return response;
   };
-  return { store: connect({ fetcher: { fetch }, transport: "post" }), statuses };
+  return { store: connect({ fetcher: { fetch }, share: true, transport: "post" }), statuses };
 }
 
 test.each([1, 2])(
