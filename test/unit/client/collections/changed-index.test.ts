@@ -1,4 +1,8 @@
-/** An index changes while old code still runs: no query gets wrong records, and no duplicate stops the others. */
+/**
+ * An index changes while old code still runs: no query gets wrong records, and no duplicate stops the others.
+ *
+ * @module-tag slow
+ */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { queueIn } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
 import {
