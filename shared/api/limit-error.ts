@@ -9,3 +9,9 @@ import { AdvisedError } from "./advised-error.ts";
 export const LIMIT_TRAILER = "quorate-limit";
 
 export class LimitError extends AdvisedError {}
+
+/** The refusal of a call that can't finish in its time. It is built once, since thousands may be refused in a second. */
+export const OVERLOADED = /* @__PURE__ */ new LimitError(
+  "requestTooManyRequests",
+  "the store is overloaded: retry later",
+);

@@ -56,11 +56,6 @@ export const LIMITS = {
   appendBytesInFlightMax: 16 * MIB,
   /** Committed bytes that are handed to apply in one Ready. */
   committedBytesMax: 4 * MIB,
-  /**
-   * Committed but unapplied entries, past which new proposals get "too many requests" (etcd:
-   * maxGapBetweenApplyAndCommitIndex).
-   */
-  applyGapMax: 5000,
 
   /**
    * The entries and bytes of one apply (one backend batch). The bytes bound the work where the

@@ -20,6 +20,9 @@ export const frameDepthMax = 64;
  */
 export const clientTxnDepthMax = frameDepthMax / 2 - 2;
 
+/** Calls in flight on one link connection. */
+export const linkCallsMax = 4096;
+
 /** How long the client waits for a link to open before it tries the next endpoint. */
 export const clientConnectMilliseconds = 2000;
 /** How long that handshake may still take meanwhile. With TLS it needs four round trips. */

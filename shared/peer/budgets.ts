@@ -15,7 +15,7 @@ export interface Budgets {
   readonly uncommittedBytes: number;
   /** Commands that wait on this member until they are applied. Without a leader nothing else bounds them. */
   readonly proposalBytes: number;
-  /** Proposals that Raft has accepted and that aren't applied. Later ones queue, and can still be refused. */
+  /** The largest window of proposals in flight (`consensus/proposal-window.ts`). */
   readonly proposalsInFlight: number;
 }
 
@@ -25,8 +25,8 @@ export const NODE_BUDGETS: Budgets = {
   unsentResultBytes: 64 * MIB,
   uncommittedBytes: 64 * MIB,
   proposalBytes: 128 * MIB,
-  // As in etcd, the gap between commit and apply bounds them (`LIMITS.applyGapMax`).
-  proposalsInFlight: Infinity,
+  // A leader remembers twice as many of a follower's proposals (`consensus/forwarded-proposals.ts`).
+  proposalsInFlight: 32_768,
 };
 
 /**

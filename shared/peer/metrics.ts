@@ -160,6 +160,21 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
     ({ proposalsFailed }) => proposalsFailed,
   ),
   gauge(
+    "quorate_write_queue_length",
+    "Clients' writes that wait to be proposed.",
+    ({ writesQueued }) => writesQueued,
+  ),
+  gauge(
+    "quorate_write_queue_delay_seconds",
+    "How long writes now wait to be proposed.",
+    ({ writeQueueMilliseconds }) => writeQueueMilliseconds / 1000,
+  ),
+  counter(
+    "quorate_write_queue_refused_total",
+    "Writes that were refused because they could not finish in time.",
+    ({ writesRefused }) => writesRefused,
+  ),
+  gauge(
     "quorate_storage_refilling",
     "1 while this member refills its damaged storage from the others.",
     ({ storage }) => Number(storage.kind === "refilling"),

@@ -204,6 +204,11 @@ export interface PeerCounts {
   /** Proposals pending now. */
   readonly proposalsPending: number;
   readonly proposalsFailed: number;
+  /** Clients' writes that wait for the window of proposals, and those that were refused there. */
+  readonly writesQueued: number;
+  readonly writesRefused: number;
+  /** How long the last write to leave that queue has waited; 0 while the queue is empty. */
+  readonly writeQueueMilliseconds: number;
   /** ReadIndex rounds that timed out, and those ended by a leader change. */
   readonly readRoundsSlow: number;
   readonly readRoundsFailed: number;

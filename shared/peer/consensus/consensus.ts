@@ -8,10 +8,9 @@
  * as after a snapshot. `shared/backend/backend.ts` has the storage contract.
  */
 import { rpcError } from "../../api/errors.ts";
-import { LIMITS } from "../../base/limits.ts";
 import type { Message, NodeId, RaftNode, Ready, Refusal } from "../../raft/types.ts";
 import { encodeCommand, versionNeeded, versionOfOptions } from "../../wire/command-codec.ts";
-import type { Author, Command, MemberCommand, WriteIdentity } from "../../wire/command.ts";
+import type { Author, Command, MemberCommand } from "../../wire/command.ts";
 import { PEER_VERSION } from "../../wire/versions.ts";
 import { budgetsOf } from "../budgets.ts";
 import type { Host } from "../host.ts";
@@ -32,7 +31,8 @@ import { OnDemandTicks } from "./on-demand-ticks.ts";
 import type { Activity } from "./on-demand-ticks.ts";
 import { PostponedReads } from "./postponed-reads.ts";
 import { Proposals } from "./proposals.ts";
-import type { ProposalOwner } from "./proposals.ts";
+import type { ProposalOptions, ProposalOwner } from "./proposals.ts";
+import type { WriteQueueCounts } from "./write-queue.ts";
 
 /** Raft's batches that one turn handles, before it yields to the event loop. */
 const READIES_PER_TURN_MAX = 32;
@@ -46,11 +46,6 @@ const COMMIT_NEWS_MILLISECONDS = 2;
  * doubles.
  */
 const FORWARD_AGAIN_TICKS = 5;
-/**
- * `LIMITS.applyGapMax` for a user or tenant with little in flight, so that another's backlog refuses
- * it last.
- */
-const MODEST_APPLY_GAP_MAX = 50_000;
 
 export interface ConsensusListener {
   leadershipChanged(leadership: Leadership): void;
@@ -110,6 +105,7 @@ type ConsensusCounts = Pick<
   | "readRoundsSlow"
   | "readRoundsFailed"
   | "lateHeartbeats"
+  | keyof WriteQueueCounts
 >;
 
 /** Retry interval for a congested backend. */
@@ -204,6 +200,7 @@ export class Consensus {
       leaderChanges: this.#view.changeCount,
       proposalsPending: this.#proposals.pendingCount,
       proposalsFailed: this.#proposals.failedCount,
+      ...this.#proposals.queueCounts,
     };
   }
 
@@ -273,18 +270,13 @@ export class Consensus {
   propose(
     command: Command,
     owner: ProposalOwner,
-    options: {
-      timeoutMilliseconds?: number | undefined;
-      identity?: WriteIdentity | undefined;
-      /** The caller has little in flight, so a backlog of unapplied entries is not its own. */
-      isModest?: boolean;
+    options: Pick<ProposalOptions, "identity" | "call" | "caller"> & {
+      readonly timeoutMilliseconds?: number | undefined;
     } = {},
     author?: Author,
   ): void {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
-    const gapMax = options.isModest === true ? MODEST_APPLY_GAP_MAX : LIMITS.applyGapMax;
-    const isFull = this.#proposals.pendingBytes >= budgetsOf(this.#options.config).proposalBytes;
-    if (this.#applier.waitingCount > gapMax || isFull) {
+    if (this.#proposals.pendingBytes >= budgetsOf(this.#options.config).proposalBytes) {
       return owner.failed(rpcError("requestTooManyRequests"));
     }
     const neededByKind = versionNeeded(command.kind, options.identity !== undefined);
@@ -302,6 +294,8 @@ export class Consensus {
       callerDeadline: now + (options.timeoutMilliseconds ?? Infinity),
       identity: options.identity,
       author,
+      call: options.call,
+      caller: options.caller,
     });
     this.#turnSoon();
   }
@@ -601,6 +595,7 @@ export class Consensus {
     this.#applier.endTurn();
     this.#inTurn = false;
     if (this.#stopped) return;
+    this.#proposals.turnEnded(this.#applier.waitingCount > 0, this.#host.now());
     if (this.#applier.congested) this.#retryApplying();
     if (!this.#holdsCommits) this.#releaseCommitsLater();
     if (this.#hasWork()) this.#turnSoon();

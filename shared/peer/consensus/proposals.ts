@@ -21,13 +21,12 @@
  *
  * Every proposal reaches Raft through `write-order.ts`, which keeps a client's writes in order.
  *
- * Under overload, only a window of proposals is in flight, and the others queue. One that has
- * queued for half of its timeout is refused. So its caller learns that it was not applied, and
- * those that Raft accepts have time left to finish.
+ * Only a window of proposals is in flight (`proposal-window.ts`). Clients' other writes wait in
+ * `write-queue.ts`, where they can still be refused.
  */
-import { rpcError } from "../../api/errors.ts";
-import type { TableCode, RpcError } from "../../api/errors.ts";
-import { LimitError } from "../../api/limit-error.ts";
+import { RpcError, rpcError } from "../../api/errors.ts";
+import type { TableCode } from "../../api/errors.ts";
+import { OVERLOADED } from "../../api/limit-error.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
@@ -40,10 +39,14 @@ import {
   writeIdentityOf,
 } from "../../wire/command-codec.ts";
 import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
+import type { CallContext } from "../services.ts";
 import type { HeldBack } from "../state/apply-operations.ts";
 import type { ApplyResult, Outcome } from "../state/state-machine.ts";
+import { ProposalWindow } from "./proposal-window.ts";
 import { successionOf, WriteOrder } from "./write-order.ts";
 import type { OrderState, ProposalMessage, Succession } from "./write-order.ts";
+import { WriteQueue } from "./write-queue.ts";
+import type { QueuedWrite, WriteQueueCounts } from "./write-queue.ts";
 
 /** Receives a command's result, exactly once. */
 export interface ProposalOwner {
@@ -51,13 +54,13 @@ export interface ProposalOwner {
   failed(error: RpcError): void;
 }
 
-interface Proposal {
+interface Proposal extends QueuedWrite {
   readonly sequence: number;
   readonly data: Bytes;
   readonly succession: Succession | undefined;
   readonly owner: ProposalOwner;
-  readonly startedAt: number;
-  readonly deadline: number;
+  /** This member's own timeout doesn't count the wait for the window. */
+  deadline: number;
   readonly callerDeadline: number;
   /** Its entry is being applied in steps, so only `callerDeadline` counts. */
   isBeingApplied: boolean;
@@ -91,20 +94,28 @@ export interface ProposalOptions {
   /** The idempotency key, if the client may retry. */
   readonly identity?: WriteIdentity | undefined;
   readonly author?: Author | undefined;
+  /** The call that makes it. The member's own proposals have none, and never wait for the window. */
+  readonly call?: Pick<CallContext, "connection" | "onCancel"> | undefined;
+  /** The tag of that call's user or tenant. */
+  readonly caller?: number | undefined;
 }
 
 /** Built once, since one refusal may cause that of thousands of successors. */
 const OUT_OF_ORDER = rpcError("writeOutOfOrder");
+const CANCELLED = new RpcError("canceled", "the call was cancelled", { code: "canceled" });
 
 export class Proposals {
   readonly #own: { readonly member: bigint; readonly incarnation: number };
   readonly #proposer: Bytes;
   readonly #forwardAgainMilliseconds: number;
-  readonly #inFlightMax: number;
-  /** True while the queue waits for room in the window, rather than for a leader. */
-  #isBackedUp = false;
+  readonly #window: ProposalWindow;
   readonly #pending = new RisingMap<Proposal>();
   #pendingBytes = 0;
+  /** Proposals that wait for room in the window. */
+  readonly #waiting = new WriteQueue<Proposal>();
+  /** True while a large write explains why they wait. They then wait as long as their callers do. */
+  #isBehindLargeWrite = false;
+  /** Proposals that have room, and wait for the end of the turn or for a leader. */
   #queue: Proposal[] = [];
   /** Proposals whose message never left: they wait for the next tick, and perhaps a connection. */
   #unsent: Proposal[] = [];
@@ -129,7 +140,7 @@ export class Proposals {
     },
   ) {
     this.#order = new WriteOrder(options.state);
-    this.#inFlightMax = options.inFlightMax ?? Infinity;
+    this.#window = new ProposalWindow(options.inFlightMax ?? Infinity);
     this.#own = own;
     this.#forwardAgainMilliseconds = options.forwardAgainMilliseconds;
     this.#proposer = proposerBytes(own);
@@ -149,17 +160,32 @@ export class Proposals {
     return this.#pendingBytes;
   }
 
-  /** `flush` has something to offer that it has not offered to this leader. */
-  get due(): boolean {
-    if (this.#isBehindDue) return true;
-    return (this.#due || this.#isBackedUp) && this.#queue.length > 0 && this.#room > 0;
+  get queueCounts(): WriteQueueCounts {
+    return this.#waiting.counts;
   }
 
-  /** How many more proposals may be in flight. */
+  /** `flush` has something to offer that it has not offered to this leader. */
+  get due(): boolean {
+    if (this.#isBehindDue || (this.#waiting.size > 0 && this.#room > 0)) return true;
+    return this.#due && this.#queue.length > 0;
+  }
+
+  /** The proposals that take room in the window. */
+  get #inFlight(): number {
+    const admitted = this.#pending.size - this.#waiting.size - this.#held.length;
+    // If all of them wait for their predecessors, those may be held back, or may wait for the window themselves.
+    return admitted > this.#behind.length ? admitted : 0;
+  }
+
   get #room(): number {
-    const waiting =
-      this.#queue.length + this.#unsent.length + this.#held.length + this.#behind.length;
-    return this.#inFlightMax - (this.#pending.size - waiting);
+    return this.#window.size - this.#inFlight;
+  }
+
+  /** Resizes the window. `isBehind` says whether committed entries are left to apply. */
+  turnEnded(isBehind: boolean, now: number): void {
+    const { appliedCount } = this;
+    const hasQueue = this.#waiting.size > 0;
+    this.#window.turnEnded({ isBehind, hasQueue, inFlight: this.#inFlight, appliedCount }, now);
   }
 
   /** Allows proposals that were rejected for lack of a leader to be offered again. */
@@ -169,8 +195,26 @@ export class Proposals {
 
   submit(command: Command, owner: ProposalOwner, options: ProposalOptions): void {
     const succession = options.identity && successionOf(options.identity, command);
-    this.#queue.push(this.#add(command, owner, options, succession));
-    this.#due = true;
+    const { call } = options;
+    const waiting = this.#waiting;
+    const isAdmitted = call === undefined || (waiting.size === 0 && this.#room > 0);
+    if (isAdmitted || waiting.mayPass(command, call.connection)) {
+      const proposal = this.#add(command, owner, options, succession);
+      if (!isAdmitted) waiting.pass(proposal);
+      this.#queue.push(proposal);
+      this.#due = true;
+    } else if (waiting.refuses(options.caller)) {
+      owner.failed(OVERLOADED);
+    } else {
+      const proposal = this.#add(command, owner, options, succession, call.connection);
+      waiting.add(proposal);
+      call.onCancel(this.#cancel.bind(this, proposal.sequence));
+    }
+  }
+
+  #cancel(sequence: number): void {
+    const proposal = this.#pending.get(sequence);
+    if (proposal !== undefined && this.#waiting.has(proposal)) this.#fail(proposal, CANCELLED);
   }
 
   #add(
@@ -178,7 +222,9 @@ export class Proposals {
     owner: ProposalOwner,
     options: ProposalOptions,
     succession: Succession | undefined,
+    connection?: object,
   ): Proposal {
+    const { deadline, callerDeadline = deadline } = options;
     this.#sequence += 1;
     const sequence = this.#sequence;
     const { member, incarnation } = this.#own;
@@ -193,9 +239,12 @@ export class Proposals {
       data,
       succession,
       owner,
-      startedAt: options.now,
-      deadline: options.deadline,
-      callerDeadline: options.callerDeadline ?? options.deadline,
+      connection,
+      flow: options.caller,
+      queuedAt: options.now,
+      expiresAt: callerDeadline < Infinity ? callerDeadline : deadline,
+      deadline,
+      callerDeadline,
       isBeingApplied: false,
       takenIn: undefined,
       appendedIn: undefined,
@@ -216,15 +265,11 @@ export class Proposals {
    */
   flush(raft: ProposalTaker, now: number): void {
     this.#due = false;
+    this.#admit(now);
     this.#requeueBehind();
-    if (this.#room > 0) this.#shed(now);
-    this.#isBackedUp = false;
     while (this.#queue.length > 0) {
-      const room = this.#room;
-      this.#isBackedUp = room <= 0;
-      if (this.#isBackedUp) return;
       const message = emptyMessage(raft);
-      const taken = this.#fill(message, room);
+      const taken = this.#fill(message);
       if (taken.length === 0) continue;
       const refusal = raft.propose(entriesOf(message));
       if (refusal === "tooMuchUncommitted") {
@@ -246,13 +291,12 @@ export class Proposals {
     }
   }
 
-  /** Moves up to `room` proposals from the queue into the message, and returns them. */
-  #fill(message: ProposalMessage<Proposal>, room: number): Proposal[] {
+  /** Moves proposals from the queue into the message, and returns them. */
+  #fill(message: ProposalMessage<Proposal>): Proposal[] {
     const placed: Proposal[] = [];
     let count = 0;
     let bytes = 0;
     for (const proposal of this.#queue) {
-      if (placed.length === room) break;
       if (placed.length > 0 && bytes + proposal.data.length > LIMITS.appendBytesMax) break;
       count += 1;
       const verdict = this.#order.place(proposal, message);
@@ -275,16 +319,26 @@ export class Proposals {
     this.#isBehindDue = false;
   }
 
-  /** Refuses the proposals that have waited for the window for half of their timeout. */
-  #shed(now: number): void {
-    if (!this.#isBackedUp) return;
-    const isLate = ({ startedAt, deadline }: Proposal): boolean =>
-      now >= (startedAt + deadline) / 2;
-    const late = this.#queue.filter(isLate);
-    if (late.length === 0) return;
-    this.#queue = this.#queue.filter((each) => !isLate(each));
-    const error = new LimitError("requestTooManyRequests", "the store is overloaded: retry later");
-    for (const proposal of late) this.#fail(proposal, error);
+  /** Fills the window with the proposals that wait for it, and refuses those that have waited too long. */
+  #admit(now: number): void {
+    let room = this.#room;
+    while (room > 0) {
+      const proposal = this.#waiting.shift(now);
+      if (proposal === undefined) return;
+      if (this.#refuseIfLate(proposal, now)) continue;
+      const extended = proposal.deadline + (now - proposal.queuedAt);
+      proposal.deadline = Math.min(extended, proposal.callerDeadline);
+      this.#queue.push(proposal);
+      room -= 1;
+    }
+  }
+
+  #refuseIfLate(proposal: Proposal, now: number): boolean {
+    const isLate = this.#isBehindLargeWrite
+      ? proposal.callerDeadline <= now
+      : this.#waiting.expires(proposal, now);
+    if (isLate) this.#fail(proposal, OVERLOADED);
+    return isLate;
   }
 
   /**
@@ -360,11 +414,11 @@ export class Proposals {
 
   /** Holds it as a new proposal, because members deduplicate by sequence. */
   #hold(proposal: Proposal, by: HeldBack): void {
-    const { owner, data, succession, startedAt, deadline, callerDeadline } = proposal;
+    const { owner, data, succession, queuedAt, deadline, callerDeadline } = proposal;
     if (succession?.pipelined !== undefined) succession.heldAt = this.#sequence;
     const identity = writeIdentityOf(data);
     const author = authorOf(data);
-    const options = { now: startedAt, deadline, callerDeadline, identity, author };
+    const options = { now: queuedAt, deadline, callerDeadline, identity, author };
     this.#held.push({ proposal: this.#add(by.command, owner, options, succession), by });
   }
 
@@ -441,14 +495,18 @@ export class Proposals {
    * start. Behind a large write, those that Raft has accepted wait as long as their callers do.
    */
   sweep(now: number, reason: (startedAt: number) => TableCode, isBehindLargeWrite = false): void {
-    this.#shed(now);
+    this.#isBehindLargeWrite = isBehindLargeWrite;
     let dropQueued = false;
     for (const proposal of this.#pending.values()) {
+      if (this.#waiting.has(proposal)) {
+        this.#refuseIfLate(proposal, now);
+        continue;
+      }
       const isPatient =
         proposal.isBeingApplied || (isBehindLargeWrite && proposal.takenIn !== undefined);
       if ((isPatient ? proposal.callerDeadline : proposal.deadline) > now) continue;
       if (proposal.takenIn === undefined) dropQueued = true;
-      const error = rpcError(reason(proposal.startedAt), { outcome: outcomeOf(proposal) });
+      const error = rpcError(reason(proposal.queuedAt), { outcome: outcomeOf(proposal) });
       this.#fail(proposal, error);
     }
     if (this.#held.length > 0) this.#forgetHeld();
@@ -468,6 +526,7 @@ export class Proposals {
 
   #remove(proposal: Proposal): void {
     this.#pending.delete(proposal.sequence);
+    this.#waiting.delete(proposal);
     this.#order.removed(proposal);
     this.#pendingBytes -= proposal.data.length;
     this.#isBehindDue = this.#behind.length > 0;

@@ -54,8 +54,6 @@ import type {
 
 /** A link's batch is sent before the turn ends once its frames have this many bytes. */
 export const LINK_BATCH_BYTES = 1024 * 1024;
-/** Calls in flight on one link connection. */
-export const LINK_CALLS_MAX = 4096;
 /** Watch streams of one link; each holds any number of watches. */
 const LINK_STREAMS_MAX = 1024;
 
@@ -163,9 +161,13 @@ const PLAIN_WRITE_BYTES = 64;
 
 /** Built once, since one batch may be refused thousands of times. */
 const TOO_MANY_CALLS = linkFailure(
-  new RpcError("resourceExhausted", `at most ${LINK_CALLS_MAX} calls may be in flight on a link`, {
-    code: "limitExceeded",
-  }),
+  new RpcError(
+    "resourceExhausted",
+    `at most ${LIMITS.linkCallsMax} calls may be in flight on a link`,
+    {
+      code: "limitExceeded",
+    },
+  ),
   false,
 );
 
@@ -428,7 +430,7 @@ class ServedLink implements LinkSession {
   #call(frame: CallFrame): void {
     const { id } = frame;
     if (this.#calls.has(id)) throw new WireError(`call ${id} is already in flight`);
-    if (this.#calls.size >= LINK_CALLS_MAX) {
+    if (this.#calls.size >= LIMITS.linkCallsMax) {
       this.#reply({ kind: "error", id, failure: TOO_MANY_CALLS });
       return;
     }

@@ -148,11 +148,9 @@ export class ServiceContext {
     owner.audit = this.host.auditor?.begins(command, { user: author?.user, from: call.from });
     owner.note = call.note;
     call.note?.(PROPOSED);
-    if (caller === undefined) return this.consensus.propose(command, owner, call, author);
-    const { identity, timeoutMilliseconds } = call;
-    const isModest = this.callerLimits.isModest(caller);
-    const options = { identity: this.#readableByAll(identity), timeoutMilliseconds, isModest };
-    this.consensus.propose(command, owner, options, author);
+    const identity = caller === undefined ? call.identity : this.#readableByAll(call.identity);
+    const { timeoutMilliseconds } = call;
+    this.consensus.propose(command, owner, { identity, timeoutMilliseconds, call, caller }, author);
   }
 
   /** Leaves out an edge's tenant while the cluster has members that can't read it in the log. */

@@ -4,7 +4,9 @@
  */
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { type RpcError, rpcError } from "../../../shared/api/errors.ts";
-import { type Budgets, OBJECT_BUDGETS } from "../../../shared/peer/budgets.ts";
+import { type Budgets, NODE_BUDGETS, OBJECT_BUDGETS } from "../../../shared/peer/budgets.ts";
+import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
+import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { refuse } from "../../../shared/peer/gateway/gateway.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import { problemResponse } from "../../../worker/http/problem.ts";
@@ -12,7 +14,7 @@ import { startInProcessCluster } from "../../support/peers/in-process-cluster.ts
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 import { untyped } from "../../support/untyped.ts";
-import { put, startDriven } from "./driven-cluster.ts";
+import { deleteOp, put, putOp, startDriven } from "./driven-cluster.ts";
 
 const BUSY = rpcError("requestTooManyRequests");
 
@@ -43,15 +45,71 @@ async function burst(budgets: Budgets) {
   return { outcomes, keys: keys() };
 }
 
-test("each write of a burst is applied, or refused and not applied", async () => {
-  const { outcomes, keys } = await burst(OBJECT_BUDGETS);
-  expect(outcomes).toEqual({ applied: keys, "requestTooManyRequests: none": 1000 - keys });
-  expect(keys).toBeGreaterThan(500);
-});
+test.for([OBJECT_BUDGETS, NODE_BUDGETS])(
+  "each write of a burst is applied, or refused and not applied",
+  async (budgets) => {
+    const { outcomes, keys } = await burst(budgets);
+    expect(outcomes).toEqual({ applied: keys, "requestTooManyRequests: none": 1000 - keys });
+    expect(keys).toBeGreaterThan(500);
+  },
+);
 
 test("control: without a window, writes time out with an unknown outcome", async () => {
-  const { outcomes } = await burst({ ...OBJECT_BUDGETS, proposalsInFlight: Infinity });
+  using _ = vi.spyOn(ProposalWindow.prototype, "size", "get").mockReturnValue(Infinity);
+  const { outcomes } = await burst(OBJECT_BUDGETS);
   expect(Object.keys(outcomes)).toContain("timeout: unknown");
+});
+
+describe("while a thousand writes wait for a member that doesn't apply", () => {
+  async function backlog() {
+    const { cluster, clock, settled } = await startDriven({ members: 1 });
+    const { backend, peer } = cluster.member(0);
+    const { kv, lease } = peer.services;
+    const { id } = await settled(lease.grant({ id: 0n, ttlSeconds: 60n }, OWN_CALL));
+    await settled(kv.put(putOp("lock", "", { lease: id }), OWN_CALL));
+    let isStalled = true;
+    Object.defineProperty(backend, "congested", { get: () => isStalled });
+    const cancels: (() => void)[] = [];
+    const flooder = {
+      ...OWN_CALL,
+      connection: {},
+      onCancel: (cancel: () => void) => void cancels.push(cancel),
+    };
+    const flood = Promise.allSettled(
+      Array.from({ length: 1000 }, (_, key) => kv.put(putOp(`${key}`, ""), flooder)),
+    );
+    await clock.advance(1000);
+    const resume = <Result>(call: Promise<Result>): Promise<Result> => {
+      isStalled = false;
+      return settled(call);
+    };
+    return { peer, kv, lease, id, flood, flooder, cancels, resume };
+  }
+
+  test("those whose caller has gone are dropped", async () => {
+    const { peer, flood, cancels, resume } = await backlog();
+    expect(peer.counts().writesQueued).toBe(744);
+    for (const cancel of cancels) cancel();
+    expect((await resume(flood)).at(-1)).toMatchObject({
+      reason: { code: "canceled", outcome: "none" },
+    });
+    expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
+  });
+
+  test("a revocation passes them", async () => {
+    const { lease, id, flooder, resume } = await backlog();
+    expect((await resume(lease.revoke(id, flooder))).header.revision).toBe(259);
+  });
+
+  test("the release of a lock passes them", async () => {
+    const { kv, resume } = await backlog();
+    expect((await resume(kv.deleteRange(deleteOp("lock"), OWN_CALL))).header.revision).toBe(259);
+  });
+
+  test("a delete stays behind the puts of its own connection", async () => {
+    const { kv, flooder, resume } = await backlog();
+    expect((await resume(kv.deleteRange(deleteOp("999"), flooder))).deleted).toBe(1);
+  });
 });
 
 test("a burst that the store can finish passes the window in order (3 members)", async () => {

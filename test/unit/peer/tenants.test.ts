@@ -5,7 +5,6 @@
  */
 import { describe, expect, test } from "vitest";
 import { EMPTY, concatBytes, prefixEnd, textOf, utf8 } from "../../../shared/base/bytes.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { REVOKES_PER_ENTRY_MAX } from "../../../shared/peer/service/lease/lease-clock.ts";
 import { READ_LEASES_MAX } from "../../../shared/peer/state/read-leases.ts";
 import { Prng } from "../../../shared/base/prng.ts";
@@ -235,20 +234,18 @@ describe("limits per caller", () => {
     await settled(kv.txn(op, READ, caller(200)));
   });
 
-  test("one user's unapplied writes get only its own refused", async () => {
+  test("one user's backlog of writes doesn't delay another's", async () => {
     const { member, clock, settled, services } = await start();
     const { kv } = services();
     let isStalled = true;
     Object.defineProperty(member.backend, "congested", { get: () => isStalled });
-    const flood = Array.from({ length: LIMITS.applyGapMax + 100 }, () =>
-      kv.deleteRange(deleteOp("a/k"), ann),
-    );
+    const flood = Array.from({ length: 5000 }, () => kv.put(putOp("a/k", "v"), ann));
     await clock.advance(200);
-    await expect(settled(kv.put(putOp("a/k", "v"), ann))).rejects.toThrow("too many requests");
     const modest = kv.put(putOp("b/k", "v"), bob);
     await clock.advance(10);
     isStalled = false;
-    await settled(Promise.all([modest, ...flood]));
+    const [{ header }] = await settled(Promise.all([modest, ...flood]));
+    expect(header.revision).toBeLessThan(300);
   });
 
   test("leases are counted by user and by an edge's tenant, also after a restart", async () => {

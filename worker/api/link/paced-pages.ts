@@ -10,7 +10,6 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { repliedCalls } from "../../../shared/peer/link/batch-parts.ts";
-import { LINK_CALLS_MAX } from "../../../shared/peer/link/link-service.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import type { LinkRequestOf } from "../../../shared/wire/link.ts";
 import type { ClientWindow, Turn } from "./client-window.ts";
@@ -22,7 +21,7 @@ const PAGE_SHARE_MIN = 1 / 8;
 
 const TOO_MANY = new RpcError(
   "resourceExhausted",
-  `at most ${LINK_CALLS_MAX} pages may be in flight on a link`,
+  `at most ${LIMITS.linkCallsMax} pages may be in flight on a link`,
   { code: "limitExceeded" },
 );
 const CANCELED = new RpcError("canceled", "the call was cancelled", { code: "canceled" });
@@ -71,7 +70,7 @@ export class PacedPages {
 
   add(frame: PageFrame): void {
     const window = this.#window;
-    if (this.#count >= LINK_CALLS_MAX) return this.#route.fail(frame, TOO_MANY);
+    if (this.#count >= LIMITS.linkCallsMax) return this.#route.fail(frame, TOO_MANY);
     if (this.#waiting.has(frame.id) || this.#inFlight.has(frame.id)) {
       const text = `call ${frame.id} is already in flight`;
       return this.#route.fail(

@@ -71,10 +71,6 @@ export class CallerLimits {
     return () => this.#bytesInFlight.add(caller, -bytes);
   }
 
-  isModest(caller: number): boolean {
-    return this.#bytesInFlight.of(caller) <= MODEST_BYTES;
-  }
-
   /** Runs a grant, unless its user, or the tenant that a chosen id names, has reached the limit. */
   async withinLeases<Result>(
     { id, isChosen }: { readonly id: bigint; readonly isChosen: boolean },

@@ -5,11 +5,7 @@ import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { exchangeLink } from "../../../../shared/peer/link/link-exchange.ts";
-import {
-  LINK_CALLS_MAX,
-  LINK_CLOSE,
-  serveLink,
-} from "../../../../shared/peer/link/link-service.ts";
+import { LINK_CLOSE, serveLink } from "../../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../../shared/peer/services.ts";
 import { encodeCbor } from "../../../../shared/wire/cbor.ts";
 import {
@@ -180,17 +176,17 @@ describe("a link's session", () => {
       free = resolve;
     });
     link.services.fault = { before: () => held };
-    const calls = Array.from({ length: LINK_CALLS_MAX + 1 }, (_, id) =>
+    const calls = Array.from({ length: LIMITS.linkCallsMax + 1 }, (_, id) =>
       call(id, { method: "leases" }),
     );
     link.session.receive(batchOf(hello, ...calls));
     await link.settled();
     expect(link.replies.slice(1)).toMatchObject([
-      { kind: "error", id: LINK_CALLS_MAX, failure: { retryable: true } },
+      { kind: "error", id: LIMITS.linkCallsMax, failure: { retryable: true } },
     ]);
     free();
     await link.settled();
-    expect(link.replies.length).toBe(LINK_CALLS_MAX + 2);
+    expect(link.replies.length).toBe(LIMITS.linkCallsMax + 2);
   });
 
   test("cancels its calls and closes its watch streams when the link is gone", async () => {

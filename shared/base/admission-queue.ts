@@ -1,0 +1,128 @@
+/**
+ * The queue in which work waits for room in a window, before it has cost anything. The client's calls, a member's
+ * proposals and its gRPC calls all use it. It has no clock or timer: its owner asks it what is next, and what is late.
+ *
+ * The work of one flow keeps its order. Flows take turns, so one tenant's backlog doesn't delay another tenant.
+ *
+ *     absorbing --some work can't finish in its time--> shedding
+ *         ^                                                |
+ *         +------- the queue rests, or a minute ends ------+
+ *
+ * A burst looks like overload until its end. So an absorbing queue keeps work for as long as it can still finish.
+ * Once that has failed, the load is known to exceed the capacity. A long queue then adds only latency, and would
+ * outlast the peak. So a shedding queue keeps work for a third of its timeout, as CoDel shortens a standing queue.
+ */
+import { assert } from "./assert.ts";
+
+/** Work needs this time to finish once it has left the queue, or a quarter of a shorter timeout. */
+const FINISH_MILLISECONDS = 1000;
+/** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
+const SHEDDING_SHARE = 1 / 3;
+/** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
+const SHEDDING_MILLISECONDS = 60_000;
+/** Refusals may empty the queue in the middle of a peak. So a peak is over only if the queue stays empty this long. */
+const REST_MILLISECONDS = 1000;
+/** Equal timeouts differ by up to this factor, because hops subtract the time that they have taken. */
+const TIMEOUT_TOLERANCE = 1.25;
+
+export interface Queued {
+  /** The tenant, user or connection. Undefined stands for all callers that have no flow of their own. */
+  readonly flow: number | object | undefined;
+  readonly queuedAt: number;
+  /** When its caller stops waiting for the result. */
+  readonly expiresAt: number;
+}
+
+interface Flow<Work> {
+  /** It is never empty. */
+  readonly waiting: Set<Work>;
+  /** The iterator is kept, because a new one would step over every deleted entry. */
+  readonly oldest: Iterator<Work>;
+}
+
+export class AdmissionQueue<Work extends Queued> {
+  /** The flow whose turn is next comes first. */
+  readonly #flows = new Map<Queued["flow"], Flow<Work>>();
+  #size = 0;
+  /** When the owner last asked whether some work expires, as it does for all work that leaves. */
+  #checkedAt = -Infinity;
+  /** Undefined while absorbing. An impatient caller's failure says nothing about work with a longer timeout. */
+  #shedding: { readonly timeoutMax: number; readonly until: number } | undefined;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get flowCount(): number {
+    return this.#flows.size;
+  }
+
+  sizeOf(flow: Queued["flow"]): number {
+    return this.#flows.get(flow)?.waiting.size ?? 0;
+  }
+
+  has(work: Work): boolean {
+    return this.#flows.get(work.flow)?.waiting.has(work) === true;
+  }
+
+  add(work: Work): void {
+    assert(!this.has(work), "work is queued once");
+    const hasRested = this.#size === 0 && work.queuedAt - this.#checkedAt > REST_MILLISECONDS;
+    if (hasRested) this.#shedding = undefined;
+    this.#size += 1;
+    const flow = this.#flows.get(work.flow);
+    if (flow === undefined) {
+      const waiting = new Set([work]);
+      this.#flows.set(work.flow, { waiting, oldest: waiting.values() });
+    } else {
+      flow.waiting.add(work);
+    }
+  }
+
+  /** Returns false if the work is not in the queue. */
+  delete(work: Work): boolean {
+    const flow = this.#flows.get(work.flow);
+    if (flow?.waiting.delete(work) !== true) return false;
+    if (flow.waiting.size === 0) this.#flows.delete(work.flow);
+    this.#size -= 1;
+    return true;
+  }
+
+  /** Removes and returns the oldest work of the flow whose turn it is. */
+  shift(): Work | undefined {
+    for (const [name, flow] of this.#flows) {
+      if (this.#flows.size > 1) {
+        this.#flows.delete(name);
+        this.#flows.set(name, flow);
+      }
+      const work = flow.oldest.next().value as Work;
+      this.delete(work);
+      return work;
+    }
+    return undefined;
+  }
+
+  /** Whether work with this timeout gets only a short wait. */
+  isShedding(timeoutMilliseconds: number, now: number): boolean {
+    const shedding = this.#shedding;
+    return !!shedding && now < shedding.until && timeoutMilliseconds <= shedding.timeoutMax;
+  }
+
+  /** Returns how long work with this timeout may wait. */
+  waitMax(timeoutMilliseconds: number, now: number): number {
+    if (this.isShedding(timeoutMilliseconds, now)) return timeoutMilliseconds * SHEDDING_SHARE;
+    return timeoutMilliseconds - Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
+  }
+
+  /** Returns whether the work has waited too long. The owner must then refuse it, and the queue begins to shed. */
+  expires({ queuedAt, expiresAt }: Work, now: number): boolean {
+    const timeout = expiresAt - queuedAt;
+    this.#checkedAt = now;
+    if (now - queuedAt < this.waitMax(timeout, now)) return false;
+    if (!this.isShedding(timeout, now)) {
+      const timeoutMax = timeout * TIMEOUT_TOLERANCE;
+      this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
+    }
+    return true;
+  }
+}

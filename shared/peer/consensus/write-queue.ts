@@ -1,0 +1,116 @@
+/**
+ * Clients' writes that wait for room in the member's window (`proposal-window.ts`). None has reached Raft, so a
+ * refusal or a cancellation here is certain to leave no effect. `admission-queue.ts` says how long a write may wait.
+ *
+ * Only writes of keys and leases wait. The member's own proposals and an operator's commands never do, and renewals,
+ * reads and Raft's messages are no proposals.
+ */
+import { AdmissionQueue, type Queued } from "../../base/admission-queue.ts";
+import { isWithinShare, Tally } from "../../base/fair-share.ts";
+import type { Command } from "../../wire/command.ts";
+import type { PeerCounts } from "../peer.ts";
+
+/** A small write holds about 2 KB while it waits. `Budgets.proposalBytes` bounds the large ones. */
+const WRITES_MAX = 65_536;
+/** The releases in flight that have passed the queue. The bound keeps a flood of deletes out of the log. */
+const RELEASES_MAX = 64;
+
+export interface QueuedWrite extends Queued {
+  readonly connection: object | undefined;
+}
+
+export type WriteQueueCounts = Pick<
+  PeerCounts,
+  "writesQueued" | "writesRefused" | "writeQueueMilliseconds"
+>;
+
+export class WriteQueue<Write extends QueuedWrite> {
+  readonly #queue = new AdmissionQueue<Write>();
+  readonly #byConnection = new Tally<QueuedWrite["connection"]>();
+  readonly #passed = new Set<Write>();
+  #waitedMilliseconds = 0;
+  #refusedCount = 0;
+
+  get size(): number {
+    return this.#queue.size;
+  }
+
+  get counts(): WriteQueueCounts {
+    return {
+      writesQueued: this.size,
+      writeQueueMilliseconds: this.size > 0 ? this.#waitedMilliseconds : 0,
+      writesRefused: this.#refusedCount,
+    };
+  }
+
+  /** Whether a client's command may pass the queue. If so, its write must be given to `pass`. */
+  mayPass(command: Command, connection: QueuedWrite["connection"]): boolean {
+    const hasRoomForRelease = this.#passed.size < RELEASES_MAX;
+    switch (command.kind) {
+      case "leaseRevoke":
+        return hasRoomForRelease;
+      case "deleteRange":
+      case "txn":
+        // A link's writes are proposed in the order of their frames.
+        return hasRoomForRelease && isRelease(command) && this.#byConnection.of(connection) === 0;
+      case "put":
+      case "leaseGrant":
+        return false;
+      default:
+        return true;
+    }
+  }
+
+  /** Returns true, and counts a refusal, if a new write of this flow is not worth queueing. */
+  refuses(flow: Queued["flow"]): boolean {
+    if (isWithinShare(this.#queue.sizeOf(flow), { total: this.size, max: WRITES_MAX }))
+      return false;
+    this.#refusedCount += 1;
+    return true;
+  }
+
+  pass(write: Write): void {
+    this.#passed.add(write);
+  }
+
+  has(write: Write): boolean {
+    return this.#queue.has(write);
+  }
+
+  add(write: Write): void {
+    if (this.size === 0) this.#waitedMilliseconds = 0;
+    this.#queue.add(write);
+    this.#byConnection.add(write.connection, 1);
+  }
+
+  /** Forgets a write that has ended. */
+  delete(write: Write): void {
+    if (this.#passed.size > 0) this.#passed.delete(write);
+    if (this.#queue.delete(write)) this.#byConnection.add(write.connection, -1);
+  }
+
+  shift(now: number): Write | undefined {
+    const write = this.#queue.shift();
+    if (write === undefined) return undefined;
+    this.#byConnection.add(write.connection, -1);
+    this.#waitedMilliseconds = now - write.queuedAt;
+    return write;
+  }
+
+  /** Returns true, and counts a refusal, if the write has waited too long. */
+  expires(write: Write, now: number): boolean {
+    if (!this.#queue.expires(write, now)) return false;
+    this.#waitedMilliseconds = now - write.queuedAt;
+    this.#refusedCount += 1;
+    return true;
+  }
+}
+
+/** Every client releases a lock by deleting its one key, perhaps on the condition that the key is its own. */
+function isRelease(command: Command & { readonly kind: "deleteRange" | "txn" }): boolean {
+  if (command.kind === "deleteRange") return command.rangeEnd.length === 0;
+  const { compares, success, failure } = command;
+  const isSmall = compares.length <= 1 && success.length === 1 && failure.length === 0;
+  if (!isSmall || compares.some(({ rangeEnd }) => rangeEnd.length > 0)) return false;
+  return success[0]?.kind === "deleteRange" && isRelease(success[0]);
+}
