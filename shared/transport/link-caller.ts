@@ -22,6 +22,7 @@ import type {
 } from "../wire/link.ts";
 import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
+import { linkAdmission, type CallAdmission } from "./call-admission.ts";
 import { closedError, deadlineError, isClosed, isEndpointFailure } from "./caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
 import type { Endpoints } from "./endpoints.ts";
@@ -47,6 +48,8 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   /** @internal The least time between two sockets to an endpoint whose handshake is in flight. */
   readonly redialMilliseconds?: number | undefined;
   readonly lanes: Lanes;
+  /** @internal The admission control of calls without a socket. A socket has its own. */
+  readonly admission?: CallAdmission | undefined;
   /**
    * Which calls keep their order: a socket's single writes, or all writes and function calls on any
    * transport. A proxy of unrelated clients sets neither, so that they don't wait for each other.
@@ -132,6 +135,7 @@ export class LinkCaller implements Caller {
   readonly timeoutMilliseconds: number;
   readonly #options: CallerOptions;
   readonly #http: HttpTransport | undefined;
+  #admission: CallAdmission | undefined;
   #connection: Promise<LinkConnection> | undefined;
   #open: LinkConnection | undefined;
   readonly #handshakes = new Handshakes();
@@ -213,7 +217,18 @@ export class LinkCaller implements Caller {
         this.#passage(attempts, bounds, { line: POSTS, send, sendEmpty: this.#sendEmpty }),
       );
     };
-    return callWithRetries(request, options, this.#options, round, once);
+    const admission = this.#admissionOf(request, options);
+    return callWithRetries(request, options, this.#options, round, once, admission);
+  }
+
+  /**
+   * A write in flight may wait for a fence, or for a write that is ordered apart, so those must not wait for its place.
+   * A call whose deadline moves has passed an ordered client's own queue.
+   */
+  #admissionOf(request: LinkRequest, options: SendOptions): CallAdmission | undefined {
+    if (request === EMPTY_WRITE || options.isApart || options.deadline) return undefined;
+    if (this.#posts) return this.#options.admission;
+    return (this.#admission ??= linkAdmission(this.#options.platform));
   }
 
   /** A function fails for good when this time is over, so it must not be what a wait has left of it. */

@@ -11,6 +11,7 @@ import { pause } from "../base/time/timers.ts";
 import type { WriteIdentity } from "../wire/command.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../wire/link.ts";
+import type { CallAdmission, Ticket } from "./call-admission.ts";
 import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
 import type { ClientPlatform } from "./platform.ts";
@@ -64,7 +65,7 @@ export function isBackpressure({ code }: RpcError): boolean {
 
 /**
  * Retries a call until it succeeds, fails permanently or reaches its deadline.
- * `round` is the number of attempts between two backoffs.
+ * `round` is the number of attempts between two backoffs. With `admission`, the call first waits there, in its `flow`.
  */
 export async function callWithRetries(
   request: LinkRequest,
@@ -76,6 +77,8 @@ export async function callWithRetries(
   },
   round: number,
   once: Attempt,
+  admission?: CallAdmission,
+  flow?: number,
 ): Promise<LinkResponse> {
   const { platform } = parts;
   const { serializable } = request as { readonly serializable?: boolean };
@@ -84,7 +87,11 @@ export async function callWithRetries(
   let deadline = options.deadline?.() ?? platform.now() + timeoutMilliseconds;
   const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
+  let ticket: Ticket | undefined;
+  let finalError: unknown;
   try {
+    const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
+    ticket = entering instanceof Promise ? await entering : entering;
     for (let attempt = 1; ; attempt += 1) {
       attempts.check(signal);
       try {
@@ -112,10 +119,12 @@ export async function callWithRetries(
       }
     }
   } catch (error) {
+    finalError = error;
     if (options.abandon) attempts.abandonTo(options.abandon);
     throw error;
   } finally {
     attempts.end();
+    admission?.leave(ticket, finalError);
   }
 }
 

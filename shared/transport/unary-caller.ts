@@ -56,7 +56,15 @@ export class UnaryCaller implements Caller {
   ): Promise<LinkResponseOf<Method>> {
     const { count } = this.#options.endpoints.ring;
     const once = this.attempter();
-    const response = callWithRetries(request as LinkRequest, options, this.#options, count, once);
+    const { admission } = this.#options;
+    const response = callWithRetries(
+      request as LinkRequest,
+      options,
+      this.#options,
+      count,
+      once,
+      admission,
+    );
     return response as Promise<LinkResponseOf<Method>>;
   }
 

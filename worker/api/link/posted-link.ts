@@ -21,7 +21,7 @@ import {
 import { LINK_VERSION, isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";
 import { routeCall } from "../../upstream/path/call-path.ts";
-import type { Call } from "../../upstream/path/call.ts";
+import { timeLeft, type Call } from "../../upstream/path/call.ts";
 import { CallRoute } from "../../upstream/path/call-route.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
 import { createStore } from "../../upstream/path/stages/create-store.ts";
@@ -41,12 +41,58 @@ export async function servePost(exchange: Exchange): Promise<Response> {
     ...upstream.origin,
     entry: ENTRY_POINTS.post,
   });
-  const replies =
-    batch.soleCall === undefined
-      ? await serveWhole(route, batch)
-      : await serveSoleCall(exchange, route, batch.hello, batch.soleCall);
+  const replies = await whenAdmitted(route, batch, (admitted) =>
+    admitted.soleCall === undefined
+      ? serveWhole(route, admitted)
+      : serveSoleCall(exchange, route, admitted.hello, admitted.soleCall),
+  );
   const headers = { "content-type": "application/cbor", "cache-control": "no-store" };
   return new Response(bodyOf(replies), { headers });
+}
+
+/**
+ * Thousands of clients with one call each have no window of their own, so their POSTs pass the isolate's. A client
+ * puts only calls of one kind and one timeout into a batch, so the first call stands for all.
+ */
+async function whenAdmitted(
+  route: CallRoute,
+  batch: PostedBatch,
+  serve: (batch: PostedBatch) => Promise<MemberReplies>,
+): Promise<MemberReplies> {
+  const { admission, tenant: flow } = route;
+  const calls = batch.frames.filter((frame) => frame.kind === "call");
+  const [first] = calls;
+  if (first === undefined || admission === undefined) return serve(batch);
+  const call = { deadline: deadlineOf(first, route), route };
+  let ticket = admission.enter(first.request, { timeoutMilliseconds: timeLeft(call), flow });
+  let admitted = batch;
+  if (ticket instanceof Promise) {
+    try {
+      ticket = await ticket;
+    } catch (error) {
+      return encodeReplies([...batch.refusals, ...calls.map((frame) => errorReply(frame, error))]);
+    }
+    admitted = withTimeout(batch, Math.ceil(timeLeft(call)));
+  }
+  try {
+    const replies = await serve(admitted);
+    admission.leave(ticket);
+    return replies;
+  } catch (error) {
+    admission.leave(ticket, error);
+    throw error;
+  }
+}
+
+function withTimeout(batch: PostedBatch, timeoutMilliseconds: number): PostedBatch {
+  const frames = batch.frames.map((frame) =>
+    frame.kind === "call" ? { ...frame, timeoutMilliseconds } : frame,
+  );
+  return {
+    ...batch,
+    frames,
+    soleCall: batch.soleCall && { ...batch.soleCall, timeoutMilliseconds },
+  };
 }
 
 async function serveSoleCall(

@@ -1,5 +1,6 @@
 /** What all calls of one caller share on the call path: its store, its tenant, its region and its entry point. */
 import type { RpcError } from "../../../shared/api/errors.ts";
+import { unaryAdmission, type CallAdmission } from "../../../shared/transport/call-admission.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import type { LinkRequest, LinkRequestOf, LinkWelcome } from "../../../shared/wire/link.ts";
 import { mayWriteAny, type Grant } from "../../auth/grant.ts";
@@ -40,6 +41,8 @@ export class CallRoute {
   /** The region that the caller's request has named. */
   readonly region: string | undefined;
   readonly mayWrite: boolean;
+  /** The tag under which the caller takes turns with other tenants. */
+  readonly tenant: number;
   /** The latest welcome that `client` has heard from a member. */
   welcome: LinkWelcome | undefined;
   hedgesLeft: number;
@@ -67,11 +70,12 @@ export class CallRoute {
     this.entry = options.entry;
     this.region = options.region;
     this.mayWrite = grant !== undefined && mayWriteAny(grant);
+    this.tenant = relayTenant(grant);
     this.hedgesLeft = options.entry.hedgesMax;
     this.#options = options;
     this.#grant = grant;
     this.#declared = isServerless ? undefined : options.functions;
-    const members = isServerless ? membersAs(relayTenant(grant), config.members) : config.members;
+    const members = isServerless ? membersAs(this.tenant, config.members) : config.members;
     this.members = options.onFailure ? observedMembers(members, options.onFailure) : members;
     const lanes = lanesFor(grant, config.lanes);
     const onWelcome = (welcome: LinkWelcome): void => {
@@ -87,6 +91,11 @@ export class CallRoute {
   /** The members' cluster, if this isolate has heard from them. */
   get membersCluster(): bigint | undefined {
     return CLUSTERS.get(this.config.members);
+  }
+
+  /** The admission control that all of this isolate's calls to the store share, except those on sockets. */
+  get admission(): CallAdmission | undefined {
+    return unaryAdmission(this.config.lanes, this.config.platform);
   }
 
   get firstRoundMilliseconds(): number {

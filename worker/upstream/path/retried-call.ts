@@ -24,13 +24,14 @@ export async function callRetrying(
   const { client, members } = route;
   const attemptAtMember = client.attempter();
   const isHurried = options.timeoutMilliseconds === undefined && request.method !== "run";
-  const firstRoundEnd = isHurried
-    ? route.config.platform.now() + route.firstRoundMilliseconds
-    : Infinity;
+  const firstRoundMilliseconds = isHurried ? route.firstRoundMilliseconds : Infinity;
+  /** The first round begins after the wait for admission. */
+  let firstRoundEnd: number | undefined;
   let responded: Responded | undefined;
 
   const attempt: Attempt = async (attempts, bounds, number) => {
     if (client.closed) throw closedError();
+    firstRoundEnd ??= route.config.platform.now() + firstRoundMilliseconds;
     const { deadline, signal, requireLeader, traceparent } = bounds;
     // An idempotency key needs a member's welcome. Other writes get that on their way to the member.
     if (route.runsFunction(request) && attempts.identity(signal) === undefined) {
@@ -55,7 +56,16 @@ export async function callRetrying(
     return outcome.response;
   };
 
-  await callWithRetries(request, options, client.options, members.count, attempt);
+  const { admission, tenant } = route;
+  await callWithRetries(
+    request,
+    options,
+    client.options,
+    members.count,
+    attempt,
+    admission,
+    tenant,
+  );
   assert(responded !== undefined, "the loop returns after an attempt has succeeded");
   return responded;
 }

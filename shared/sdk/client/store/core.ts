@@ -6,6 +6,7 @@
 import type { PresentedToken } from "../../../wire/link.ts";
 import { refuse } from "../../../api/arguments.ts";
 import type { ClientCache } from "./cache/client-cache.ts";
+import { unaryAdmission } from "../../../transport/call-admission.ts";
 import { closedError } from "../../../transport/caller.ts";
 import type { Caller } from "../../../transport/caller.ts";
 import type { Connection } from "../../../transport/connection.ts";
@@ -91,7 +92,8 @@ export class RemoteCore implements ClientCore {
     const { platform } = settings;
     const { lanes, cache } = userMemoryOf(sharing.forUser(token), platform);
     this.cache = cache;
-    const options = { ...settings, lanes, token, role: "client" } as const;
+    const admission = unaryAdmission(lanes, platform);
+    const options = { ...settings, lanes, admission, token, role: "client" } as const;
     const posts = new UnaryCaller(
       options,
       sharing.batchesPosts ? batchedExchange(() => platform.now()) : undefined,

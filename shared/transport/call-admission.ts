@@ -1,0 +1,227 @@
+/**
+ * Admission control for the calls of one client, or of the clients that share their memory. A call waits here until
+ * its window has room (`delay-window.ts`), and is refused if it waits too long (`admission-queue.ts`). A call that
+ * fails here was never sent. It keeps its place in the window through all its attempts.
+ *
+ * Each kind of call has its own window, so that a get never waits for listings or writes that it would pass at the
+ * store. Calls on leases and on the cluster don't wait at all.
+ *
+ * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
+ * has its own timer, and a place in a window expires.
+ */
+import { RpcError } from "../api/errors.ts";
+import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
+import { isWorkerd } from "../base/is-workerd.ts";
+import { linkCallsMax } from "../base/link-limits.ts";
+import { limit } from "../base/time/timers.ts";
+import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
+import { cancelledError, withOutcome } from "./caller.ts";
+import { DelayWindow } from "./delay-window.ts";
+import type { ClientPlatform } from "./platform.ts";
+import { isOutage } from "./signals.ts";
+import type { Lanes } from "./write-lanes.ts";
+
+/** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
+const LINK_RESERVE = 512;
+/** Each kind may have this many calls in flight, even while the others fill the link. */
+const RESERVED_CALLS = 8;
+/** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
+const OVERTAKEN_MILLISECONDS = 1000;
+const PRUNE_MILLISECONDS = 100;
+/** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
+const CHECK_MILLISECONDS = 3000;
+
+type CallKind = "write" | "get" | "localGet" | "scan" | "function";
+
+export interface CallBounds extends Pick<Queued, "flow"> {
+  readonly timeoutMilliseconds: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A call's place in a window. */
+export interface Ticket {
+  readonly window: CallWindow;
+  readonly startedAt: number;
+  readonly expiresAt: number;
+}
+
+interface WaitingCall extends Queued {
+  settle(result: Ticket | RpcError): void;
+}
+
+/** The calls of one kind. */
+class CallWindow {
+  readonly limit = new DelayWindow();
+  readonly queue = new AdmissionQueue<WaitingCall>();
+  readonly tickets = new Set<Ticket>();
+  /** A function may rightly take any time, and its server has its own queue. */
+  readonly isSizedByDelay: boolean;
+  /** The start of the newest call that has had a response. */
+  servedUpTo = -Infinity;
+  prunedAt = -Infinity;
+  /** The error of the last call, if that didn't reach the store. */
+  outage: RpcError | undefined;
+
+  constructor(kind: CallKind) {
+    this.isSizedByDelay = kind !== "function";
+  }
+
+  update(now: number): void {
+    const { tickets, queue } = this;
+    if (now - this.prunedAt >= PRUNE_MILLISECONDS) {
+      this.prunedAt = now;
+      for (const ticket of tickets) {
+        const isOvertaken = ticket.startedAt < this.servedUpTo - OVERTAKEN_MILLISECONDS;
+        if (isOvertaken || ticket.expiresAt < now) tickets.delete(ticket);
+      }
+    }
+    if (this.limit.isDue(now)) {
+      this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0 }, now);
+    }
+    if (tickets.size + queue.size === 0 && this.limit.size < Infinity) this.limit.open();
+  }
+
+  refusal(): RpcError {
+    if (this.outage) return withOutcome(this.outage, "none");
+    const text = "the store is overloaded, so the call was not sent: retry later";
+    return new RpcError("resourceExhausted", text, { code: "requestTooManyRequests" });
+  }
+}
+
+function kindOf(request: LinkRequest): CallKind | undefined {
+  if (request.method === "run") return "function";
+  if (isKeyWrite(request)) return "write";
+  if (request.method !== "range") return request.method === "txn" ? "scan" : undefined;
+  if (request.op.rangeEnd.length > 0) return "scan";
+  return request.serializable ? "localGet" : "get";
+}
+
+export class CallAdmission {
+  readonly #now: () => number;
+  readonly #windows = new Map<CallKind, CallWindow>();
+  readonly #callsMax: number;
+  /** The calls of all kinds in flight. It is exact wherever it has a limit, because a link ends with its request. */
+  #calls = 0;
+
+  /** `callsMax` is the limit of the client's link, if it has one. */
+  constructor(now: () => number, callsMax = Infinity) {
+    this.#now = now;
+    this.#callsMax = callsMax;
+  }
+
+  /** Returns the call's ticket, at once if it needn't wait. Returns undefined if it needs none. */
+  enter(request: LinkRequest, bounds: CallBounds): Ticket | Promise<Ticket> | undefined {
+    const kind = kindOf(request);
+    if (kind === undefined) return undefined;
+    let window = this.#windows.get(kind);
+    if (window === undefined) {
+      window = new CallWindow(kind);
+      this.#windows.set(kind, window);
+    }
+    const now = this.#now();
+    const expiresAt = now + bounds.timeoutMilliseconds;
+    this.#admit(window, now);
+    if (this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
+    return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
+  }
+
+  /** Reports the end of a call, with its error if it has failed. */
+  leave(ticket: Ticket | undefined, error?: unknown): void {
+    if (ticket === undefined) return;
+    const { window, startedAt } = ticket;
+    const now = this.#now();
+    // The interval may have ended before this response.
+    window.update(now);
+    window.tickets.delete(ticket);
+    this.#calls -= 1;
+    window.outage = isOutage(error) ? (error as RpcError) : undefined;
+    // An error may have come from a check on the way, and so says nothing about the store's queue.
+    if (error === undefined && window.isSizedByDelay) {
+      window.servedUpTo = Math.max(window.servedUpTo, startedAt);
+      window.limit.responded(startedAt, now);
+    }
+    for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
+  }
+
+  #hasRoom({ tickets, limit: { size } }: CallWindow): boolean {
+    return tickets.size < size && (this.#calls < this.#callsMax || tickets.size < RESERVED_CALLS);
+  }
+
+  #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
+    const ticket = { window, startedAt: now, expiresAt };
+    window.tickets.add(ticket);
+    this.#calls += 1;
+    return ticket;
+  }
+
+  /** Afterwards, the window is full or its queue is empty. */
+  #admit(window: CallWindow, now: number): void {
+    window.update(now);
+    while (window.queue.size > 0 && this.#hasRoom(window)) {
+      const call = window.queue.shift() as WaitingCall;
+      const isLate = window.queue.expires(call, now);
+      call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
+    }
+  }
+
+  async #wait(
+    window: CallWindow,
+    queued: Queued,
+    signal: AbortSignal | undefined,
+  ): Promise<Ticket> {
+    const { queue } = window;
+    const { queuedAt, expiresAt } = queued;
+    let cancelTimer = (): void => undefined;
+    const result = await new Promise<Ticket | RpcError>((settle) => {
+      const call = { ...queued, settle };
+      const fail = (error: RpcError): void => {
+        if (queue.delete(call)) settle(error);
+      };
+      const check = (): void => {
+        if (signal?.aborted) return fail(cancelledError({ write: false, cause: signal.reason }));
+        const now = this.#now();
+        this.#admit(window, now);
+        if (!queue.has(call)) return;
+        if (queue.expires(call, now)) return fail(window.refusal());
+        const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
+        const milliseconds = Math.min(Math.ceil(left), CHECK_MILLISECONDS);
+        cancelTimer = limit({ milliseconds, signal }, check);
+      };
+      queue.add(call);
+      check();
+    });
+    // Another request may have admitted the call, and in a Worker only the call's own can cancel its timer.
+    cancelTimer();
+    if (result instanceof RpcError) throw result;
+    return result;
+  }
+}
+
+/** Returns the admission control of a client with a socket of its own. */
+export function linkAdmission(platform: ClientPlatform): CallAdmission {
+  return new CallAdmission(() => platform.now(), linkCallsMax - LINK_RESERVE);
+}
+
+const byLanes = /* @__PURE__ */ new WeakMap<Lanes, CallAdmission>();
+
+/**
+ * Returns the admission control for calls without a socket. Clients share it exactly if they share their write lanes,
+ * so a server that connects in each request counts as one client.
+ */
+export function unaryAdmission(lanes: Lanes, platform: ClientPlatform): CallAdmission | undefined {
+  if (!byLanes.has(lanes) && mayWakeOtherRequests()) {
+    byLanes.set(lanes, new CallAdmission(() => platform.now()));
+  }
+  return byLanes.get(lanes);
+}
+
+/** Before the compatibility date 2024-10-14, workerd continues a promise in whichever request has resolved it. */
+function mayWakeOtherRequests(): boolean {
+  const { Cloudflare } = globalThis as {
+    Cloudflare?: { compatibilityFlags?: Record<string, boolean> };
+  };
+  return (
+    !isWorkerd() ||
+    Cloudflare?.compatibilityFlags?.["handle_cross_request_promise_resolution"] === true
+  );
+}

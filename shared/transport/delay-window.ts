@@ -1,0 +1,144 @@
+/**
+ * The number of a client's calls that may be in flight, sized by their latency. Surplus calls would otherwise wait in
+ * a socket's buffer or an object's input queue, where nobody can drop them, and where renewals wait behind them.
+ *
+ *     open --latency climbs--> limited --nothing waits, and latency is low--> open
+ *
+ * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
+ * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
+ * so that one slow call among fast ones counts for nothing.
+ *
+ * A limited window shrinks while the latency exceeds its target, and grows otherwise. If half the window doesn't
+ * lower the latency, these calls are not its cause. The window then takes its size back, and doubles its target.
+ * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
+ * targets they would outbid each other without end.
+ */
+
+const INTERVAL_MILLISECONDS = 100;
+/** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
+const TARGET_MILLISECONDS = 600;
+/** Latencies that differ by less than this factor count as equal. */
+const TOLERANCE = 1.25;
+/** Latency has risen by a step if it exceeds the last step by both of these. */
+const STEP = { factor: 1.4, milliseconds: 100 };
+const CLIMB_STEPS = 2;
+const SIZE_MIN = 2;
+/** Fewer calls than this are no cause of a queue. */
+const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
+/** Other clients need this time to shrink their windows too, before the latency can show the effect. */
+const TRIAL_MILLISECONDS = 2000;
+/** The factors by which one interval changes the size. */
+const SHRINK_MAX = 0.7;
+const GROW = { min: 1.1, max: 2 };
+
+interface Open {
+  readonly kind: "open";
+  /** The latency before the steps, and that of the last step. */
+  readonly base: number;
+  readonly level: number;
+  readonly steps: number;
+}
+
+interface Limited {
+  readonly kind: "limited";
+  target: number;
+  /** The interval since which the latency has stayed above the target, and has not fallen. */
+  trial: { readonly at: number; readonly size: number; readonly latency: number } | undefined;
+}
+
+function targetFor(latency: number): number {
+  const doublings = Math.round(Math.log2(latency / TARGET_MILLISECONDS));
+  return TARGET_MILLISECONDS * 2 ** Math.max(0, doublings);
+}
+
+export interface Load {
+  readonly inFlight: number;
+  readonly hasQueue: boolean;
+}
+
+export class DelayWindow {
+  /** It is infinite exactly while the window is open. */
+  #size = Infinity;
+  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steps: 0 };
+  /** Calls that started before this time don't show the effect of the current size. */
+  #resizedAt = -Infinity;
+  /** An interval starts with its first sample. Both are infinite until then. */
+  #intervalEnd = Infinity;
+  #lowest = Infinity;
+
+  get size(): number {
+    return Math.floor(this.#size);
+  }
+
+  /** Reports the store's response to a call. */
+  responded(startedAt: number, now: number): void {
+    if (startedAt < this.#resizedAt) return;
+    this.#lowest = Math.min(this.#lowest, now - startedAt);
+    this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
+  }
+
+  /** Whether an interval has ended, so that `adjust` must be called. */
+  isDue(now: number): boolean {
+    return now >= this.#intervalEnd;
+  }
+
+  adjust({ inFlight, hasQueue }: Load, now: number): void {
+    const state = this.#state;
+    const latency = this.#lowest;
+    this.#lowest = Infinity;
+    this.#intervalEnd = Infinity;
+    if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
+    if (latency > state.target) return this.#shrink(state, latency, now);
+    state.trial = undefined;
+    // By Little's law, latency is proportional to the window. The root damps the clients that all grow at once.
+    const factor = Math.min(GROW.max, Math.max(GROW.min, Math.sqrt(state.target / latency)));
+    if (hasQueue) this.#resize(this.#size * factor, now);
+    else if (latency < state.target / TOLERANCE) this.open(latency);
+  }
+
+  /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
+  open(latency = Infinity): void {
+    this.#state = { kind: "open", base: latency, level: latency, steps: 0 };
+    this.#size = Infinity;
+  }
+
+  #watchForClimb(
+    { base, level, steps }: Open,
+    latency: number,
+    inFlight: number,
+    now: number,
+  ): void {
+    if (latency < level / STEP.factor || latency < base) return this.open(latency);
+    if (latency < Math.max(level * STEP.factor, level + STEP.milliseconds)) return;
+    const target = targetFor(base);
+    if (steps + 1 < CLIMB_STEPS || latency <= target || inFlight < QUEUE_CALLS_MIN) {
+      this.#state = { kind: "open", base, level: latency, steps: steps + 1 };
+    } else {
+      this.#state = { kind: "limited", target, trial: undefined };
+      this.#resize(inFlight / 2, now);
+    }
+  }
+
+  #shrink(state: Limited, latency: number, now: number): void {
+    const { target } = state;
+    if (state.trial === undefined || latency < state.trial.latency / TOLERANCE) {
+      state.trial = { at: now, size: this.#size, latency };
+    }
+    const { trial } = state;
+    const half = Math.max(SIZE_MIN, trial.size / 2);
+    if (this.#size > half) {
+      this.#resize(Math.max(half, this.#size * Math.min(target / latency, SHRINK_MAX)), now);
+    } else if (now - trial.at >= TRIAL_MILLISECONDS) {
+      // A pause of the store may have made one of the two latencies far too high.
+      state.target = Math.max(2 * target, targetFor(Math.min(latency, trial.latency)));
+      state.trial = undefined;
+      // The window gets its earlier rate back at the new target, and as much again for the calls that it has held up.
+      this.#resize((2 * trial.size * state.target) / target, now);
+    }
+  }
+
+  #resize(size: number, now: number): void {
+    this.#size = Math.max(SIZE_MIN, size);
+    this.#resizedAt = now;
+  }
+}

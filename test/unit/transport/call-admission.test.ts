@@ -1,0 +1,105 @@
+/** The client's admission control before modelled stores: it must limit a queue, and nothing that only looks like one. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { RpcError } from "../../../shared/api/errors.ts";
+import { Prng } from "../../../shared/base/prng.ts";
+import { CallAdmission } from "../../../shared/transport/call-admission.ts";
+import type { LinkRequest } from "../../../shared/wire/link.ts";
+import { untyped } from "../../support/untyped.ts";
+
+const PUT: LinkRequest = untyped({ method: "put", op: {} });
+const GET: LinkRequest = untyped({ method: "range", op: { rangeEnd: [] } });
+const RENEWAL: LinkRequest = untyped({ method: "leaseKeepAlive" });
+const BOUNDS = { timeoutMilliseconds: 10_000, flow: undefined };
+
+beforeEach(() => void vi.useFakeTimers({ now: 0 }));
+afterEach(() => void vi.useRealTimers());
+
+/** Returns the latency of a call that is sent now; infinity if its request is stopped, and reports nothing. */
+type Model = (now: number) => number;
+
+function queueOf(perSecond: number): Model {
+  let busyUntil = 0;
+  return (now) => (busyUntil = Math.max(busyUntil, now) + 1000 / perSecond) - now;
+}
+
+/** Starts 50 puts a second. */
+async function offer(model: Model, seconds = 30) {
+  const admission = new CallAdmission(Date.now);
+  const counts = { waited: 0, failed: 0, sent: 0, latency: 0 };
+  const call = async (): Promise<void> => {
+    const deadline = Date.now() + BOUNDS.timeoutMilliseconds;
+    const entering = admission.enter(PUT, BOUNDS);
+    if (entering instanceof Promise) counts.waited += 1;
+    const ticket = await entering;
+    const latency = model(Date.now());
+    counts.sent += 1;
+    if (latency === Infinity) return;
+    counts.latency = latency;
+    if (Date.now() + latency > deadline) counts.failed += 1;
+    setTimeout(() => admission.leave(ticket), latency);
+  };
+  const starting = setInterval(() => void call().catch(() => (counts.failed += 1)), 20);
+  for (let elapsed = 0; elapsed < seconds * 1000; elapsed += 10) {
+    vi.advanceTimersByTime(10);
+    // An admitted call continues three microtasks later.
+    for (let turn = 0; turn < 4; turn += 1) await Promise.resolve();
+  }
+  clearInterval(starting);
+  return { admission, ...counts };
+}
+
+test.for<[string, Model]>([
+  ["a far store", () => 1500],
+  ["a failover to a far member", (now) => (now < 5000 ? 5 : 900)],
+  ["an election", (now) => (now < 5000 ? 5 : Math.max(5, 9000 - now))],
+  ["a disk whose flushes begin to take 2.5 s", (now) => (now < 5000 ? 5 : 5000 - (now % 2500))],
+  ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
+])("no call waits because of %s", async ([, model]) => {
+  expect(await offer(model)).toMatchObject({ waited: 0, failed: 0 });
+});
+
+test.for<[string, (prng: Prng) => Model]>([
+  ["climbs in steps", () => (now) => [5, 300, 900][Math.floor(now / 3000)] ?? 1500],
+  ["climbs steadily to 2 s", () => (now) => Math.min(2000, now / 10)],
+  ["climbs to just above the target", () => (now) => Math.min(800, now / 10)],
+  [
+    "is erratic",
+    (prng) => {
+      const latencies = Array.from({ length: 60 }, () => prng.between(50, 2000));
+      return (now) => latencies[Math.floor(now / 1000)] ?? 50;
+    },
+  ],
+])("no call fails if latency %s, whatever the load", async ([, model]) => {
+  expect((await offer(model(new Prng(3)), 60)).failed).toBe(0);
+});
+
+test("an overloaded store stays busy with a short queue, and only writes wait", async () => {
+  const { admission, sent, latency } = await offer(queueOf(20));
+  expect(sent).toBeGreaterThanOrEqual(600);
+  expect(latency).toBeLessThan(900);
+  expect(admission.enter(GET, BOUNDS)).not.toBeInstanceOf(Promise);
+  expect(admission.enter(RENEWAL, BOUNDS)).toBeUndefined();
+  const stop = new AbortController();
+  const waiting = admission.enter(PUT, { ...BOUNDS, signal: stop.signal });
+  stop.abort();
+  await expect(waiting).rejects.toMatchObject({ code: "canceled", outcome: "none" });
+});
+
+test("requests that are stopped with a call in flight don't use up the window", async () => {
+  const store = queueOf(20);
+  let calls = 0;
+  const { sent } = await offer((now) => store(now) * ((calls += 1) % 4 === 0 ? Infinity : 1));
+  expect(sent).toBeGreaterThan(570);
+});
+
+test("a call that waits through an outage fails with that outage, as not sent", async () => {
+  const admission = new CallAdmission(Date.now, 8);
+  const ahead = Array.from({ length: 9 }, () => admission.enter(PUT, BOUNDS));
+  const last = Promise.resolve(admission.enter(PUT, BOUNDS)).catch((error: unknown) => error);
+  admission.leave(
+    await ahead[0],
+    new RpcError("unavailable", "", { code: "unreachable", outcome: "unknown" }),
+  );
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(await last).toMatchObject({ code: "unreachable", outcome: "none" });
+});
