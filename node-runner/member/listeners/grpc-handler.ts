@@ -5,8 +5,9 @@ import type { ProtoServices } from "../../../shared/peer/proto/methods.ts";
 import type { Config } from "../../config/config.ts";
 import type { Logger } from "../../system/logging/logger.ts";
 import type { SecretGate } from "../auth/secret-gate.ts";
-import { createGrpcMetrics } from "../metrics/grpc-metrics.ts";
+import { createGrpcMetrics, registerQueueMetrics } from "../metrics/grpc-metrics.ts";
 import { grpcServices } from "./grpc-listener.ts";
+import { CallQueue } from "../../network/grpc/call-queue.ts";
 import { GrpcServer } from "../../network/grpc/server.ts";
 import { failureOf, failureReply } from "../../network/grpc/status.ts";
 import { throttle } from "../../system/logging/throttle.ts";
@@ -43,7 +44,11 @@ export function createGrpcHandler(options: GrpcHandlerOptions): GrpcHandler {
 function createGrpc(options: GrpcHandlerOptions): GrpcServer {
   const { config, logger, metrics, methods, loggedElsewhere = [] } = options;
   const isDue = throttle();
+  const queue = new CallQueue();
+  registerQueueMetrics(metrics, queue);
   return new GrpcServer({
+    // Renewals, revocations, unlocks and health checks belong to other services, and so pass the queue.
+    queues: { "etcdserverpb.KV": queue },
     services: grpcServices(methods, config.clientTls.clientCertAuth),
     messageBytesMax: config.requestBytesMax + LIMITS.requestOverheadBytes,
     observer: createGrpcMetrics({

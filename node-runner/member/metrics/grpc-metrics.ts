@@ -5,7 +5,9 @@
  */
 import { Counter, Histogram, type Registry } from "prom-client";
 import { STATUS } from "../../../shared/api/errors.ts";
+import type { CallQueue } from "../../network/grpc/call-queue.ts";
 import type { GrpcObserver, MethodInfo } from "../../network/grpc/service.ts";
+import { readMetrics } from "../../system/metrics/read-metrics.ts";
 
 /**
  * Distinct client API versions in the metrics. Each is a row of /metrics, and clients choose
@@ -39,6 +41,21 @@ export interface GrpcMetricsOptions {
   readonly extensive: boolean;
   /** Called for each unary call, to log slow ones. */
   readonly onUnary?: (info: MethodInfo, seconds: number) => void;
+}
+
+export function registerQueueMetrics(registry: Registry, queue: CallQueue): void {
+  const { gauge, counter } = readMetrics(registry, () => queue);
+  gauge("quorate_grpc_queue_length", "Calls that wait for the event loop.", ({ size }) => size);
+  gauge(
+    "quorate_grpc_queue_delay_seconds",
+    "How long calls now wait for the event loop.",
+    ({ delayMilliseconds }) => delayMilliseconds / 1000,
+  );
+  counter(
+    "quorate_grpc_queue_refused_total",
+    "Calls that were refused because they could not start in time.",
+    ({ refusedCount }) => refusedCount,
+  );
 }
 
 export function createGrpcMetrics(options: GrpcMetricsOptions): GrpcObserver {

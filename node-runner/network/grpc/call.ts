@@ -15,6 +15,7 @@ import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import { deflateMessage, inflateMessage } from "./compression.ts";
 import type { CallDeadlines, Expiring } from "./deadline.ts";
 import { MessageReader, type MessageSink } from "./message-reader.ts";
+import type { CallQueue } from "./call-queue.ts";
 import type { CallContext, GrpcObserver, Method, MethodInfo } from "./service.ts";
 import { GZIP_REPLY_HEADERS, OK_TRAILERS, REPLY_HEADERS } from "./status.ts";
 import { failureOf, failureReply, failureTrailers, type Failure } from "./status.ts";
@@ -37,6 +38,8 @@ export interface CallHead {
   readonly info: MethodInfo;
   readonly deadline: number;
   readonly isGzip: boolean;
+  /** The queue that a unary call must pass, if any. */
+  readonly queue: CallQueue | undefined;
 }
 
 const DEADLINE_EXCEEDED: Failure = {
@@ -56,6 +59,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   protected readonly environment: CallEnvironment;
   protected readonly reader: MessageReader;
   protected readonly isGzip: boolean;
+  protected readonly queue: CallQueue | undefined;
   readonly #startedAt: number;
   #cancelCallbacks: (() => void)[] | undefined;
   #isOver = false;
@@ -70,6 +74,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
     this.info = head.info;
     this.deadline = head.deadline;
     this.isGzip = head.isGzip;
+    this.queue = head.queue;
     this.stream = listener.stream;
     this.connection = listener.connection;
     this.environment = listener.environment;

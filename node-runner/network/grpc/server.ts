@@ -9,11 +9,12 @@ import type { Http2Connection } from "../http2/connection.ts";
 import { ERROR } from "../http2/protocol.ts";
 import type { RequestHead } from "../http2/request-head.ts";
 import { IGNORED, type Http2Stream, type StreamListener } from "../http2/stream.ts";
+import type { CallQueue } from "./call-queue.ts";
 import type { CallEnvironment, CallHead } from "./call.ts";
 import { parseTimeout } from "../../../shared/api/grpc-timeout.ts";
 import { CallDeadlines } from "./deadline.ts";
-import type { GrpcObserver, Method, MethodInfo, Services } from "./service.ts";
-import { type Failure, failureReply } from "./status.ts";
+import type { GrpcObserver, MethodInfo, Services } from "./service.ts";
+import { type Failure, failureReply, OVERLOAD } from "./status.ts";
 import { StreamingCall } from "./stream-call.ts";
 import { UnaryCall } from "./unary-call.ts";
 import { STREAMS_MAX } from "../http2/limits.ts";
@@ -25,6 +26,8 @@ export interface GrpcOptions {
   readonly observer?: GrpcObserver;
   /** The maximum number of running handlers per connection, including those of cancelled calls. */
   readonly callsMax?: number;
+  /** The queues that the unary calls of some services must pass, by the service's name. */
+  readonly queues?: Readonly<Record<string, CallQueue>>;
   onUnexpectedError?(error: unknown, info: MethodInfo): void;
   onLimitExceeded?(failure: Failure, info: MethodInfo): void;
 }
@@ -44,7 +47,7 @@ export function isGrpc(head: RequestHead): boolean {
 }
 
 export class GrpcServer {
-  readonly #methods = new Map<string, { method: Method; info: MethodInfo }>();
+  readonly #methods = new Map<string, Pick<CallHead, "method" | "info" | "queue">>();
   readonly #services: ReadonlySet<string>;
   readonly #environment: CallEnvironment;
   readonly #callsMax: number;
@@ -54,7 +57,8 @@ export class GrpcServer {
     for (const [service, methods] of Object.entries(options.services)) {
       for (const [name, method] of Object.entries(methods)) {
         const info: MethodInfo = { service, method: name, type: TYPES[method.kind] };
-        this.#methods.set(`/${service}/${name}`, { method, info });
+        const queue = method.kind === "unary" ? options.queues?.[service] : undefined;
+        this.#methods.set(`/${service}/${name}`, { method, info, queue });
         options.observer?.serves?.(info);
       }
     }
@@ -104,7 +108,13 @@ export class GrpcServer {
       stream.reset(ERROR.refusedStream);
       return IGNORED;
     }
-    return this.#begin({ ...found, deadline, isGzip: encoding === "gzip" }, stream, connection);
+    const { method, info, queue } = found;
+    if (queue?.refuses(connection, deadline) === true) return new ShedCall(stream);
+    return this.#begin(
+      { method, info, queue, deadline, isGzip: encoding === "gzip" },
+      stream,
+      connection,
+    );
   }
 
   #begin(head: CallHead, stream: Http2Stream, connection: Http2Connection): StreamListener {
@@ -124,6 +134,23 @@ export class GrpcServer {
       ? `unknown method ${method} for service ${service}`
       : `unknown service ${service}`;
   }
+}
+
+/** Refuses a call without reading it. An earlier response would reset the stream, which counts against the client. */
+class ShedCall implements StreamListener {
+  readonly #stream: Http2Stream;
+
+  constructor(stream: Http2Stream) {
+    this.#stream = stream;
+  }
+
+  onEnd(): void {
+    this.#stream.respond(failureReply(OVERLOAD), true);
+  }
+
+  onData(): void {}
+  onWritable(): void {}
+  onReset(): void {}
 }
 
 /** "application/grpc", alone or with a subtype or parameters. */

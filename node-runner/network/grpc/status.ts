@@ -5,7 +5,7 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { ADVICE_TRAILER, AdvisedError } from "../../../shared/api/advised-error.ts";
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
-import { LIMIT_TRAILER, LimitError } from "../../../shared/api/limit-error.ts";
+import { LIMIT_TRAILER, LimitError, OVERLOADED } from "../../../shared/api/limit-error.ts";
 import { prepareHeaders, type PreparedHeaders } from "../http2/hpack-encoder.ts";
 
 /** Every response repeats these fields, so they are sent as HPACK indexes after the first. */
@@ -33,8 +33,17 @@ export interface Failure {
   readonly advice?: string;
 }
 
+/** A refusal under overload must cost far less than the call, so its response is encoded once. */
+export const OVERLOAD: Failure = {
+  code: STATUS[OVERLOADED.status],
+  message: OVERLOADED.message,
+  limit: OVERLOADED.detail,
+};
+let overloadReply: PreparedHeaders | undefined;
+
 /** Converts a handler's error to a status. A failed assertion is rethrown, and stops the member. */
 export function failureOf(error: unknown): Failure {
+  if (error === OVERLOADED) return OVERLOAD;
   if (error instanceof AdvisedError) {
     const detail = error instanceof LimitError ? { limit: error.detail } : { advice: error.detail };
     return { code: STATUS[error.status], message: error.message, ...detail };
@@ -56,6 +65,8 @@ export function failureTrailers({ code, message, limit, advice }: Failure): Prep
 
 /** Builds a trailers-only response. `httpStatus` differs from 200 only if the request isn't gRPC. */
 export function failureReply(failure: Failure, httpStatus = 200): PreparedHeaders {
+  if (failure === OVERLOAD)
+    return (overloadReply ??= [...REPLY_HEADERS, ...failureTrailers(failure)]);
   const status = httpStatus === 200 ? REPLY_HEADERS : unusualHeaders(httpStatus);
   return [...status, ...failureTrailers(failure)];
 }

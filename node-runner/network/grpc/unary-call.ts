@@ -2,10 +2,11 @@
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
 import { isRefusal } from "../../../shared/api/refusal-pacer.ts";
 import { lengthOf, type BytesInParts } from "../../../shared/base/bytes.ts";
+import type { QueuedCall } from "./call-queue.ts";
 import { ServedCall } from "./call.ts";
 import { DEFLATED_AT_ONCE_BYTES_MAX, deflateLongMessage } from "./compression.ts";
 import type { UnaryMethod } from "./service.ts";
-import type { Failure } from "./status.ts";
+import { OVERLOAD, type Failure } from "./status.ts";
 
 export class UnaryCall extends ServedCall {
   #request: Buffer | undefined;
@@ -13,6 +14,7 @@ export class UnaryCall extends ServedCall {
   #requestBytes = 0;
   /** Why the start of the request was refused. Some clients read no response until they have sent all. */
   #refusal: RpcError | undefined;
+  #queued: QueuedCall | undefined;
 
   /** Screens a large request as it arrives, so that the rest of a refused one isn't buffered. */
   began(start: Buffer, length: number): void {
@@ -47,6 +49,20 @@ export class UnaryCall extends ServedCall {
     this.#request = undefined;
     this.#requestBytes = bytes.length;
     this.hold(-bytes.length);
+    if (this.queue === undefined || this.queue.admits()) return this.#start(bytes);
+    this.#queued = {
+      flow: this.connection,
+      queuedAt: performance.now(),
+      expiresAt: this.deadline,
+      requestBytes: bytes.length,
+      start: () => this.#start(bytes),
+      refuse: () => this.fail(OVERLOAD),
+    };
+    this.queue.add(this.#queued);
+  }
+
+  #start(bytes: Buffer): void {
+    this.#queued = undefined;
     const decoded = this.decode(bytes);
     if (decoded !== undefined) this.#handle(decoded.request);
   }
@@ -113,6 +129,7 @@ export class UnaryCall extends ServedCall {
   }
 
   protected override over(): void {
+    if (this.#queued !== undefined) this.queue?.delete(this.#queued);
     this.#request = undefined;
   }
 }

@@ -287,8 +287,35 @@ export function frameOf(
   return [
     `revision ${revision}, ${now.filter(({ status }) => status !== undefined).length} of ${now.length} members respond\n`,
     textTable([TITLES, ...rows]),
+    ...now.flatMap((sample) =>
+      overloadLine(
+        sample,
+        before.find(({ endpoint }) => endpoint === sample.endpoint),
+      ),
+    ),
     ...(busy === undefined ? [] : [textTable([["CHANGES/S", "PREFIX"], ...busy])]),
   ].join("\n");
+}
+
+const QUEUES = ["quorate_grpc_queue", "quorate_write_queue"];
+
+/** Returns a line if calls wait in the member's queues, or have been refused there since the earlier sample. */
+function overloadLine(
+  { name, at, metrics }: MemberSample,
+  before: MemberSample | undefined,
+): string[] {
+  let milliseconds = 0;
+  let refused = 0;
+  for (const queue of QUEUES) {
+    const counter = `${queue}_refused_total`;
+    milliseconds += 1000 * (metrics?.sum(`${queue}_delay_seconds`) ?? 0);
+    refused += increase(before?.metrics?.sum(counter), metrics?.sum(counter))[0] ?? 0;
+  }
+  if (milliseconds < 1 && refused === 0) return [];
+  const perSecond = rate((1000 * refused) / (at - (before?.at ?? 0)));
+  return [
+    `${name} is busy: calls queue for ${milliseconds.toFixed(0)} ms, and it refuses ${perSecond} a second\n`,
+  ];
 }
 
 function rowOf(sample: MemberSample, before: MemberSample | undefined, newest: bigint): string[] {

@@ -302,6 +302,17 @@ test("a screen of top has rates between two samples", () => {
   expect(frame).toMatch(/^25 +\/jobs\/$/m);
 });
 
+test("top names a member only while calls queue there or are refused", () => {
+  const sample = (at: number, seconds: number, refused: number) => {
+    const text = `quorate_grpc_queue_delay_seconds ${seconds}\nquorate_write_queue_refused_total ${refused}\n`;
+    return [{ endpoint: "http://a", name: "m1", at, status, metrics: metrics({ text }) }];
+  };
+  expect(frameOf(sample(0, 0, 40), sample(2000, 1.5, 100), undefined)).toContain(
+    "m1 is busy: calls queue for 1500 ms, and it refuses 30 a second",
+  );
+  expect(frameOf(sample(0, 1.5, 100), sample(2000, 0, 100), undefined)).not.toContain("busy");
+});
+
 test("a screen is cropped to the terminal, so that no line wraps", () => {
   expect(fitted("a long line\nb\nc\nd\n", { rows: 4, columns: 5 })).toEqual(["a lo", "b", "c"]);
 });

@@ -1,0 +1,125 @@
+/**
+ * The queue in which unary calls wait, undecoded, while the event loop has no time for them.
+ *
+ * A server that handles each call as it reads it has no queue that it could see. Under overload each event-loop
+ * iteration reads more than the last, until heartbeats, renewals and responses wait for seconds. And for a small put
+ * or get, a refusal by the services costs about half of what the call does.
+ *
+ * So the window here is a time: each iteration starts calls for a few milliseconds, and only reads the others.
+ * Connections take turns, and `admission-queue.ts` says how long a call may wait.
+ */
+import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
+
+/** It is half of the apply loop's time, so that an iteration starts no more writes than it can finish. */
+const WINDOW_MILLISECONDS = 10;
+/** The clock is read once for this many calls, so a lone caller hardly pays for the queue. */
+const CALLS_PER_CHECK = 32;
+/** Beyond this, the oldest calls start at once, and so come under the services' own bounds on memory. */
+const BYTES_MAX = 64 * 1024 * 1024;
+/** What a waiting call holds beside its request. */
+const CALL_BYTES = 512;
+const RATE_MILLISECONDS = 1000;
+
+export interface QueuedCall extends Queued {
+  readonly requestBytes: number;
+  start(): void;
+  refuse(): void;
+}
+
+export class CallQueue {
+  refusedCount = 0;
+  readonly #queue = new AdmissionQueue<QueuedCall>();
+  #bytes = 0;
+  #startedCount = 0;
+  /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
+  #windowEnd: number | undefined;
+  #waitedMilliseconds = 0;
+  /** The calls per millisecond that left the queue before `since`, and `#startedCount` at that time. */
+  #drain = { rate: Infinity, since: 0, startedCount: 0 };
+
+  get size(): number {
+    return this.#queue.size;
+  }
+
+  /** How long the last call to leave the queue has waited; 0 while the queue is empty. */
+  get delayMilliseconds(): number {
+    return this.size > 0 ? this.#waitedMilliseconds : 0;
+  }
+
+  /** Returns true, and counts a refusal, if the queue is shedding and a new call's turn would come too late. */
+  refuses(connection: object, deadline: number): boolean {
+    const queue = this.#queue;
+    if (queue.size === 0) return false;
+    const now = performance.now();
+    if (!queue.isShedding(deadline - now, now)) return false;
+    const ahead = Math.min(queue.size, queue.sizeOf(connection) * queue.flowCount);
+    // The rate varies, and a call that is refused only after its wait has cost more.
+    if (ahead / this.#drain.rate < queue.waitMax(deadline - now, now) / 2) return false;
+    this.refusedCount += 1;
+    return true;
+  }
+
+  /** Returns true if a new call may start at once. Otherwise it must be added. */
+  admits(): boolean {
+    if (this.size > 0 || !this.#hasTime()) return false;
+    this.#startedCount += 1;
+    return true;
+  }
+
+  add(call: QueuedCall): void {
+    if (this.size === 0) {
+      this.#drain = { ...this.#drain, since: call.queuedAt, startedCount: this.#startedCount };
+      this.#waitedMilliseconds = 0;
+    }
+    this.#queue.add(call);
+    this.#bytes += CALL_BYTES + call.requestBytes;
+    while (this.#bytes > BYTES_MAX) this.#startNext(call.queuedAt);
+  }
+
+  /** Drops a call that has ended while it waited. */
+  delete(call: QueuedCall): void {
+    if (!this.#queue.delete(call)) return;
+    this.#bytes -= CALL_BYTES + call.requestBytes;
+    if (this.#queue.expires(call, performance.now())) this.refusedCount += 1;
+  }
+
+  #hasTime(): boolean {
+    if (this.#startedCount % CALLS_PER_CHECK !== 0) return true;
+    const now = performance.now();
+    if (this.#windowEnd === undefined) this.#openWindow(now);
+    return now < (this.#windowEnd as number);
+  }
+
+  #openWindow(now: number): void {
+    this.#windowEnd = now + WINDOW_MILLISECONDS;
+    setImmediate(this.#nextIteration);
+  }
+
+  readonly #nextIteration = (): void => {
+    this.#windowEnd = undefined;
+    if (this.size === 0) return;
+    const now = performance.now();
+    const { since, startedCount } = this.#drain;
+    if (now - since >= RATE_MILLISECONDS) {
+      const rate = (this.#startedCount - startedCount) / (now - since);
+      this.#drain = { rate, since: now, startedCount: this.#startedCount };
+    }
+    this.#openWindow(now);
+    do this.#startNext(now);
+    while (this.size > 0 && this.#hasTime());
+  };
+
+  /** Starts the next call that can still finish, and refuses those before it. */
+  #startNext(now: number): void {
+    for (let call = this.#queue.shift(); call !== undefined; call = this.#queue.shift()) {
+      this.#bytes -= CALL_BYTES + call.requestBytes;
+      this.#waitedMilliseconds = now - call.queuedAt;
+      if (!this.#queue.expires(call, now)) {
+        this.#startedCount += 1;
+        return call.start();
+      }
+      this.refusedCount += 1;
+      call.refuse();
+    }
+  }
+}

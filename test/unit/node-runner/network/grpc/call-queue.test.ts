@@ -1,0 +1,74 @@
+/** The gRPC server's queue, before an event loop in which starting a call takes a millisecond. */
+import { afterEach, expect, test, vi } from "vitest";
+import { CallQueue, type QueuedCall } from "../../../../../node-runner/network/grpc/call-queue.ts";
+import { untyped } from "../../../../support/untyped.ts";
+
+afterEach(() => void vi.restoreAllMocks());
+
+function server() {
+  const queue = new CallQueue();
+  const immediates: (() => void)[] = [];
+  const seen = { now: 0, started: [] as object[], refusedEarly: 0, refusedLate: 0 };
+  vi.spyOn(performance, "now").mockImplementation(() => seen.now);
+  vi.spyOn(globalThis, "setImmediate").mockImplementation(
+    untyped((run: () => void) => immediates.push(run)),
+  );
+  const arrive = (flow: object, requestBytes = 100): QueuedCall => {
+    const start = (): void => {
+      seen.now += 1;
+      seen.started.push(flow);
+    };
+    const refuse = (): void => void (seen.refusedLate += 1);
+    const call = {
+      flow,
+      queuedAt: seen.now,
+      expiresAt: seen.now + 5000,
+      requestBytes,
+      start,
+      refuse,
+    };
+    if (queue.refuses(flow, call.expiresAt)) seen.refusedEarly += 1;
+    else if (queue.admits()) start();
+    else queue.add(call);
+    return call;
+  };
+  const iterate = (): void => immediates.splice(0).forEach((run) => run());
+  return { queue, seen, arrive, iterate };
+}
+
+const [BUSY, OTHER] = [{}, {}];
+
+test("a burst starts over many iterations, without its cancelled calls, and another connection passes it", () => {
+  const { queue, seen, arrive, iterate } = server();
+  const calls = Array.from({ length: 3500 }, () => arrive(BUSY));
+  arrive(OTHER);
+  expect(seen.started).toHaveLength(32);
+  for (const call of calls.slice(-100)) queue.delete(call);
+  for (let iteration = 0; iteration < 110; iteration += 1) iterate();
+  expect(seen.started.indexOf(OTHER)).toBe(33);
+  expect([seen.started.length, queue.refusedCount, queue.size]).toEqual([3401, 0, 0]);
+});
+
+test("a lasting surplus is refused unread, and only from the connection that brings it", () => {
+  const { queue, seen, arrive, iterate } = server();
+  const offer = (iterations: number): void => {
+    for (let iteration = 0; iteration < iterations; iteration += 1) {
+      for (let call = 0; call < 128; call += 1) arrive(BUSY);
+      arrive(OTHER);
+      iterate();
+    }
+  };
+  offer(300);
+  const { refusedLate } = seen;
+  offer(100);
+  expect(seen.refusedLate).toBe(refusedLate);
+  expect(queue.refusedCount).toBe(seen.refusedEarly + refusedLate);
+  expect(queue.delayMilliseconds).toBeLessThan(1000);
+  expect(seen.started.filter((flow) => flow === OTHER)).toHaveLength(400);
+});
+
+test("large requests start early, so that the queue holds at most 64 MiB", () => {
+  const { queue, seen, arrive } = server();
+  for (let call = 0; call < 200; call += 1) arrive(BUSY, 2 ** 20);
+  expect([queue.size, seen.started.length]).toEqual([63, 137]);
+});
