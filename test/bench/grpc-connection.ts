@@ -92,7 +92,13 @@ class RequestHeaders {
   /** The position at which each field was inserted into the dynamic table. */
   readonly #positions = new Map<string, number>();
 
-  constructor(authority: string) {
+  /** The field that gives each call a deadline, if calls have one. */
+  readonly #timeout: readonly RequestField[];
+
+  constructor(authority: string, timeoutMilliseconds: number | undefined) {
+    this.#timeout = timeoutMilliseconds
+      ? [{ name: "grpc-timeout", value: `${timeoutMilliseconds}m` }]
+      : [];
     this.#authority = authority;
   }
 
@@ -102,7 +108,7 @@ class RequestHeaders {
     const before = this.#positions.size;
     // :method POST and :scheme http are static.
     const parts: Buffer[] = [Buffer.of(0x83, 0x86)];
-    for (const field of requestFields(path, this.#authority)) {
+    for (const field of [...requestFields(path, this.#authority), ...this.#timeout]) {
       const key = `${field.name}=${field.value}`;
       const position = this.#positions.get(key);
       if (position === undefined) {
@@ -142,9 +148,9 @@ export class GrpcConnection {
   #statusText = "";
   readonly #sink = { add: (field: HeaderField) => this.#field(field) };
 
-  private constructor(address: string) {
+  private constructor(address: string, timeoutMilliseconds: number | undefined) {
     const [host, port] = address.split(":");
-    this.#headers = new RequestHeaders(address);
+    this.#headers = new RequestHeaders(address, timeoutMilliseconds);
     // One reused read buffer and no Node stream, which halves the cost per chunk.
     const callback = (bytes: number, source: Uint8Array) => {
       this.#chunk(source as Buffer, bytes);
@@ -158,8 +164,8 @@ export class GrpcConnection {
   }
 
   /** Connects to `host:port` and waits for the server's settings. */
-  static async open(address: string): Promise<GrpcConnection> {
-    const connection = new GrpcConnection(address);
+  static async open(address: string, timeoutMilliseconds?: number): Promise<GrpcConnection> {
+    const connection = new GrpcConnection(address, timeoutMilliseconds);
     const socket = connection.#socket;
     await once(socket, "connect");
     const settled = new Promise<void>((resolve, reject) => {

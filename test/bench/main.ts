@@ -68,6 +68,7 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
                         The commit uses this checkout's dependencies; to compare those too, name an installed checkout's folder
   --only REGEXP         for --against, the rows to measure, such as "1 voter.*put"; --rounds is its only other option
   --soak LIST           instead of the comparison: an hour of many clients, with faults; --soak --help has its options
+  --overload            instead of the comparison: goodput at up to four times the capacity; --overload --help has its options
   --sides etcd,quorate  which sides run
   --etcd PATH           the etcd to compare with, instead of the one in PATH
   --tool PATH           etcd's own load tool (benchmark, a name in PATH or a path) makes the load; it doesn't check responses
@@ -377,6 +378,10 @@ async function main(): Promise<number> {
   if (args.some((arg) => /^--soak(=|$)/.test(arg))) {
     const { soak } = await import("./soak/main.ts");
     return soak(args);
+  }
+  if (args.includes("--overload")) {
+    const { overload } = await import("./overload/main.ts");
+    return overload(args);
   }
   const options = readOrExit(readOptions, "npm run bench -- --help lists the options");
   if (options.help) {

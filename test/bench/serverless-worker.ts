@@ -181,6 +181,10 @@ export class BenchWorker implements AsyncDisposable {
     return { calls: bill.calls, rows: bill.rowsWritten, starts };
   }
 
+  get pid(): number {
+    return this.#pid;
+  }
+
   get url(): string {
     return `http://127.0.0.1:${this.#port}`;
   }

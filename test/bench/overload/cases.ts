@@ -1,0 +1,176 @@
+/** What `--overload` measures: a deployment with default settings, the calls of its peak, and its bystanders. */
+import { errorText } from "../../../shared/api/errors.ts";
+import type { Store } from "../../../shared/sdk/client/index.ts";
+import { outcomeOf, termOf, type CallOutcome, type StartCall } from "../../support/open-loop.ts";
+import { EtcdClient } from "../../support/clients/etcd-client.ts";
+import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
+import type { Checkout } from "../against/checkout.ts";
+import { GrpcConnection } from "../grpc-connection.ts";
+import {
+  grantRequest,
+  keepAliveRequest,
+  KEY_OFFSET,
+  putTemplate,
+  remainingTtl,
+  VALUE_BYTES,
+  writeKey,
+} from "../messages.ts";
+import { BenchWorker } from "../serverless-worker.ts";
+import { startCheckout, startSide, type Server } from "../sides.ts";
+
+const CLIENTS = 10;
+export const BYSTANDERS = 10;
+const LEASE_SECONDS = 10;
+const KEYS = 2000;
+const VALUE = "v".repeat(VALUE_BYTES);
+/** The usual timeout of etcd's clients. */
+const GRPC_TIMEOUT_MILLISECONDS = 5000;
+
+export interface Subject {
+  readonly pids: readonly number[];
+  readonly start: StartCall;
+  /** Gives each bystander a lease that it renews. The returned function counts those that were lost. */
+  holdLeases(): Promise<() => number>;
+  term(): Promise<number>;
+}
+
+export interface Setup {
+  readonly checkout: Checkout;
+  readonly etcd: string | undefined;
+  readonly stack: AsyncDisposableStack;
+}
+
+type SdkCall = (store: Store<string>, index: number, checkout: Checkout) => Promise<unknown>;
+
+const put: SdkCall = (store, index) => store.put(`k/${index % KEYS}`, VALUE);
+const list: SdkCall = (store) => store.list({ prefix: "k/" });
+/** It is cheap to read and to refuse, and costly to apply. */
+const compareAll: SdkCall = (store, _, { client }) =>
+  store.txn({
+    if: [client.key({ prefix: "k/" }).version.greaterThan(0)],
+    do: [client.put("t", "v")],
+  });
+
+async function bySdk(
+  { checkout, stack }: Setup,
+  pids: readonly number[],
+  target: { readonly edge: string } | { readonly endpoints: string[] },
+  call: SdkCall,
+): Promise<Subject> {
+  const connect = () => stack.use(checkout.client.connect(target));
+  const observer = connect();
+  const clients = Array.from({ length: CLIENTS }, connect);
+  await Promise.all(Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout)));
+  return {
+    pids,
+    start: (index, ended) =>
+      void outcomeOf(call(clients[index % CLIENTS] as Store<string>, index, checkout)).then(ended),
+    async holdLeases() {
+      const grants = Array.from({ length: BYSTANDERS }, () => connect().lease(LEASE_SECONDS));
+      const leases = await Promise.all(grants);
+      return () => leases.filter(({ signal }) => signal.aborted).length;
+    },
+    term: () => termOf(observer),
+  };
+}
+
+async function startMembers({ checkout, stack }: Setup, members: number): Promise<Server> {
+  return stack.adopt(await startCheckout(checkout.executable, members), (server) => server.stop());
+}
+
+function atMembers(members: number, call: SdkCall) {
+  return async (setup: Setup): Promise<Subject> => {
+    const { pids, addresses } = await startMembers(setup, members);
+    return bySdk(setup, pids, { endpoints: addresses.map((each) => `http://${each}`) }, call);
+  };
+}
+
+async function atVoter(setup: Setup): Promise<Subject> {
+  const subject = { voters: 1, metered: false, script: setup.checkout.script };
+  const worker = setup.stack.use(await BenchWorker.start(subject));
+  return bySdk(setup, [worker.pid], { edge: worker.url }, put);
+}
+
+/** A response after the timeout counts as unknown, since a real client would have left by then. */
+function grpcCall(
+  connection: GrpcConnection,
+  path: string,
+  message: Buffer,
+  ended: (outcome: CallOutcome) => void,
+  onMessage: (source: Buffer, start: number, end: number) => void = () => undefined,
+): void {
+  const deadline = performance.now() + GRPC_TIMEOUT_MILLISECONDS;
+  const onEnd = (status: number, text: string): void => {
+    if (performance.now() > deadline) ended("unknown");
+    else if (status === 0) ended("succeeded");
+    else ended(text === errorText("requestTooManyRequests") ? "refused" : "unknown");
+  };
+  connection.start({ path: `/etcdserverpb.${path}`, message, unary: true, onMessage, onEnd });
+  queueMicrotask(() => connection.flush());
+}
+
+async function byGrpc({ stack }: Setup, { addresses, pids }: Server): Promise<Subject> {
+  const open = async (_: unknown, index: number): Promise<GrpcConnection> => {
+    const address = addresses[index % addresses.length] as string;
+    return stack.adopt(await GrpcConnection.open(address, GRPC_TIMEOUT_MILLISECONDS), (each) =>
+      each.close(),
+    );
+  };
+  const connections = await Promise.all(Array.from({ length: CLIENTS }, open));
+  const puts = Array.from({ length: KEYS }, (_, index) => {
+    const message = putTemplate(Buffer.from(VALUE));
+    writeKey(message, KEY_OFFSET, 1, index);
+    return message;
+  });
+  const lost = new Set<bigint>();
+  /** Like etcd's client, it gives a lease up once its TTL has passed without a renewal. */
+  const hold = async (connection: GrpcConnection, id: bigint): Promise<void> => {
+    await new Promise((ended) =>
+      grpcCall(connection, "Lease/LeaseGrant", grantRequest(id, LEASE_SECONDS), ended),
+    );
+    const expiry = setTimeout(() => lost.add(id), LEASE_SECONDS * 1000).unref();
+    const renewed = (source: Buffer, start: number, end: number): void => {
+      if (remainingTtl(source, start, end) > 0) expiry.refresh();
+    };
+    const renew = (): void =>
+      grpcCall(connection, "Lease/LeaseKeepAlive", keepAliveRequest(id), () => undefined, renewed);
+    stack.use(setInterval(renew, (LEASE_SECONDS * 1000) / 3));
+  };
+  return {
+    pids,
+    start: (index, ended) =>
+      grpcCall(
+        connections[index % CLIENTS] as GrpcConnection,
+        "KV/Put",
+        puts[index % KEYS] as Buffer,
+        ended,
+      ),
+    async holdLeases() {
+      const own = await Promise.all(Array.from({ length: BYSTANDERS }, open));
+      await Promise.all(own.map((connection, index) => hold(connection, BigInt(index + 1))));
+      return () => lost.size;
+    },
+    async term() {
+      const client = stack.adopt(new EtcdClient(new GrpcChannel(addresses[0] as string)), (each) =>
+        each.close(),
+      );
+      return Number((await client.status()).raftTerm);
+    },
+  };
+}
+
+async function atEtcd(setup: Setup): Promise<Subject> {
+  const server = await startSide("etcd", 1, setup.etcd);
+  setup.stack.defer(() => server.stop());
+  return byGrpc(setup, server);
+}
+
+export const CASES: Readonly<Record<string, (setup: Setup) => Promise<Subject>>> = {
+  "1 voter, socket puts": atVoter,
+  "1 member, socket puts": atMembers(1, put),
+  "1 member, socket listings": atMembers(1, list),
+  "1 member, socket transactions": atMembers(1, compareAll),
+  "1 member, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 1)),
+  "3 members, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 3)),
+  "etcd, gRPC puts": atEtcd,
+};

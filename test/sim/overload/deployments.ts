@@ -1,0 +1,131 @@
+/** Node members and serverless voters whose work takes time (`processor.ts`), and the ways to call them. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { within } from "../../../shared/base/time/timers.ts";
+import type { PeerInbox } from "../../../shared/peer/host.ts";
+import { connect, type Store } from "../../../shared/sdk/client/index.ts";
+import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
+import { SimulatedLinks } from "../../../shared/sdk/testing/simulation/simulated-links.ts";
+import {
+  currentProcess,
+  ProgramProcess,
+} from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
+import { memberAt, TestMember } from "../../../shared/sdk/testing/test-cluster.ts";
+import { deadlineError } from "../../../shared/transport/caller.ts";
+import { putOp } from "../../unit/peer/driven-cluster.ts";
+import { PageLine } from "../serverless/page-line.ts";
+import { SECRET } from "../serverless/platform.ts";
+import type { Run } from "../serverless/run.ts";
+import { Processor, type Costs } from "./processor.ts";
+
+/** The usual timeout of etcd's clients. */
+const GRPC_TIMEOUT_MILLISECONDS = 5000;
+
+export interface Deployment {
+  connect(transport: "socket" | "post"): Store<string>;
+  /** Puts without a client of its own: as etcd's clients do at members, and by `openStore` at voters. */
+  put(key: string): Promise<unknown>;
+  /** The sockets that clients have opened. */
+  dials(): number;
+  stop(): void;
+}
+
+/** On Node, the clock runs during an event. */
+class MemberProcess extends ProgramProcess {
+  override now(): number {
+    return super.now() + Processor.of(this).spent;
+  }
+
+  /** Runs `work` in this process, a network's delay from now. */
+  serve<Result>(work: () => Promise<Result>): Promise<Result> {
+    return new Promise((resolve) => void this.after(0.5, () => resolve(work())));
+  }
+}
+
+/** Hands each message and call to its receiver's process. */
+class ProcessNetwork extends MemoryNetwork {
+  readonly processes = new Map<string, MemberProcess>();
+
+  override attach(id: string) {
+    const attached = super.attach(id);
+    const transport = this.reach(id, id);
+    const serve = <Result>(request: (inbox: PeerInbox) => Promise<Result>) =>
+      (this.processes.get(id) as MemberProcess).serve(() => request(attached.inbox));
+    return Object.assign(transport ?? attached, { serve });
+  }
+
+  override deliver(...[from, to, messages]: Parameters<MemoryNetwork["deliver"]>): void {
+    this.processes.get(to)?.after(0.5, () => this.handOver(from, to, messages));
+  }
+}
+
+export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
+  const { world, prng } = run;
+  const program = currentProcess() as ProgramProcess;
+  const network = new ProcessNetwork(setImmediate);
+  const around = { network, tickMilliseconds: 100, functions: undefined, report() {} };
+  const ids = Array.from({ length: count }, (_, place) => BigInt(place + 1));
+  const members = ids.map((id) => new TestMember(id, ids, around));
+  const servers = members.map((member) => {
+    const process = new MemberProcess(world, { name: member.url, clockRate: 1 });
+    network.processes.set(String(member.id), process);
+    process.enter(() => member.start());
+    return { member, process, links: new SimulatedLinks({ program, cluster: process, members }) };
+  });
+  await Promise.all(members.map((member) => member.ready()));
+  const serverAt = (url: string) =>
+    servers[members.indexOf(memberAt(members, url))] as (typeof servers)[0];
+  let dials = 0;
+  return {
+    connect: (transport) => {
+      const first = prng.below(count);
+      return connect({
+        endpoints: [...members.slice(first), ...members.slice(0, first)].map(({ url }) => url),
+        transport,
+        platform: {
+          fetch: (url, init) => serverAt(url).links.fetch(url, init),
+          openSocket: (url) => {
+            const { process, links } = serverAt(url);
+            dials += 1;
+            process.after(0, () => Processor.of(process).spend(costs.handshake));
+            return links.openSocket(url);
+          },
+        },
+      });
+    },
+    put: (key) => {
+      const { member, process } = prng.pick(servers);
+      const cancels: (() => void)[] = [];
+      const milliseconds = GRPC_TIMEOUT_MILLISECONDS;
+      const onCancel = (cancel: () => void): void => void cancels.push(cancel);
+      const call = { timeoutMilliseconds: milliseconds, requireLeader: false, onCancel };
+      const response = process.serve(() => member.services.kv.put(putOp(key, "v"), call));
+      return within(response, { milliseconds }, () => {
+        process.after(0.5, () => cancels.forEach((cancel) => cancel()));
+        return deadlineError({ write: true });
+      });
+    },
+    dials: () => dials,
+    stop: () => servers.forEach(({ process }) => process.kill()),
+  };
+}
+
+export async function startVoters(run: Run, count: number, costs: Costs): Promise<Deployment> {
+  const { platform, prng } = run;
+  platform.deploy({ QUORATE_VOTERS: `${count}` });
+  platform.onCall = ({ method, to: { instance } }) => {
+    if (method === "fetch") instance?.enter(() => Processor.of(instance).spend(costs.handshake));
+  };
+  const put = (key: string) =>
+    platform.edge(prng.below(3)).withStore(undefined, (store) => store.put(key, "v"));
+  await put("first");
+  await sleep(2000);
+  const shape = { latencyMilliseconds: 10, bytesPerMillisecond: 100_000 };
+  const line = new PageLine(run, platform.newIsolate("apps"), shape);
+  return {
+    connect: (transport) =>
+      connect({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
+    put,
+    dials: () => line.dials,
+    stop() {},
+  };
+}

@@ -1,0 +1,87 @@
+/** Peaks and bursts at stores whose work takes time. `OVERLOAD_SEEDS=40` runs each peak with that many seeds. */
+import { expect, test, vi } from "vitest";
+import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
+import { DelayWindow } from "../../../shared/transport/delay-window.ts";
+import { outcomeOf } from "../../support/open-loop.ts";
+import { freshSeed } from "../../support/fresh-seed.ts";
+import { onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
+
+const SEEDS = Array.from(
+  { length: Number(process.env["OVERLOAD_SEEDS"] ?? 1) },
+  (_, offset) => freshSeed() + offset,
+);
+
+/**
+ * A window at the client or the edge spares the server the whole call. Where only the member can refuse, it pays
+ * for each refusal and for each retry, so those cases have calls that are mostly work for the apply loop.
+ */
+const PEAKS: readonly Setting[] = [
+  { servers: "members", count: 1, callers: "socket", readShare: 0.5 },
+  { servers: "members", count: 3, callers: "socket", readShare: 0.1 },
+  { servers: "members", count: 3, callers: "post", readShare: 0.5 },
+  { servers: "members", count: 3, callers: "one post each", readShare: 0.03 },
+  { servers: "members", count: 1, callers: "gRPC", readShare: 0.1 },
+  { servers: "members", count: 3, callers: "gRPC", readShare: 0.1 },
+  { servers: "voters", count: 1, callers: "socket", readShare: 0.5 },
+  { servers: "voters", count: 3, callers: "socket", readShare: 0.5 },
+  { servers: "voters", count: 1, callers: "openStore", readShare: 0.5 },
+  { servers: "voters", count: 1, callers: "one post each", readShare: 0.5 },
+];
+
+test.for(PEAKS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed }))))(
+  "$count $servers keep working through a peak by $callers (SEED=$seed)",
+  async ({ seed, ...setting }) => {
+    const { phases, calls, unknown, ...harm } = await simulatePeak(setting, seed);
+    const [, twice, fourTimes, after] = phases;
+    expect(harm).toMatchObject({ leasesLost: 0, elections: 0, dials: 0 });
+    expect(twice?.goodput).toBeGreaterThan(0.8);
+    expect(fourTimes?.goodput).toBeGreaterThan(0.5);
+    expect(after?.goodput).toBeGreaterThan(0.45);
+    // Callers that retry on their own are a queue that no hop can shorten.
+    expect(after?.medianMilliseconds).toBeLessThan(
+      setting.callers === "one post each" ? 2500 : 500,
+    );
+    expect(unknown / calls).toBeLessThan(0.02);
+  },
+);
+
+test.for([
+  { name: "member's", window: ProposalWindow, callers: "gRPC", readShare: 0.1 },
+  { name: "client's", window: DelayWindow, callers: "socket", readShare: 0.5 },
+] as const)(
+  "control: without the $name window, the store collapses",
+  async ({ window, callers, readShare }) => {
+    const prototype: { readonly size: number } = window.prototype;
+    using _ = vi.spyOn(prototype, "size", "get").mockReturnValue(Infinity);
+    const { phases } = await simulatePeak({ servers: "members", count: 1, callers, readShare }, 1);
+    expect(phases[2]?.goodput).toBeLessThan(0.1);
+  },
+);
+
+test.for([
+  { servers: "members", count: 1, transport: "socket" },
+  { servers: "members", count: 3, transport: "socket" },
+  { servers: "members", count: 1, transport: "post" },
+  { servers: "voters", count: 1, transport: "socket" },
+] as const)(
+  "a burst of nine seconds' work succeeds ($count $servers, $transport)",
+  ({ transport, ...servers }) =>
+    onCostlyStore({ ...servers, readShare: 0.02 }, 1, async (deployment) => {
+      await using store = deployment.connect(transport);
+      await store.get("k");
+      const puts = Array.from({ length: 450 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+    }),
+);
+
+test.for(["members", "voters"] as const)(
+  "10 000 gets that start together succeed, and so does a revocation (%s)",
+  (servers) =>
+    onCostlyStore({ servers, count: 1, readShare: 0.5 }, 1, async (deployment) => {
+      await using store = deployment.connect("socket");
+      const lease = await store.lease(10);
+      const gets = Array.from({ length: 10_000 }, (_, key) => outcomeOf(store.get(`${key}`)));
+      await lease.revoke();
+      expect(new Set(await Promise.all(gets))).toEqual(new Set(["succeeded"]));
+    }),
+);

@@ -1,0 +1,86 @@
+/** One simulated peak of two and then four times a store's capacity, beside bystanders that hold leases. */
+import { offerPeak, outcomeOf, termOf, type PeakFigures } from "../../support/open-loop.ts";
+import { runScenario, type Run } from "../serverless/run.ts";
+import { startMembers, startVoters, type Deployment } from "./deployments.ts";
+import { chargeMembers } from "./processor.ts";
+
+const BUSY_CLIENTS = 10;
+const BYSTANDERS = 5;
+/** A put's whole cost. It is high, so that a few thousand calls make a peak. */
+const PUT_MILLISECONDS = 20;
+
+export interface Setting {
+  readonly servers: "members" | "voters";
+  readonly count: number;
+  /** A few busy clients, a new client for each call, or the deployment's calls without a client. */
+  readonly callers: "socket" | "post" | "one post each" | "gRPC" | "openStore";
+  /** The share of a put's cost that the server has paid before it can refuse it. */
+  readonly readShare: number;
+}
+
+export interface PeakResult extends PeakFigures {
+  readonly leasesLost: number;
+  readonly elections: number;
+  /** The sockets that were opened during the peak. */
+  readonly dials: number;
+}
+
+export interface CostlyStore extends Deployment {
+  /** In puts per second, if they are spread over all servers that take calls. */
+  readonly capacity: number;
+}
+
+/** Runs `play` on a new store whose work takes time. */
+export async function onCostlyStore<Result>(
+  { servers, count, readShare }: Omit<Setting, "callers">,
+  seed: number,
+  play: (store: CostlyStore) => Promise<Result>,
+): Promise<Result> {
+  const call = PUT_MILLISECONDS * readShare;
+  const costs = { call, entry: PUT_MILLISECONDS - call, handshake: PUT_MILLISECONDS };
+  const capacity = 1000 / (costs.entry + call / (servers === "members" ? count : 1));
+  let result: Result | undefined;
+  const scenario = {
+    faultMilliseconds: 0,
+    async play(run: Run) {
+      run.undo.push(chargeMembers(costs));
+      const store = await (servers === "members" ? startMembers : startVoters)(run, count, costs);
+      result = await play({ ...store, capacity });
+      store.stop();
+    },
+  };
+  const { failure } = await runScenario(scenario, { seed });
+  if (failure !== undefined) throw new Error(`seed ${seed}: ${failure}`);
+  return result as Result;
+}
+
+export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult> {
+  return onCostlyStore(setting, seed, async (store) => {
+    const { callers } = setting;
+    const observer = store.connect("socket");
+    const bystanders = Array.from({ length: BYSTANDERS }, () => store.connect("socket"));
+    const leases = await Promise.all(bystanders.map((each) => each.lease(10)));
+    const hasClients = callers === "socket" || callers === "post";
+    const busy = hasClients
+      ? Array.from({ length: BUSY_CLIENTS }, () => store.connect(callers))
+      : [];
+    await Promise.all(busy.map((each) => each.get("k")));
+    const put = async (index: number): Promise<unknown> => {
+      const key = `k${index % 100}`;
+      if (callers !== "one post each")
+        return busy[index % BUSY_CLIENTS]?.put(key, "v") ?? store.put(key);
+      await using client = store.connect("post");
+      return await client.put(key, "v");
+    };
+    const termBefore = await termOf(observer);
+    const dialsBefore = store.dials();
+    const figures = await offerPeak(store.capacity, (index, ended) => {
+      void outcomeOf(put(index)).then(ended);
+    });
+    const leasesLost = leases.filter(({ signal }) => signal.aborted).length;
+    const dials = store.dials() - dialsBefore;
+    const elections = (await termOf(observer)) - termBefore;
+    for (const each of [observer, ...bystanders, ...busy]) each.close();
+    return { ...figures, leasesLost, dials, elections };
+  });
+}
