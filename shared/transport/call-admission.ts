@@ -135,7 +135,8 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.outage = isOutage(error) ? (error as RpcError) : undefined;
-    // An error may have come from a check on the way, and so says nothing about the store's queue.
+    if (window.outage) window.limit.unanswered(startedAt, now);
+    // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     if (error === undefined && window.isSizedByDelay) {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);
       window.limit.responded(startedAt, now);

@@ -27,8 +27,9 @@ const SIZE_MIN = 2;
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
 /** Other clients need this time to shrink their windows too, before the latency can show the effect. */
 const TRIAL_MILLISECONDS = 2000;
+const PROOF_MILLISECONDS = 15_000;
 /** The factors by which one interval changes the size. */
-const SHRINK_MAX = 0.7;
+const SHRINK_MAX = 0.9;
 const GROW = { min: 1.1, max: 2 };
 
 interface Open {
@@ -42,6 +43,8 @@ interface Open {
 interface Limited {
   readonly kind: "limited";
   target: number;
+  /** When a smaller window last brought the latency down. That shows a queue, whoever holds the latency up later. */
+  provenAt: number;
   /** The interval since which the latency has stayed above the target, and has not fallen. */
   trial: { readonly at: number; readonly size: number; readonly latency: number } | undefined;
 }
@@ -62,6 +65,8 @@ export class DelayWindow {
   #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steps: 0 };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
+  /** Neither do the first calls after the window has grown, because they travel ahead of the others that it adds. */
+  #samplesToSkip = 0;
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
   #lowest = Infinity;
@@ -73,8 +78,18 @@ export class DelayWindow {
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
     if (startedAt < this.#resizedAt) return;
+    this.#samplesToSkip -= 1;
+    if (this.#samplesToSkip > 0) return;
     this.#lowest = Math.min(this.#lowest, now - startedAt);
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
+  }
+
+  /** Reports a call that has had no response. A window that has grown too far may get no other signal. */
+  unanswered(startedAt: number, now: number): void {
+    const state = this.#state;
+    if (state.kind === "open" || startedAt < this.#resizedAt || now - startedAt <= state.target)
+      return;
+    this.#resize(this.#size / 2, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -88,18 +103,25 @@ export class DelayWindow {
     this.#lowest = Infinity;
     this.#intervalEnd = Infinity;
     if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
-    if (latency > state.target) return this.#shrink(state, latency, now);
-    state.trial = undefined;
-    // By Little's law, latency is proportional to the window. The root damps the clients that all grow at once.
-    const factor = Math.min(GROW.max, Math.max(GROW.min, Math.sqrt(state.target / latency)));
-    if (hasQueue) this.#resize(this.#size * factor, now);
-    else if (latency < state.target / TOLERANCE) this.open(latency);
+    const { target, trial } = state;
+    if (trial !== undefined && latency <= Math.max(target, trial.latency / TOLERANCE)) {
+      state.provenAt = now;
+      state.trial = undefined;
+    }
+    const isProven = now - state.provenAt < PROOF_MILLISECONDS;
+    if (latency > target) return this.#shrink(state, { latency, isProven }, now);
+    // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
+    const hasSeenQueue = state.provenAt > -Infinity || target === TARGET_MILLISECONDS;
+    const factor = hasSeenQueue ? Math.max(GROW.min, Math.sqrt(target / latency)) : GROW.max;
+    if (hasQueue) this.#resize(this.#size * Math.min(GROW.max, factor), now);
+    else if (latency < target / TOLERANCE) this.open(latency);
   }
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
     this.#state = { kind: "open", base: latency, level: latency, steps: 0 };
     this.#size = Infinity;
+    this.#samplesToSkip = 0;
   }
 
   #watchForClimb(
@@ -114,30 +136,34 @@ export class DelayWindow {
     if (steps + 1 < CLIMB_STEPS || latency <= target || inFlight < QUEUE_CALLS_MIN) {
       this.#state = { kind: "open", base, level: latency, steps: steps + 1 };
     } else {
-      this.#state = { kind: "limited", target, trial: undefined };
+      this.#state = { kind: "limited", target, provenAt: -Infinity, trial: undefined };
       this.#resize(inFlight / 2, now);
     }
   }
 
-  #shrink(state: Limited, latency: number, now: number): void {
+  #shrink(
+    state: Limited,
+    { latency, isProven }: { readonly latency: number; readonly isProven: boolean },
+    now: number,
+  ): void {
     const { target } = state;
-    if (state.trial === undefined || latency < state.trial.latency / TOLERANCE) {
-      state.trial = { at: now, size: this.#size, latency };
-    }
+    state.trial ??= { at: now, size: this.#size, latency };
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
-    if (this.#size > half) {
-      this.#resize(Math.max(half, this.#size * Math.min(target / latency, SHRINK_MAX)), now);
+    if (isProven) {
+      this.#resize(this.#size * Math.min(target / latency, SHRINK_MAX), now);
+    } else if (this.#size > half) {
+      this.#resize(half, now);
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {
       // A pause of the store may have made one of the two latencies far too high.
-      state.target = Math.max(2 * target, targetFor(Math.min(latency, trial.latency)));
-      state.trial = undefined;
-      // The window gets its earlier rate back at the new target, and as much again for the calls that it has held up.
-      this.#resize((2 * trial.size * state.target) / target, now);
+      const raised = Math.max(2 * target, targetFor(Math.min(latency, trial.latency)));
+      this.#state = { kind: "limited", target: raised, provenAt: -Infinity, trial: undefined };
+      this.#resize((trial.size * raised) / target, now);
     }
   }
 
   #resize(size: number, now: number): void {
+    this.#samplesToSkip = size - this.#size;
     this.#size = Math.max(SIZE_MIN, size);
     this.#resizedAt = now;
   }
