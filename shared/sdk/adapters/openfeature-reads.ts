@@ -55,7 +55,9 @@ export class FlagReads {
       const listing = await this.#store.list({ all: true }, read);
       const version = `${this.#store.connection.storeId} ${listing.revision}`;
       const latest = this.#known;
-      if (version === latest.version && latest.fault === undefined) return latest;
+      // A client without a cache may read another tenant's store each time, whose revision can be equal.
+      const isUnchanged = this.#store.scope.core.cache !== undefined && version === latest.version;
+      if (isUnchanged && latest.fault === undefined) return latest;
       return this.#keep({
         flags: new Map(listing.entries.map((entry) => [entry.key, entry])),
         version,

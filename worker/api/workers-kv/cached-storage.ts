@@ -21,23 +21,29 @@ interface Cached {
   readonly at: number;
 }
 
+/** A function is asked at each read. If it gives no name, that read is not cached. */
+type Name = string | (() => string | undefined);
+
 export class CachedStorage implements KvStorage {
   readonly #inner: KvStorage;
-  readonly #scope: string;
+  readonly #ownerId: number;
+  readonly #name: Name;
 
   /** Storages with the same `owner` and `name` share results, so they must have the same permissions. */
-  constructor(inner: KvStorage, owner: object, name = "") {
+  constructor(inner: KvStorage, owner: object, name: Name = "") {
     this.#inner = inner;
-    this.#scope = `${ownerId(owner)} ${name}`;
+    this.#ownerId = ownerId(owner);
+    this.#name = name;
   }
 
   async read(keys: readonly string[], asked: Wanted): Promise<readonly Stored[]> {
     const { cacheSeconds, ...rest } = asked;
-    if (cacheSeconds === undefined) return this.#inner.read(keys, rest);
+    const name = typeof this.#name === "string" ? this.#name : this.#name();
+    if (cacheSeconds === undefined || name === undefined) return this.#inner.read(keys, rest);
     const at = Date.now();
     const wanted = { ...rest, expiry: true };
     const reads = keys.map((key) => {
-      const slot = takeSlot<Cached>(spanOf(key), this.#scope);
+      const slot = takeSlot<Cached>(spanOf(key), `${this.#ownerId} ${name}`);
       const cached = slot.value;
       const isUsable = cached !== undefined && serves(cached, asked, at);
       return { key, slot, stored: isUsable ? cached.stored : undefined };

@@ -2,6 +2,7 @@
 import { hexOf } from "../../../shared/base/bytes.ts";
 import type { AnyStore } from "../../../shared/sdk/client/coordination/session.ts";
 import { forwardedBytes } from "../../../shared/sdk/client/data/values.ts";
+import { ownerId } from "../../../shared/sdk/client/store/cache/slots.ts";
 import { CachedStorage } from "./cached-storage.ts";
 import { type KvOptions, namespaceOver } from "./kv-namespace.ts";
 import { StoreStorage } from "./store-storage.ts";
@@ -26,6 +27,11 @@ export function kvNamespace(store: AnyStore, options: KvOptions = {}): KVNamespa
   const view = store.as(forwardedBytes);
   const { core, prefix } = view.scope;
   // `openStore` makes a client for each request, and those of one store share their write lanes.
-  const owner = core.sharedLanes ?? core.caller;
-  return namespaceOver(new CachedStorage(new StoreStorage(view), owner, hexOf(prefix)), options);
+  const owner = core.sharedLanes ?? core;
+  // Any other client has a cache only if all its calls are one user's, and `signIn` replaces that cache.
+  const name = (): string | undefined => {
+    const user = core.sharedLanes ?? core.cache ?? core.originCache;
+    return user && `${ownerId(user)} ${hexOf(prefix)}`;
+  };
+  return namespaceOver(new CachedStorage(new StoreStorage(view), owner, name), options);
 }
