@@ -1,13 +1,16 @@
 /**
  * Flags and settings keep the last release's defaults. The reference's tables are generated from the
- * code (`test/unit/documents-reference.test.ts`), so they list every one of them.
+ * code (`test/unit/documents-reference.test.ts`), so they list all but the flags of single commands.
  */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
+import { COMMANDS } from "../../node-runner/cli/command-table.ts";
+import type { Command } from "../../node-runner/cli/command.ts";
 import { ROOT } from "../runner/plan.ts";
-import { LAST_RELEASE, hasLastRelease } from "../workerd-cluster/scripts.ts";
+import { removeTempDir } from "../support/processes/temp-dir.ts";
+import { LAST_RELEASE, checkOut, hasLastRelease } from "../workerd-cluster/scripts.ts";
 
 /** Returns "NAME = DEFAULT" for each row of the page's tables of defaults. */
 function defaultsIn(page: string): string[] {
@@ -33,3 +36,19 @@ test.skipIf(!hasLastRelease()).for(["flags", "commands", "settings"])(
     expect(released.filter((each) => !today.includes(each))).toEqual([]);
   },
 );
+
+function defaultsOf(commands: readonly Command[]): string[] {
+  return commands.flatMap(({ name, flags }) =>
+    flags.map((flag) => `${name} --${flag.name} = ${flag.default}`),
+  );
+}
+
+test.skipIf(!hasLastRelease())("each command's own flags keep their defaults", async () => {
+  const folder = checkOut(LAST_RELEASE);
+  onTestFinished(() => removeTempDir(folder));
+  const path = join(folder, "node-runner/cli/command-table.ts");
+  const released = defaultsOf(((await import(path)) as { COMMANDS: Command[] }).COMMANDS);
+  const today = defaultsOf(COMMANDS);
+  expect(released).toContain("get --consistency = l");
+  expect(released.filter((each) => !today.includes(each))).toEqual([]);
+});

@@ -119,6 +119,7 @@ describe("records", () => {
       // @ts-expect-error: the index's name is checked by the types too.
       [() => records.query("byOwnr"), "the indexes are: byOwner, bySlug, byTag"],
       [() => records.query("byOwner", { equals: undefined as never }), "equals is or contains"],
+      [() => records.query("byOwner", { equals: [undefined as never] }), "one field leaves out"],
       [() => records.query("byOwner", { limit: 0 }), "limit must be at least 1"],
       [() => records.all({ equals: "1" } as never), 'unknown option "equals"'],
       [() => tasks.in(undefined as never), "a Store or a tx"],

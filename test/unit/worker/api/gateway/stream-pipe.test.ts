@@ -74,6 +74,11 @@ test("a wait for a lock at a silent member breaks, and doesn't look like a succe
   expect(await outcome).toBe("m1 stopped responding");
 });
 
+test("the error for a silent member doesn't show its URL", () => {
+  const monitor = new StreamMonitor({ leave: vi.fn() }, memberOver("http://m1.invalid", vi.fn()));
+  expect(monitor.fail().message).toBe("the member stopped responding");
+});
+
 test("neither a slow client nor a member without heartbeats counts as silence", async () => {
   const slow = piped();
   await slow.send(" created\n");
