@@ -21,7 +21,7 @@ import { Processor, type Costs } from "./processor.ts";
 const GRPC_TIMEOUT_MILLISECONDS = 5000;
 
 export interface Deployment {
-  connect(transport: "socket" | "post"): Store<string>;
+  connect(transport: "socket" | "post", sdk?: typeof connect): Store<string>;
   /** Puts without a client of its own: as etcd's clients do at members, and by `openStore` at voters. */
   put(key: string): Promise<unknown>;
   /** The sockets that clients have opened. */
@@ -76,9 +76,9 @@ export async function startMembers(run: Run, count: number, costs: Costs): Promi
     servers[members.indexOf(memberAt(members, url))] as (typeof servers)[0];
   let dials = 0;
   return {
-    connect: (transport) => {
+    connect: (transport, sdk = connect) => {
       const first = prng.below(count);
-      return connect({
+      return sdk({
         endpoints: [...members.slice(first), ...members.slice(0, first)].map(({ url }) => url),
         transport,
         platform: {
@@ -122,8 +122,8 @@ export async function startVoters(run: Run, count: number, costs: Costs): Promis
   const shape = { latencyMilliseconds: 10, bytesPerMillisecond: 100_000 };
   const line = new PageLine(run, platform.newIsolate("apps"), shape);
   return {
-    connect: (transport) =>
-      connect({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
+    connect: (transport, sdk = connect) =>
+      sdk({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
     put,
     dials: () => line.dials,
     stop() {},

@@ -4,6 +4,7 @@ import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.t
 import { DelayWindow } from "../../../shared/transport/delay-window.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
+import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
 
 const SEEDS = Array.from(
@@ -84,4 +85,26 @@ test.for(["members", "voters"] as const)(
       await lease.revoke();
       expect(new Set(await Promise.all(gets))).toEqual(new Set(["succeeded"]));
     }),
+);
+
+test.runIf(hasLastRelease).for(["socket", "post"] as const)(
+  "members protect themselves from clients of 0.5.0, which have no window (%s)",
+  async (callers) => {
+    const client = await importReleased<{ connect: NonNullable<Setting["sdk"]> }>(
+      "shared/sdk/client/index.ts",
+      "c17cb2c",
+    );
+    const setting = {
+      servers: "members",
+      count: 3,
+      callers,
+      readShare: 0.02,
+      sdk: client.connect,
+    } as const;
+    const { phases, leasesLost, elections } = await simulatePeak(setting, 1);
+    expect([leasesLost, elections]).toEqual([0, 0]);
+    expect(phases[1]?.goodput).toBeGreaterThan(0.8);
+    expect(phases[2]?.goodput).toBeGreaterThan(0.5);
+    expect(phases[3]?.goodput).toBeGreaterThan(0.45);
+  },
 );

@@ -1,4 +1,5 @@
 /** One simulated peak of two and then four times a store's capacity, beside bystanders that hold leases. */
+import type { connect } from "../../../shared/sdk/client/index.ts";
 import { offerPeak, outcomeOf, termOf, type PeakFigures } from "../../support/open-loop.ts";
 import { runScenario, type Run } from "../serverless/run.ts";
 import { startMembers, startVoters, type Deployment } from "./deployments.ts";
@@ -16,6 +17,8 @@ export interface Setting {
   readonly callers: "socket" | "post" | "one post each" | "gRPC" | "openStore";
   /** The share of a put's cost that the server has paid before it can refuse it. */
   readonly readShare: number;
+  /** The busy clients' `connect`, if they are of another release. */
+  readonly sdk?: typeof connect;
 }
 
 export interface PeakResult extends PeakFigures {
@@ -62,7 +65,7 @@ export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult
     const leases = await Promise.all(bystanders.map((each) => each.lease(10)));
     const hasClients = callers === "socket" || callers === "post";
     const busy = hasClients
-      ? Array.from({ length: BUSY_CLIENTS }, () => store.connect(callers))
+      ? Array.from({ length: BUSY_CLIENTS }, () => store.connect(callers, setting.sdk))
       : [];
     await Promise.all(busy.map((each) => each.get("k")));
     const put = async (index: number): Promise<unknown> => {
