@@ -7,7 +7,7 @@ import type { Logger } from "../../system/logging/logger.ts";
 import type { SecretGate } from "../auth/secret-gate.ts";
 import { createGrpcMetrics, registerQueueMetrics } from "../metrics/grpc-metrics.ts";
 import { grpcServices } from "./grpc-listener.ts";
-import { CallQueue } from "../../network/grpc/call-queue.ts";
+import { GrpcQueue } from "../../network/grpc/grpc-queue.ts";
 import { GrpcServer } from "../../network/grpc/server.ts";
 import { failureOf, failureReply } from "../../network/grpc/status.ts";
 import { throttle } from "../../system/logging/throttle.ts";
@@ -44,7 +44,7 @@ export function createGrpcHandler(options: GrpcHandlerOptions): GrpcHandler {
 function createGrpc(options: GrpcHandlerOptions): GrpcServer {
   const { config, logger, metrics, methods, loggedElsewhere = [] } = options;
   const isDue = throttle();
-  const queue = new CallQueue();
+  const queue = new GrpcQueue();
   registerQueueMetrics(metrics, queue);
   return new GrpcServer({
     // Renewals, revocations, unlocks and health checks belong to other services, and so pass the queue.

@@ -5,7 +5,7 @@
  */
 import { Counter, Histogram, type Registry } from "prom-client";
 import { STATUS } from "../../../shared/api/errors.ts";
-import type { CallQueue } from "../../network/grpc/call-queue.ts";
+import type { GrpcQueue } from "../../network/grpc/grpc-queue.ts";
 import type { GrpcObserver, MethodInfo } from "../../network/grpc/service.ts";
 import { readMetrics } from "../../system/metrics/read-metrics.ts";
 
@@ -43,7 +43,7 @@ export interface GrpcMetricsOptions {
   readonly onUnary?: (info: MethodInfo, seconds: number) => void;
 }
 
-export function registerQueueMetrics(registry: Registry, queue: CallQueue): void {
+export function registerQueueMetrics(registry: Registry, queue: GrpcQueue): void {
   const { gauge, counter } = readMetrics(registry, () => queue);
   gauge("quorate_grpc_queue_length", "Calls that wait for the event loop.", ({ size }) => size);
   gauge(

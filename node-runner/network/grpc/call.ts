@@ -15,7 +15,7 @@ import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import { deflateMessage, inflateMessage } from "./compression.ts";
 import type { CallDeadlines, Expiring } from "./deadline.ts";
 import { MessageReader, type MessageSink } from "./message-reader.ts";
-import type { CallQueue } from "./call-queue.ts";
+import type { GrpcQueue } from "./grpc-queue.ts";
 import type { CallContext, GrpcObserver, Method, MethodInfo } from "./service.ts";
 import { GZIP_REPLY_HEADERS, OK_TRAILERS, REPLY_HEADERS } from "./status.ts";
 import { failureOf, failureReply, failureTrailers, type Failure } from "./status.ts";
@@ -39,7 +39,7 @@ export interface CallHead {
   readonly deadline: number;
   readonly isGzip: boolean;
   /** The queue that a unary call must pass, if any. */
-  readonly queue: CallQueue | undefined;
+  readonly queue: GrpcQueue | undefined;
 }
 
 const DEADLINE_EXCEEDED: Failure = {
@@ -59,7 +59,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   protected readonly environment: CallEnvironment;
   protected readonly reader: MessageReader;
   protected readonly isGzip: boolean;
-  protected readonly queue: CallQueue | undefined;
+  protected readonly queue: GrpcQueue | undefined;
   readonly #startedAt: number;
   #cancelCallbacks: (() => void)[] | undefined;
   #isOver = false;

@@ -9,7 +9,7 @@ import type { Http2Connection } from "../http2/connection.ts";
 import { ERROR } from "../http2/protocol.ts";
 import type { RequestHead } from "../http2/request-head.ts";
 import { IGNORED, type Http2Stream, type StreamListener } from "../http2/stream.ts";
-import type { CallQueue } from "./call-queue.ts";
+import type { GrpcQueue } from "./grpc-queue.ts";
 import type { CallEnvironment, CallHead } from "./call.ts";
 import { parseTimeout } from "../../../shared/api/grpc-timeout.ts";
 import { CallDeadlines } from "./deadline.ts";
@@ -27,7 +27,7 @@ export interface GrpcOptions {
   /** The maximum number of running handlers per connection, including those of cancelled calls. */
   readonly callsMax?: number;
   /** The queues that the unary calls of some services must pass, by the service's name. */
-  readonly queues?: Readonly<Record<string, CallQueue>>;
+  readonly queues?: Readonly<Record<string, GrpcQueue>>;
   onUnexpectedError?(error: unknown, info: MethodInfo): void;
   onLimitExceeded?(failure: Failure, info: MethodInfo): void;
 }

@@ -1,12 +1,12 @@
 /** The gRPC server's queue, before an event loop in which starting a call takes a millisecond. */
 import { afterEach, expect, test, vi } from "vitest";
-import { CallQueue, type QueuedCall } from "../../../../../node-runner/network/grpc/call-queue.ts";
+import { GrpcQueue, type QueuedCall } from "../../../../../node-runner/network/grpc/grpc-queue.ts";
 import { untyped } from "../../../../support/untyped.ts";
 
 afterEach(() => void vi.restoreAllMocks());
 
 function server() {
-  const queue = new CallQueue();
+  const queue = new GrpcQueue();
   const immediates: (() => void)[] = [];
   const seen = { now: 0, started: [] as object[], refusedEarly: 0, refusedLate: 0 };
   vi.spyOn(performance, "now").mockImplementation(() => seen.now);

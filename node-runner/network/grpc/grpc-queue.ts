@@ -26,7 +26,7 @@ export interface QueuedCall extends Queued {
   refuse(): void;
 }
 
-export class CallQueue {
+export class GrpcQueue {
   refusedCount = 0;
   readonly #queue = new AdmissionQueue<QueuedCall>();
   #bytes = 0;
