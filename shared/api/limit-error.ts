@@ -10,7 +10,7 @@ export const LIMIT_TRAILER = "quorate-limit";
 
 export class LimitError extends AdvisedError {}
 
-/** The refusal of a call that can't finish in its time. It is built once, since thousands may be refused in a second. */
+/** The refusal of a call that can't finish in time. It is built once, since a peak has thousands a second. */
 export const OVERLOADED = /* @__PURE__ */ new LimitError(
   "requestTooManyRequests",
   "the store is overloaded: retry later",

@@ -1,6 +1,6 @@
 /**
- * The queue in which work waits for room in a window, before it has cost anything. The client's calls, a member's
- * proposals and its gRPC calls all use it. It has no clock or timer: its owner asks it what is next, and what is late.
+ * The queue in which work waits for room in a window, before it has cost anything. Every hop uses it.
+ * It has no clock or timer: its owner asks it what is next, and what is late.
  *
  * The work of one flow keeps its order. Flows take turns, so one tenant's backlog doesn't delay another tenant.
  *

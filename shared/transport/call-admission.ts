@@ -4,19 +4,20 @@
  * fails here was never sent. It keeps its place in the window through all its attempts.
  *
  * Each kind of call has its own window, so that a get never waits for listings or writes that it would pass at the
- * store. Calls on leases and on the cluster don't wait at all.
+ * store. Calls on leases and on the cluster don't wait at all. Without the windows, surplus calls would wait in a
+ * socket's buffer or an object's input queue, where nobody can drop them, and where renewals wait behind them.
  *
  * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
  * has its own timer, and a place in a window expires.
  */
 import { RpcError } from "../api/errors.ts";
 import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
+import { DelayWindow } from "../base/delay-window.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import { linkCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
 import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
 import { cancelledError, withOutcome } from "./caller.ts";
-import { DelayWindow } from "./delay-window.ts";
 import type { ClientPlatform } from "./platform.ts";
 import { isOutage } from "./signals.ts";
 import type { Lanes } from "./write-lanes.ts";

@@ -29,6 +29,8 @@ const GRPC_TIMEOUT_MILLISECONDS = 5000;
 export interface Subject {
   readonly pids: readonly number[];
   readonly start: StartCall;
+  /** This many callers in a loop saturate it without timing out, and so measure its capacity. */
+  readonly callers: number;
   /** Gives each bystander a lease that it renews. The returned function counts those that were lost. */
   holdLeases(): Promise<() => number>;
   term(): Promise<number>;
@@ -63,6 +65,7 @@ async function bySdk(
   await Promise.all(Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout)));
   return {
     pids,
+    callers: call === put ? 100 : 5,
     start: (index, ended) =>
       void outcomeOf(call(clients[index % CLIENTS] as Store<string>, index, checkout)).then(ended),
     async holdLeases() {
@@ -138,6 +141,7 @@ async function byGrpc({ stack }: Setup, { addresses, pids }: Server): Promise<Su
   };
   return {
     pids,
+    callers: 100,
     start: (index, ended) =>
       grpcCall(
         connections[index % CLIENTS] as GrpcConnection,

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { offerPeak, type StartCall } from "../../support/open-loop.ts";
+import { offerPeak } from "../../support/open-loop.ts";
 import { readOrExit } from "../../support/usage.ts";
 import { folderOf, loadCheckout, ROOT } from "../against/checkout.ts";
 import { loadLine, machineLine } from "../report.ts";
@@ -21,8 +21,6 @@ Offers each deployment 0.5, 2, 4 and again 0.5 times its capacity, beside bystan
   --write           puts the table into docs/reference/measurements.md, and the plot into docs/images/goodput.svg
 `;
 const PLOT = new URL("../../../docs/images/goodput.svg", import.meta.url);
-/** The capacity is what this many callers in a loop get. */
-const CALLERS = 100;
 const WARMUP_SECONDS = 6;
 const CAPACITY_SECONDS = 10;
 
@@ -50,7 +48,7 @@ function readOptions(args: string[]) {
 }
 
 /** Returns the successful calls per second of a closed loop. */
-async function closedLoop(start: StartCall, seconds: number): Promise<number> {
+async function closedLoop({ start, callers }: Subject, seconds: number): Promise<number> {
   const began = performance.now();
   let calls = 0;
   let succeeded = 0;
@@ -62,14 +60,14 @@ async function closedLoop(start: StartCall, seconds: number): Promise<number> {
       else await sleep(100);
     }
   };
-  await Promise.all(Array.from({ length: CALLERS }, caller));
+  await Promise.all(Array.from({ length: callers }, caller));
   return (1000 * succeeded) / (performance.now() - began);
 }
 
 async function underLimit(subject: Subject, share: number) {
   const countLost = await subject.holdLeases();
   await using _ = limitCpu({ pids: subject.pids, share });
-  const capacity = await closedLoop(subject.start, CAPACITY_SECONDS);
+  const capacity = await closedLoop(subject, CAPACITY_SECONDS);
   const figures = await offerPeak(capacity, subject.start);
   return { ...figures, capacity, leasesLost: countLost() };
 }
@@ -91,7 +89,7 @@ export async function overload(args: string[]): Promise<number> {
   for (const [name, start] of options.cases) {
     await using stack = new AsyncDisposableStack();
     const subject = await start({ checkout, etcd: options.etcd, stack });
-    await closedLoop(subject.start, WARMUP_SECONDS);
+    await closedLoop(subject, WARMUP_SECONDS);
     const term = await subject.term();
     const figures = await underLimit(subject, options.share);
     const result = { ...figures, name, elections: (await subject.term()) - term };

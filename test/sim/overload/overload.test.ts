@@ -1,7 +1,7 @@
 /** Peaks and bursts at stores whose work takes time. `OVERLOAD_SEEDS=40` runs each peak with that many seeds. */
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
-import { DelayWindow } from "../../../shared/transport/delay-window.ts";
+import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
@@ -87,7 +87,7 @@ test.for(["members", "voters"] as const)(
     }),
 );
 
-test.runIf(hasLastRelease).for(["socket", "post"] as const)(
+test.runIf(hasLastRelease()).for(["socket", "post"] as const)(
   "members protect themselves from clients of 0.5.0, which have no window (%s)",
   async (callers) => {
     const client = await importReleased<{ connect: NonNullable<Setting["sdk"]> }>(

@@ -1,6 +1,6 @@
 /**
  * Gives a simulated server's work a duration, so that queues can form. While the server is busy, its events wait in
- * the order of their arrival, where its code can't see them: that stands for sockets' buffers and an object's input queue.
+ * the order of their arrival, where its code can't see them, as in sockets' buffers or an object's input queue.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { APPLY_MILLISECONDS } from "../../../shared/peer/consensus/applier.ts";

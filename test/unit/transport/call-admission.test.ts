@@ -1,4 +1,4 @@
-/** The client's admission control before modelled stores: it must limit a queue, and nothing that only looks like one. */
+/** The client's admission control must limit a modelled store's queue, and nothing that only looks like one. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { Prng } from "../../../shared/base/prng.ts";

@@ -3,6 +3,7 @@
  * use a cursor at a pinned revision, and the host serves other input between its steps.
  */
 import { rpcError } from "../../../api/errors.ts";
+import { OVERLOADED } from "../../../api/limit-error.ts";
 import { LIMITS } from "../../../base/limits.ts";
 import { isPlainGet, resultOfGet } from "../../../mvcc/plain-get.ts";
 import type { Cursor, KeyValueTaker, MvccStore, StepBudget } from "../../../mvcc/store.ts";
@@ -10,6 +11,7 @@ import type { RangeQuery, RangeResult } from "../../../mvcc/types.ts";
 import type { CallContext } from "../../services.ts";
 import type { ReadBounds } from "./read-bounds.ts";
 import type { ReadScheduler } from "./read-scheduler.ts";
+import type { LongRead } from "./read-window.ts";
 
 /** The state of a member or a replica, as a read needs it. */
 export interface ReadableState {
@@ -23,6 +25,7 @@ export interface ReadableState {
  * cancellation may be missed.
  */
 export class RangeCaller {
+  readonly call: CallContext;
   hasLeft = false;
   /** What its read held after the step that ran at once. */
   firstStepBytes = 0;
@@ -32,6 +35,7 @@ export class RangeCaller {
   readonly bounds: ReadBounds | undefined;
 
   constructor(call: CallContext, bounds?: ReadBounds) {
+    this.call = call;
     this.bounds = bounds;
     call.onCancel(() => {
       this.hasLeft = true;
@@ -119,7 +123,7 @@ export function firstStepBytes(
 
 /**
  * Runs a cursor to its end and closes it. Fails if a snapshot replaces the state meanwhile, or if
- * the caller cancels.
+ * the caller cancels. With a caller, it may also be refused under overload.
  */
 export function runCursor<Result>(
   cursor: Cursor<Result>,
@@ -136,24 +140,55 @@ export function runCursor<Result>(
   }
   if (caller !== undefined) caller.firstStepBytes = cursor.heldBytes ?? 0;
   if (isDone) return finish(cursor);
+  return runSteps(cursor, state, turns, caller);
+}
+
+function runSteps<Result>(
+  cursor: Cursor<Result>,
+  state: ReadableState,
+  turns: ReadScheduler,
+  caller: RangeCaller | undefined,
+): Promise<Result> {
   const { replacements } = state;
+  const { window } = turns;
   return new Promise((resolve, reject) => {
+    const fail = (error: unknown): void => {
+      caller?.paused.delete(wake);
+      cursor.close();
+      reject(error);
+    };
     const step = (): void => {
       try {
         if (state.replacements !== replacements) throw rpcError("leaderChanged");
         if (caller?.hasLeft === true) throw rpcError("canceled");
-        if (!doStep(cursor, turns)) return turns.deferRead(step, cursor.heldBytes ?? 0);
+        if (!doStep(cursor, turns)) {
+          window.stepped(read, turns.now());
+          return turns.deferRead(step, cursor.heldBytes ?? 0);
+        }
         resolve(finish(cursor));
+        caller?.paused.delete(wake);
+        window.ended(read, true, turns.now());
       } catch (error) {
-        cursor.close();
-        reject(error);
+        fail(error);
+        window.ended(read, false, turns.now());
       }
-      caller?.paused.delete(wake);
       turns.ended(step);
     };
-    const wake = (): void => turns.ended(step);
+    const wake = (): void => {
+      window.cancelled(read, turns.now());
+      turns.ended(step);
+    };
+    const queuedAt = turns.now();
+    const read: LongRead = {
+      flow: caller?.call.connection,
+      queuedAt,
+      expiresAt: queuedAt + (caller?.call.timeoutMilliseconds ?? Infinity),
+      admitted: () => turns.deferRead(step, cursor.heldBytes ?? 0),
+      refused: () => fail(caller?.hasLeft === true ? rpcError("canceled") : OVERLOADED),
+    };
     caller?.paused.add(wake);
-    turns.deferRead(step, cursor.heldBytes ?? 0);
+    if (caller === undefined) read.admitted();
+    else window.add(read);
   });
 }
 

@@ -11,6 +11,7 @@
  */
 import { type Budgets, NODE_BUDGETS } from "../../budgets.ts";
 import type { Host } from "../../host.ts";
+import { ReadWindow } from "./read-window.ts";
 
 /**
  * The approximate duration of one step of a long read. A put takes several event-loop iterations,
@@ -26,6 +27,8 @@ const STEP_MILLISECONDS_MIN = 0.25;
 const LARGE_SHARE = 1 / 64;
 
 export class ReadScheduler implements Pick<Host, "defer" | "now"> {
+  /** A client's read passes this window before it takes turns here. */
+  readonly window = new ReadWindow();
   readonly #host: Pick<Host, "defer" | "now">;
   readonly #bytesMax: number;
   /** Holds at most one step for each read in progress. */

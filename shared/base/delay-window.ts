@@ -1,6 +1,6 @@
 /**
- * The number of a client's calls that may be in flight, sized by their latency. Surplus calls would otherwise wait in
- * a socket's buffer or an object's input queue, where nobody can drop them, and where renewals wait behind them.
+ * The number of calls that may be in flight, sized by their latency. It serves a client's calls to a store, and a
+ * member's long reads. It has no clock or timer.
  *
  *     open --latency climbs--> limited --nothing waits, and latency is low--> open
  *
