@@ -6,10 +6,16 @@
  * the queue "mail/urgent" below "mail".
  */
 import { checkOptions, refuse, textFrom } from "../../../api/arguments.ts";
-import { key as keyIs, remove } from "../data/operations.ts";
-import type { ReadOptions, Store } from "../store/store.ts";
+import type { RpcError } from "../../../api/errors.ts";
+import { toBinaryString } from "../../../base/bytes.ts";
+import { realTimer } from "../../../base/time/real-time.ts";
+import { pause } from "../../../base/time/timers.ts";
+import { key as keyIs, nested, remove } from "../data/operations.ts";
+import type { Store } from "../store/store.ts";
 import type { Entry } from "../data/values.ts";
 import { throwIfAborted, uniqueName, boundedWait } from "../../../transport/signals.ts";
+import { Contention } from "./queue-contention.ts";
+import { headOf, type Head, type HeadRead } from "./queue-head.ts";
 import { firstMatching, untilChanged } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
 
@@ -24,6 +30,7 @@ export interface QueueItem<Value> {
 abstract class Items<Value> {
   protected readonly store: Store<Value>;
   protected readonly prefix: string;
+  readonly #ownContention = new Contention();
 
   constructor(store: Store<Value>, name: string) {
     this.store = store;
@@ -47,8 +54,13 @@ abstract class Items<Value> {
   async #untilItem(options: WaitOptions): Promise<QueueItem<Value>> {
     const { signal, timeoutMilliseconds } = options;
     const store = this.#traced(options);
+    const deadline = performance.now() + (timeoutMilliseconds ?? Infinity);
+    const backOff = async (): Promise<void> => {
+      const delay = this.#contention().delay(deadline - performance.now());
+      if (delay > 0) await pause(delay, signal, realTimer);
+    };
     for (;;) {
-      const { item, revision } = await this.#take(store, signal);
+      const { item, revision } = await this.#take(store, signal, backOff);
       if (item !== undefined) return item;
       const { prefix } = this;
       await untilChanged(
@@ -56,6 +68,7 @@ abstract class Items<Value> {
         { prefix },
         { from: revision + 1, only: "put", signal, isUnbounded: timeoutMilliseconds === undefined },
       );
+      await backOff();
     }
   }
 
@@ -64,9 +77,11 @@ abstract class Items<Value> {
     return (await boundedWait(options, (signal) => this.#take(this.#traced(options), signal))).item;
   }
 
+  /** Returns the next item, and as many of the following ones as `batch` allows. */
   protected abstract next(
     store: Store<Value>,
     signal: AbortSignal | undefined,
+    batch?: Batch,
   ): Promise<Found<Value>>;
 
   protected async put(place: string, value: Value, options: WaitOptions): Promise<void> {
@@ -79,20 +94,66 @@ abstract class Items<Value> {
   async #take(
     store: Store<Value>,
     signal: AbortSignal | undefined,
+    backOff?: () => Promise<void>,
   ): Promise<{ readonly item: QueueItem<Value> | undefined; readonly revision: number }> {
-    for (;;) {
+    const contention = this.#contention();
+    for (let losses = 0; ; losses += 1) {
+      // The first retry names more candidates, which is usually enough.
+      if (losses > 1) await backOff?.();
       throwIfAborted(signal);
-      const { entry, revision } = await this.next(store, signal);
-      if (entry === undefined) return { item: undefined, revision };
-      const { key, keyBytes, modRevision } = entry;
-      const { succeeded } = await store.txn(
-        { if: [keyIs(keyBytes).modRevision.equals(modRevision)], do: [remove(keyBytes)] },
-        { signal },
-      );
-      // If the transaction failed, another consumer took the item first.
-      if (succeeded) return { item: { value: entry.value, key, revision: modRevision }, revision };
+      const { candidates: limit, mayBatch } = contention;
+      try {
+        const { entry, head, revision } = await this.next(store, signal, { limit, mayBatch });
+        if (entry === undefined) return { item: undefined, revision };
+        const candidates = head?.entries ?? [entry];
+        const sentAt = performance.now();
+        const position = await removeFirst(store, candidates, signal);
+        contention.raced(candidates, position, performance.now() - sentAt);
+        const taken = candidates[position];
+        if (taken === undefined) continue;
+        head?.skip?.(position + 1);
+        return {
+          item: { value: taken.value, key: taken.key, revision: taken.modRevision },
+          revision,
+        };
+      } catch (error) {
+        if (!mayBatch || !BATCH_REFUSALS.includes((error as RpcError).code)) throw error;
+        contention.mayBatch = false;
+      }
     }
   }
+
+  /** An app may create a queue for each dequeue, so the client's cache keeps what they learn. */
+  #contention(): Contention {
+    const { scope, view } = this.store;
+    const name = `queue contention ${toBinaryString(view.space.range(this.prefix).key)}`;
+    const slot = scope.core.cache?.memo<Contention>(name);
+    if (slot?.value === undefined) slot?.store(this.#ownContention, 0);
+    return slot?.value ?? this.#ownContention;
+  }
+}
+
+const BATCH_REFUSALS: readonly RpcError["code"][] = [
+  "tooManyOps",
+  "requestTooLarge",
+  "responseTooLarge",
+];
+
+/** Removes the first candidate that still exists, unless it has changed. Returns its position, or -1. */
+async function removeFirst<Value>(
+  store: Store<Value>,
+  candidates: readonly Entry<Value>[],
+  signal: AbortSignal | undefined,
+): Promise<number> {
+  const areGone = candidates.map(({ keyBytes }) => keyIs(keyBytes).isMissing());
+  const removals = candidates.map(({ keyBytes, modRevision }, position) => ({
+    if: [keyIs(keyBytes).modRevision.equals(modRevision), ...areGone.slice(0, position)],
+    do: [remove(keyBytes)],
+  }));
+  // The store evaluates all conditions before any write, so at most one removal applies.
+  const others = removals.slice(1).map((removal) => nested<Value>(removal));
+  const { succeeded, results } = await store.txn({ ...removals[0], else: others }, { signal });
+  return [succeeded, ...results.map((each) => each.kind === "txn" && each.succeeded)].indexOf(true);
 }
 
 /**
@@ -115,8 +176,9 @@ export class Queue<Value> extends Items<Value> {
   protected override next(
     store: Store<Value>,
     signal: AbortSignal | undefined,
+    batch?: Batch,
   ): Promise<Found<Value>> {
-    return oldestIn(store, this.prefix, signal);
+    return oldestIn(store, this.prefix, signal, batch);
   }
 }
 
@@ -142,22 +204,28 @@ export class PriorityQueue<Value> extends Items<Value> {
   protected override async next(
     store: Store<Value>,
     signal: AbortSignal | undefined,
+    batch?: Batch,
   ): Promise<Found<Value>> {
     const { prefix } = this;
-    const read = { keysOnly: true, signal };
+    const read = { limit: 1, keysOnly: true, signal };
     for (;;) {
-      const { entry: first, revision } = await firstItem(store, prefix, RANKED, read);
+      const { entries, revision } = await firstMatching(store, { prefix, form: RANKED }, read);
+      const [first] = entries;
       if (first === undefined) return { entry: undefined, revision };
-      const oldest = await oldestIn(store, first.key.slice(0, prefix.length + 6), signal);
+      const oldest = await oldestIn(store, first.key.slice(0, prefix.length + 6), signal, batch);
       // Other consumers may have emptied this priority; then try the next one.
       if (oldest.entry !== undefined) return oldest;
     }
   }
 }
 
+type Batch = Omit<HeadRead, "signal">;
+
 interface Found<Value> {
   readonly entry: Entry<Value> | undefined;
   readonly revision: number;
+  /** The entry with those that follow it. */
+  readonly head?: Head<Value>;
 }
 
 /** Returns the oldest item directly below a prefix. */
@@ -165,36 +233,11 @@ async function oldestIn<Value>(
   store: Store<Value>,
   prefix: string,
   signal: AbortSignal | undefined,
+  batch: Batch = { limit: 1, mayBatch: false },
 ): Promise<Found<Value>> {
-  const sort = { by: "create", order: "ascend" } as const;
-  for (;;) {
-    const { entries, more, revision } = await store.list(
-      { prefix },
-      { sort, limit: 1, skipsCount: true, signal },
-    );
-    const [entry] = entries;
-    if (entry === undefined || ITEM.test(entry.key.slice(prefix.length)))
-      return { entry, revision };
-    if (!more) return { entry: undefined, revision };
-    const found = await firstItem(store, prefix, ITEM, { sort, keysOnly: true, signal });
-    if (found.entry === undefined) return found;
-    const whole = await store.get(found.entry.keyBytes, { signal });
-    // If it is gone, another consumer has taken it.
-    if (whole !== undefined) return { entry: whole, revision: found.revision };
-  }
+  const head = await headOf(store, prefix, { ...batch, signal });
+  return { entry: head.entries[0], revision: head.revision, head };
 }
 
-const ITEM = /^[^/]+$/;
 /** An item of a priority queue, which is prefixed by its priority. */
 const RANKED = /^\d{5}\/[^/]+$/;
-
-/** Returns the first item in the requested order. */
-async function firstItem<Value>(
-  store: Store<Value>,
-  prefix: string,
-  form: RegExp,
-  read: ReadOptions,
-): Promise<Found<Value>> {
-  const { entries, revision } = await firstMatching(store, { prefix, form }, { ...read, limit: 1 });
-  return { entry: entries[0], revision };
-}

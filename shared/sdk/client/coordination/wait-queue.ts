@@ -181,6 +181,7 @@ interface Found<Value> {
 }
 
 const OLDEST = { by: "create", order: "ascend" } as const;
+const NEWEST = { by: "create", order: "descend" } as const;
 const WAITER_NAME = /^-?[0-9a-f]+$/;
 /** It omits the value: if a response is lost, the cluster can only replay a small one. */
 const OWNER_READ = { sort: OLDEST, limit: 1, keysOnly: true } as const;
@@ -371,10 +372,17 @@ export class Waiter extends Opaque implements Holding, Confirmable {
     const isFree = (this.ahead.get(prefix) ?? Infinity) < permits;
     return this.#wait(options, isFree, async (signal) => {
       for (;;) {
-        const read = { sort: OLDEST, limit: permits, keysOnly: true, signal };
+        const created = { to: this.token - 1 };
+        const read = { created, sort: NEWEST, limit: permits, keysOnly: true, signal };
         const { entries, revision } = await readWaiters(this.#store, prefix, read);
-        if (entries.length < permits || entries.some((each) => each.key === this.key)) return;
-        await untilDeleted(this.#store, { prefix }, { from: revision + 1, signal });
+        if (entries.length < permits) return;
+        // No permit is free while all these nearest predecessors remain, so other releases need no read.
+        const keys = new Set(entries.map(({ key }) => key));
+        await untilChanged(
+          this.#store,
+          { prefix },
+          { from: revision + 1, only: "delete", keys, signal },
+        );
       }
     });
   }
@@ -480,7 +488,7 @@ export async function untilNoneBefore(
   const { prefix, revision, signal, isUnbounded } = line;
   const before = {
     created: { to: revision - 1 },
-    sort: { by: "create", order: "descend" },
+    sort: NEWEST,
     limit: 1,
     keysOnly: true,
     signal,
@@ -502,11 +510,11 @@ export function untilDeleted(
   return untilChanged(store, selector, { ...options, only: "delete" });
 }
 
-/** Resolves when a change of this kind has, or may have, happened at or after revision `from`. */
+/** Resolves when a change of this kind has, or may have, happened at or after revision `from`. `keys` narrows the selector. */
 export async function untilChanged<Value>(
   store: Store<Value>,
   selector: Selector,
-  options: Patience & { from: number; only?: "put" | "delete" },
+  options: Patience & { from: number; only?: "put" | "delete"; keys?: ReadonlySet<string> },
 ): Promise<void> {
   const { from, only, signal } = options;
   const { closings } = store;
@@ -519,7 +527,9 @@ export async function untilChanged<Value>(
       signal,
       outageMillisecondsMax,
     });
-    for await (const _event of watch) return;
+    for await (const { key } of watch) {
+      if (options.keys?.has(key) ?? true) return;
+    }
   } catch (error) {
     // The history was compacted, so the waiter must check again.
     if (!(error instanceof CompactedError)) throw error;

@@ -1,0 +1,154 @@
+/**
+ * What queues and semaphores cost with many contenders or a long backlog.
+ *
+ * @module-tag slow
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, test } from "vitest";
+import {
+  PriorityQueue,
+  Queue,
+  RpcError,
+  Semaphore,
+  key,
+  remove,
+} from "../../../../shared/sdk/client/index.ts";
+import type { Store } from "../../../../shared/sdk/client/index.ts";
+import type { Op } from "../../../../shared/wire/command.ts";
+import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
+
+const cases = caseStores();
+const numbers = (length: number): number[] => Array.from({ length }, (_, at) => at);
+const isWrite = (op: Op): boolean =>
+  op.kind === "txn" ? [...op.success, ...op.failure].some(isWrite) : op.kind !== "range";
+
+/** Counts the calls of its clients. Each write is one log entry. */
+class Meter {
+  writes = 0;
+  scans = 0;
+
+  connect({ tripMilliseconds = 0, opsMax = Infinity } = {}): Store<string> {
+    const store = cases.connect();
+    const { client } = store.scope;
+    const call = client.call.bind(client);
+    client.call = async (request, options) => {
+      const { op } = request as { op?: Op };
+      if (op?.kind === "txn" && Math.max(op.success.length, op.failure.length) > opsMax)
+        throw new RpcError("invalidArgument", "too many operations", { code: "tooManyOps" });
+      if (op !== undefined && isWrite(op)) this.writes += 1;
+      if (op?.kind === "range" && op.sortTarget === "create") this.scans += 1;
+      if (tripMilliseconds > 0) await sleep(tripMilliseconds);
+      return call(request, options);
+    };
+    return store;
+  }
+}
+
+async function fill(store: Store<string>, count: number, gapMilliseconds = 0): Promise<void> {
+  for (const item of numbers(count)) {
+    await new Queue(store, "q").enqueue(`${item}`);
+    if (gapMilliseconds > 0) await sleep(gapMilliseconds);
+  }
+}
+
+test.each([
+  ["a backlog", 200, 0],
+  ["a stream", 100, 5],
+  ["a trickle", 40, 300],
+])("with 100 consumers and %s, an item takes at most 10 log entries", async (_, count, gap) => {
+  const meter = new Meter();
+  const filled = fill(meter.connect(), count, gap);
+  if (gap === 0) await filled;
+  const done = new AbortController();
+  const taken: number[] = [];
+  const consumers = numbers(100).map(async () => {
+    const store = meter.connect({ tripMilliseconds: 10 });
+    const signal = AbortSignal.any([done.signal]);
+    while (taken.length < count)
+      taken.push(Number((await new Queue(store, "q").dequeue({ signal })).value));
+    done.abort();
+  });
+  await Promise.allSettled([filled, ...consumers]);
+  expect(taken.toSorted((a, b) => a - b)).toEqual(numbers(count));
+  expect(meter.writes / count).toBeGreaterThanOrEqual(2);
+  expect(meter.writes / count).toBeLessThanOrEqual(10);
+});
+
+test("a backlog of 1100 items is drained in order with three scans", async () => {
+  const meter = new Meter();
+  const store = meter.connect();
+  await fill(store, 1100);
+  for (const item of numbers(1100))
+    expect((await new Queue(store, "q").dequeue()).value).toBe(`${item}`);
+  expect(meter.scans).toBe(3);
+});
+
+/** The dequeue of 0.5.0. */
+async function releasedDequeue(store: Store<string>): Promise<void> {
+  const { entries } = await store.list(
+    { prefix: "q/" },
+    { sort: { by: "create", order: "ascend" }, limit: 1 },
+  );
+  for (const entry of entries)
+    await store.txn({
+      if: [key(entry.key).modRevision.equals(entry.modRevision)],
+      do: [remove(entry.key)],
+    });
+}
+
+test.each([128, 2])(
+  "items leave in order beside consumers of 0.5.0, with %i operations allowed",
+  async (opsMax) => {
+    const store = cases.connect();
+    await fill(store, 80);
+    const { entries, revision } = await store.list(
+      { prefix: "q/" },
+      { sort: { by: "create", order: "ascend" } },
+    );
+    const consumers = numbers(6).map(async (at) => {
+      const own = new Meter().connect({ tripMilliseconds: 3 + at, opsMax });
+      while ((await store.count({ prefix: "q/" })) > 0)
+        await (at % 3 === 0 ? releasedDequeue(own) : new Queue(own, "q").tryDequeue());
+    });
+    await Promise.all(consumers);
+    const deleted: string[] = [];
+    for await (const event of store.watch({ prefix: "q/" }, { fromRevision: revision + 1 })) {
+      deleted.push(event.key);
+      if (deleted.length === entries.length) break;
+    }
+    expect(deleted).toEqual(entries.map((entry) => entry.key));
+  },
+);
+
+test("remembered keys hide no urgent, changed or recreated item", async () => {
+  const other = cases.connect();
+  const queue = new PriorityQueue(cases.connect(), "q");
+  const next = async () => (await queue.dequeue()).value;
+  for (const item of numbers(50)) await other.put(`q/00005/${item}`, `${item}`);
+  expect([await next(), await next()]).toEqual(["0", "1"]);
+  await other.delete("q/00005/2");
+  await other.put("q/00005/2", "now the last");
+  await other.put("q/00005/3", "changed");
+  await new PriorityQueue(other, "q").enqueue("urgent", 1);
+  expect([await next(), await next(), await next()]).toEqual(["urgent", "changed", "4"]);
+});
+
+test("a semaphore's release makes only as many waiters read as it has permits", async () => {
+  const meter = new Meter();
+  let holders = 0;
+  let holdersMax = 0;
+  const users = numbers(40).map(async (at) => {
+    const permit = await new Semaphore(meter.connect(), "s", { permits: 3 }).acquire();
+    holders += 1;
+    holdersMax = Math.max(holdersMax, holders);
+    await sleep(50 + 37 * (at % 5));
+    holders -= 1;
+    await permit.release();
+  });
+  await Promise.all(users);
+  expect(holdersMax).toBe(3);
+  expect(meter.scans / 40).toBeLessThanOrEqual(1 + 3);
+});
