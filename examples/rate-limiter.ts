@@ -4,11 +4,11 @@ import type { Store } from "quorate/client";
 
 export function limitsOf(store: Store<string>): Record<"requests" | "uploads", RateLimiter> {
   return {
-    // Without the store, the app stays up and counts nothing.
+    // Without the store, the app stays up and each server counts for itself.
     requests: new RateLimiter(store, "requests", {
       limit: 5,
       windowMilliseconds: 4000,
-      onOutage: "allow",
+      onOutage: "local",
     }),
     // A user may upload 10 MB at once, and then 10 MB an hour: `uploads.take(user, { cost: bytes })`.
     uploads: new RateLimiter(store, "uploads", {

@@ -86,7 +86,8 @@ export function rateLimits(store: Store<string>, options: RateLimitOptions = {})
     increment: async (key) => {
       if (own !== undefined) own.twins.isServing = true;
       const { allowed, remaining, resetAt, error } = await shared().take(key, 1);
-      const counted = error === undefined ? refusedAbove - remaining : 0;
+      const isUncounted = error !== undefined && onOutage === "allow" && remaining === 0;
+      const counted = isUncounted ? 0 : refusedAbove - remaining;
       return { totalHits: allowed ? counted : refusedAbove + 1, resetTime: new Date(resetAt) };
     },
     decrement: async (key) => {
@@ -96,10 +97,7 @@ export function rateLimits(store: Store<string>, options: RateLimitOptions = {})
         if: [keyIs(hits).value.notEquals("0")],
         do: [put(hits, "-1", { adds: true })],
       };
-      await shared().underPolicy(
-        async (bounded) => void (await counters.txn(refund, bounded)),
-        () => undefined,
-      );
+      await shared().refund(key, refund);
     },
     resetKey: (key) => shared().reset(key),
     resetAll: async () => {

@@ -25,6 +25,23 @@ await show("a caller exceeds the store's own rate", async () => {
   return allowed > 0;
 });
 
+await show("many callers together exceed the store's own rate", async () => {
+  const settings = {
+    QUORATE_PEERS: member.url,
+    QUORATE_SECRET: SECRET,
+    QUORATE_RATE_PER_SECOND: "2",
+  };
+  const proxy = await serveProxy(settings, { port: 0 });
+  const store = connect({ edge: `http://127.0.0.1:${proxy.port}`, token: SECRET });
+  const options = { limit: 20, windowMilliseconds: 3_600_000, onOutage: "allow" };
+  const limiter = new RateLimiter(store, "first", { ...options, timeoutMilliseconds: 3000 });
+  const takes = await Promise.allSettled(times(60, (user) => limiter.take(`user ${user}`)));
+  store.close();
+  await proxy.stop();
+  if (!takes.every(({ value }) => value?.allowed)) throw new Wrong("a user's first request failed");
+  return takes.length;
+});
+
 const store = connect({ endpoints: member.url });
 await show("a flag of null", async () => {
   await store.put("flags/limits", "null");

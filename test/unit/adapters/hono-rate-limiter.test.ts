@@ -181,3 +181,18 @@ test.each([
     .get("*", (c) => c.text(""));
   expect((await app.request("/")).status).toBe(status);
 });
+
+test.each([
+  [false, [200, 200, 429, 429]],
+  [true, [200, 200, 200, 200]],
+])('in an outage, "local" counts (with refunds: %s)', async (skipSuccessfulRequests, expected) => {
+  const store = cluster.connect();
+  vi.spyOn(store.scope.client, "call").mockRejectedValue(new RpcError("unavailable", "down"));
+  const limits = rateLimits(store, { onOutage: "local" });
+  const app = new Hono()
+    .use(
+      rateLimiter({ limit: 2, skipSuccessfulRequests, store: limits, keyGenerator: () => "ann" }),
+    )
+    .get("*", (c) => c.text(""));
+  for (const status of expected) expect((await app.request("/")).status).toBe(status);
+});

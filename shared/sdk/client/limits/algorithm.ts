@@ -43,6 +43,7 @@ export interface Verdict {
 export interface Algorithm {
   /** The ends of a caller's keys. Every allowed request writes the first. */
   readonly suffixes: readonly string[];
+  readonly windowMilliseconds: number;
   /** The TTL of those keys, which grows with the window. */
   readonly ttl: number;
   /** Whether `evaluate` ignores the state because it is late. */
@@ -53,4 +54,13 @@ export interface Algorithm {
    * allows the request, and then almost always.
    */
   spend(request: Request): Transaction<string>;
+}
+
+/** Applies a verdict's writes to a state in memory. */
+export function stateAfter({ keys }: Request, state: State, writes: Verdict["writes"]): State {
+  return keys.map((key, position) => {
+    const write = writes.find((each) => each.key === key);
+    if (write?.options.adds !== true) return write?.value ?? state[position];
+    return `${BigInt(state[position] ?? 0) + BigInt(write.value)}`;
+  });
 }

@@ -27,6 +27,7 @@ export function fixedWindow(limit: number, milliseconds: number, base = COUNT_BA
     request.isSkewed !== true && Number(reset) >= horizonOf(request);
   return {
     suffixes: ["/hits", "/reset"],
+    windowMilliseconds: milliseconds,
     ttl,
     isLate,
     evaluate(request, state) {

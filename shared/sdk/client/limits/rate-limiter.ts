@@ -23,8 +23,8 @@ export interface RateLimiterOptions extends CallOptions {
   /** "fixedWindow" by default, which starts with a caller's first request. */
   readonly algorithm?: "fixedWindow" | "tokenBucket" | undefined;
   /**
-   * What `take` does while the store is unreachable, overloaded or full; "throw" by default. With "allow"
-   * or "deny" it waits one second, unless `timeoutMilliseconds` is set.
+   * What `take` does while the store is unreachable, overloaded or full; "throw" by default. "local" counts
+   * in this process. With any policy but "throw" it waits one second, unless `timeoutMilliseconds` is set.
    */
   readonly onOutage?: OutagePolicy | undefined;
 }

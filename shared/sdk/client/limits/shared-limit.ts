@@ -3,24 +3,29 @@
  * the cost if there is room, so servers never conflict.
  *
  * What a caller has spent comes back only with time. So a state that refuses a request is remembered,
- * and refuses the next ones without a call.
+ * and refuses the next ones without a call. A request that the takes in flight leave no room for waits for
+ * their responses, so that a burst can't overload the store.
  */
 import { RpcError } from "../../../api/errors.ts";
 import { doubledDelay } from "../../../base/time/backoff.ts";
 import { pause } from "../../../base/time/timers.ts";
-import type { Slot } from "../store/cache/slots.ts";
+import { realTimer } from "../../../base/time/real-time.ts";
+import { isWorkerd } from "../../../base/is-workerd.ts";
+import * as LIMITS from "../../../base/link-limits.ts";
 import { get, key as keyIs, nested, remove } from "../data/operations.ts";
 import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
-import { isTransient, isUnserved } from "../../../transport/signals.ts";
-import type { Algorithm, RateLimitResult, Request, State, Verdict } from "./algorithm.ts";
+import { isFull, isUnserved, throwIfAborted } from "../../../transport/signals.ts";
+import type { Algorithm, RateLimitResult, Request } from "./algorithm.ts";
+import { stateAfter } from "./algorithm.ts";
+import { CallerMemory, type Observed } from "./caller-memory.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
 /** What a limiter does with a request while the store is unreachable, overloaded or full. */
-export type OutagePolicy = "allow" | "deny" | "throw";
+export type OutagePolicy = "allow" | "deny" | "local" | "throw";
 
-export const OUTAGE_POLICIES: readonly OutagePolicy[] = ["allow", "deny", "throw"];
+export const OUTAGE_POLICIES: readonly OutagePolicy[] = ["allow", "deny", "local", "throw"];
 
 /** The default time that a request waits for the store before it is allowed or denied without it. */
 const OUTAGE_MILLISECONDS = 1000;
@@ -28,14 +33,12 @@ const OUTAGE_MILLISECONDS = 1000;
 const REMEMBERED_MILLISECONDS_MAX = 60_000;
 /** A second attempt is rare, and a later one needs another server to win a race each time. */
 const ATTEMPTS_MAX = 10;
-const BURST_PAUSE_MILLISECONDS = { first: 25, max: 200 };
-/** Even a failed write clears its key's cache slot. So a copy for outages is kept beside that key. */
-const UNWRITTEN_SUFFIX = "\0";
+/** A Worker's request must not use another's promises, so a take that waits for others polls. */
+const POLL_MILLISECONDS = { first: 1, max: 32 };
+/** A take isn't sent with less than this share of its timeout left, because it would only load the store. */
+const TIME_LEFT_SHARE_MIN = 0.25;
 
-interface Remembered extends Pick<Request, "isSkewed"> {
-  readonly state: State;
-  readonly readAt: number;
-}
+type TimedOptions = CallOptions & { readonly timeoutMilliseconds: number };
 
 export class SharedLimit {
   readonly #store: Store<string>;
@@ -57,127 +60,169 @@ export class SharedLimit {
   }
 
   async take(caller: string, cost: number, options: CallOptions = {}): Promise<RateLimitResult> {
-    const request = (): Request => ({ keys: this.#keysOf(caller), cost, now: Date.now() });
-    const rememberedSince = Date.now() - this.#rememberedMilliseconds;
-    const allowed = this.#onOutage === "allow";
-    const fallback = (error: RpcError): RateLimitResult => ({
-      allowed,
-      remaining: 0,
-      retryAfterMilliseconds: allowed ? 0 : OUTAGE_MILLISECONDS,
-      resetAt: Date.now() + OUTAGE_MILLISECONDS,
-      ...this.#refusalSince(rememberedSince, request()),
-      error,
-    });
-    return this.underPolicy((bounded) => this.#take(request(), bounded), fallback, options);
+    const request = { keys: this.#keysOf(caller), cost, now: Date.now() };
+    const memory = this.#memoryOf(request.keys);
+    try {
+      return await this.#admit(request, memory, this.#timed(options));
+    } catch (error) {
+      if (!isUnserved(error)) throw error;
+      return this.#withoutStore({ ...request, now: Date.now() }, memory, error as RpcError);
+    }
   }
 
-  /** Makes calls with the policy's timeout. Unless the policy is "throw", an outage gives `fallback`. */
-  async underPolicy<Result>(
-    calls: (options: CallOptions) => Promise<Result>,
-    fallback: (error: RpcError) => Result,
-    options: CallOptions = {},
-  ): Promise<Result> {
-    if (this.#onOutage === "throw") return calls(options);
-    const timeoutMilliseconds =
-      options.timeoutMilliseconds ??
-      this.#store.defaults.timeoutMilliseconds ??
-      OUTAGE_MILLISECONDS;
+  /** Takes one request back: by `transaction` in the store, and from the local count. */
+  async refund(caller: string, transaction: Transaction<string>): Promise<void> {
+    const keys = this.#keysOf(caller);
+    this.#memoryOf(keys).adjustLocal({ keys, cost: -1, now: Date.now() });
     try {
-      const signal = options.signal ?? this.#store.defaults.signal;
-      const bounded = { ...options, signal, timeoutMilliseconds };
-      return await (this.#onOutage === "allow" ? outlastBurst(calls, bounded) : calls(bounded));
+      await this.#store.txn(transaction, this.#timed({}));
     } catch (error) {
-      // A denial lets nobody past the limit, so it also covers the failures that a caller can cause.
-      const isCovered = this.#onOutage === "deny" ? isUnserved(error) : isStoreDown(error);
-      if (!isCovered) throw error;
-      return fallback(error as RpcError);
+      if (this.#onOutage === "throw" || !isUnserved(error)) throw error;
     }
   }
 
   async reset(caller: string, options?: CallOptions): Promise<void> {
     const keys = this.#keysOf(caller);
     await this.#store.txn({ do: keys.map((key) => remove(key)) }, options);
-    this.#slot({ keys }, UNWRITTEN_SUFFIX)?.store(undefined, 0);
+    this.#memoryOf(keys).forget();
   }
 
   #keysOf(caller: string): string[] {
     return this.#algorithm.suffixes.map((suffix) => caller + suffix);
   }
 
-  async #take(first: Request, options: CallOptions): Promise<RateLimitResult> {
-    const refusal = await this.#rememberedRefusal(first, options);
-    if (refusal !== undefined) return refusal;
+  #memoryOf([firstKey = ""]: readonly string[]): CallerMemory {
+    return new CallerMemory(this.#store, this.#algorithm, firstKey);
+  }
+
+  #timed(options: CallOptions): TimedOptions {
+    const { defaults, scope } = this.#store;
+    const ofClient = scope.client.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
+    const usual = this.#onOutage === "throw" ? ofClient : OUTAGE_MILLISECONDS;
+    return {
+      ...options,
+      signal: options.signal ?? defaults.signal,
+      timeoutMilliseconds: options.timeoutMilliseconds ?? defaults.timeoutMilliseconds ?? usual,
+    };
+  }
+
+  /** Refuses the request from memory, or sends it as soon as the takes in flight leave room. */
+  async #admit(
+    first: Request,
+    memory: CallerMemory,
+    options: TimedOptions,
+  ): Promise<RateLimitResult> {
+    const { signal, timeoutMilliseconds } = options;
+    const deadline = memory.now() + timeoutMilliseconds;
+    // If no response may refuse the takes that wait, a long line of them would time out and throw.
+    const mayWait = memory.isShared || this.#onOutage !== "throw";
+    let left = timeoutMilliseconds;
+    for (let polls = 0; polls === 0 || left > 0; polls += 1) {
+      const request = { ...first, now: Date.now() };
+      const isFresh = memory.isFresh(this.#rememberedMilliseconds);
+      // A busy bucket always has a new token by now, so the time of the request's arrival counts too.
+      const known = isFresh
+        ? (memory.knownRefusal(request) ?? memory.knownRefusal(first))
+        : undefined;
+      const refusal = known ?? memory.localRefusal(request);
+      if (refusal !== undefined) return refusal;
+      const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
+      if (hasTime && (memory.hasRoom(request) || !mayWait))
+        return this.#send(request, memory, { ...options, timeoutMilliseconds: left });
+      await pause(Math.min(left, doubledDelay(polls, POLL_MILLISECONDS)), signal, realTimer);
+      throwIfAborted(signal);
+      left = Math.ceil(deadline - memory.now());
+    }
+    const text = `this caller's earlier takes got no verdict in ${timeoutMilliseconds} ms: nothing was spent, try again`;
+    throw new RpcError("deadlineExceeded", text, { code: "deadlineExceeded", outcome: "none" });
+  }
+
+  async #send(
+    request: Request,
+    memory: CallerMemory,
+    options: TimedOptions,
+  ): Promise<RateLimitResult> {
+    // A Worker's request may end without releasing its reservation, and the next take still needs time for its call.
+    const lifetime = isWorkerd() ? options.timeoutMilliseconds / 2 : Infinity;
+    const reservation = memory.reserve(
+      request,
+      Math.min(lifetime, this.#algorithm.windowMilliseconds),
+    );
+    try {
+      if (memory.isUnwritten && memory.knownRefusal(request) !== undefined) {
+        const { state, revision } = await this.#commit(request, options);
+        memory.observe({ state, revision, isSkewed: memory.isSkewed }, reservation);
+        const refusal = memory.knownRefusal(request);
+        if (refusal !== undefined) return refusal;
+      }
+      const { result, ...observed } = await this.#spend(request, options);
+      memory.observe(observed, reservation);
+      if (!result.allowed) return result;
+      // Other requests may have passed without the store meanwhile.
+      const refusal = memory.localRefusal(request);
+      memory.adjustLocal(request);
+      return refusal ?? result;
+    } finally {
+      memory.release(reservation);
+    }
+  }
+
+  /** Applies the outage policy to a request that the store has not served. */
+  #withoutStore(request: Request, memory: CallerMemory, error: RpcError): RateLimitResult {
+    const policy = this.#onOutage;
+    const refusal = memory.knownRefusal(request);
+    if (refusal !== undefined && (policy !== "throw" || memory.isUnwritten)) {
+      memory.postponeCheck();
+      return { ...refusal, error };
+    }
+    if (policy === "throw") throw error;
+    if (policy === "allow" && isThrottled(error)) {
+      // A count that ends with this request would let every excess request pass.
+      if (!memory.isLasting) throw error;
+      memory.responded();
+    }
+    const isBusy = memory.isStoreResponding && !isFull(error);
+    if (policy === "local" || (policy === "allow" && isBusy))
+      return { ...memory.spendLocally(request), error };
+    const allowed = policy === "allow";
+    const retryAfterMilliseconds = allowed ? 0 : OUTAGE_MILLISECONDS;
+    const resetAt = request.now + OUTAGE_MILLISECONDS;
+    return { allowed, remaining: 0, retryAfterMilliseconds, resetAt, error };
+  }
+
+  /** Returns the store's verdict, and the caller's state after it. */
+  async #spend(
+    first: Request,
+    options: CallOptions,
+  ): Promise<Observed & { result: RateLimitResult }> {
     let request = first;
     let transaction = this.#algorithm.spend(request);
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
-      const { state, modRevision, lease, isWritten } = await this.#commit(
+      const { state, revision, modRevision, lease, isWritten } = await this.#commit(
         request,
         options,
         transaction,
       );
       const { result, writes } = this.#algorithm.evaluate(request, state);
-      if (result.allowed && isWritten) {
-        if (result.remaining === 0) this.#remember(request, stateAfter(request, state, writes));
-        return result;
-      }
-      // Later requests may have overtaken this one, whose own time then shows too little room.
+      let { isSkewed } = request;
+      if (result.allowed && isWritten)
+        return { result, state: stateAfter(request, state, writes), revision, isSkewed };
       request = { ...request, now: Date.now() };
       if (this.#algorithm.isLate(request, state)) {
         const { scope, defaults } = this.#store;
         const filled = { ...defaults, ...options };
-        const isSkewed = await isClockSkew(scope.client, this.#algorithm, lease, filled);
+        isSkewed = await isClockSkew(scope.client, this.#algorithm, lease, filled);
         request = { ...request, isSkewed };
       }
       const current = this.#algorithm.evaluate(request, state);
-      if (!current.result.allowed) {
-        this.#remember(request, state);
-        return current.result;
-      }
-      transaction = this.#algorithm.spend(request);
-      if (result.allowed) {
-        const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
-        transaction = { if: [isUnchanged], do: current.writes, else: [nested(transaction)] };
-        continue;
-      }
-      // If a round trip outlasts a token's interval, every response seems to show a new token. So a
-      // refused request tries only once more, and only if it has the time.
-      const hasTime = 2 * (request.now - first.now) < (options.timeoutMilliseconds ?? Infinity);
-      if (attempt > 0 || !hasTime) return result;
+      const refusal = [current.result, result].find(({ allowed }) => !allowed);
+      if (refusal !== undefined) return { result: refusal, state, revision, isSkewed };
+      const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
+      const otherwise = [nested(this.#algorithm.spend(request))];
+      transaction = { if: [isUnchanged], do: current.writes, else: otherwise };
     }
     const text = "the rate limit kept changing: nothing was spent, try again";
     throw new RpcError("aborted", text, { code: "tooManyConflicts" });
-  }
-
-  async #rememberedRefusal(
-    first: Request,
-    options: CallOptions,
-  ): Promise<RateLimitResult | undefined> {
-    const remembered = this.#slot(first)?.value;
-    const request = { ...first, isSkewed: remembered?.isSkewed };
-    const refusal = remembered && this.#refusalIn(remembered.state, request);
-    if (!refusal || request.now - remembered.readAt < this.#rememberedMilliseconds) return refusal;
-    try {
-      const { state } = await this.#commit(request, options);
-      this.#remember(request, state);
-      return this.#refusalIn(state, request);
-    } catch (error) {
-      if (!isUnserved(error)) throw error;
-      // An outage must not let a caller in who is known to be over the limit.
-      this.#remember(request, remembered.state);
-      return refusal;
-    }
-  }
-
-  /** If a request gets no response, those to others may still show that the limit is used up. */
-  #refusalSince(time: number, request: Request): RateLimitResult | undefined {
-    const known = this.#slot(request, UNWRITTEN_SUFFIX)?.value;
-    if (known === undefined || known.readAt < time) return undefined;
-    return this.#refusalIn(known.state, { ...request, isSkewed: known.isSkewed });
-  }
-
-  #refusalIn(state: State, request: Request): RateLimitResult | undefined {
-    const { result } = this.#algorithm.evaluate(request, state);
-    return result.allowed ? undefined : result;
   }
 
   /** Reads the caller's state, and then runs `transaction` at the same revision. */
@@ -185,87 +230,36 @@ export class SharedLimit {
     { keys }: Request,
     options: CallOptions,
     transaction?: Transaction<string>,
-  ): Promise<{ state: State; modRevision: number; lease: bigint; isWritten: boolean }> {
+  ): Promise<Observed & { modRevision: number; lease: bigint; isWritten: boolean }> {
     const operations = [
       ...keys.map((key) => get(key)),
       ...(transaction ? [nested(transaction)] : []),
     ];
-    const { results } = await this.#store.txn({ do: operations }, options);
+    const { results, revision } = await this.#store.txn({ do: operations }, options);
     const entries = (results.slice(0, keys.length) as GetResult<string>[]).map(
       ({ entry }) => entry,
     );
     return {
       state: entries.map((entry) => entry?.value),
+      revision,
       modRevision: entries[0]?.modRevision ?? 0,
       lease: entries[0]?.lease ?? 0n,
       isWritten: hasPut(results),
     };
-  }
-
-  #slot(
-    { keys: [key = ""] }: Pick<Request, "keys">,
-    suffix = "",
-  ): Slot<Remembered | undefined> | undefined {
-    const { scope, view } = this.#store;
-    return scope.client.closed
-      ? undefined
-      : scope.core.cache?.slot(view.space.range(key + suffix), `limit${suffix}`);
-  }
-
-  #remember(request: Request, state: State): void {
-    const { isSkewed } = request;
-    const remembered = { state, isSkewed, readAt: Date.now() };
-    for (const suffix of ["", UNWRITTEN_SUFFIX]) {
-      this.#slot(request, suffix)?.store(remembered, 2 * state.join().length);
-    }
-  }
-}
-
-/**
- * A burst of requests fills a link with calls, and so does a stalled store. Only the latter is an
- * outage, so refused calls are repeated until their timeout.
- */
-async function outlastBurst<Result>(
-  calls: (options: CallOptions) => Promise<Result>,
-  options: CallOptions & { readonly timeoutMilliseconds: number },
-): Promise<Result> {
-  let { timeoutMilliseconds } = options;
-  const deadline = Date.now() + timeoutMilliseconds;
-  for (let refusals = 0; ; refusals += 1) {
-    try {
-      return await calls({ ...options, timeoutMilliseconds });
-    } catch (error) {
-      if (!isTransient(error) || error.code !== "limitExceeded" || error.outcome !== "none")
-        throw error;
-      const delay = doubledDelay(refusals, BURST_PAUSE_MILLISECONDS);
-      timeoutMilliseconds = Math.min(timeoutMilliseconds, deadline - Date.now()) - delay;
-      if (timeoutMilliseconds <= 0) throw error;
-      await pause(delay, options.signal);
-    }
   }
 }
 
 /** Servers up to 0.4.0 send these refusals without the code `rateLimited`. */
 const OLD_RATE_LIMITS = /^too many (requests|bytes written)/;
 
-/** Excess requests alone cause contention and reach a caller's rate limits, so these must not let them pass. */
-function isStoreDown(error: unknown): boolean {
-  if (!isUnserved(error)) return false;
-  const { code, message } = error as RpcError;
-  if (code === undefined) return !OLD_RATE_LIMITS.test(message);
-  return code !== "tooManyConflicts" && code !== "rateLimited";
+/** Whether excess requests alone can cause this failure at a healthy store. */
+function isThrottled({ code, message }: RpcError): boolean {
+  if (code === undefined) return OLD_RATE_LIMITS.test(message);
+  return code === "rateLimited" || code === "limitExceeded" || code === "tooManyConflicts";
 }
 
 function hasPut(results: readonly OperationResult<string>[]): boolean {
   return results.some(
     (each) => each.kind === "put" || (each.kind === "txn" && hasPut(each.results)),
   );
-}
-
-function stateAfter({ keys }: Request, state: State, writes: Verdict["writes"]): State {
-  return keys.map((key, position) => {
-    const write = writes.find((each) => each.key === key);
-    if (write?.options.adds !== true) return write?.value ?? state[position];
-    return `${BigInt(state[position] ?? 0) + BigInt(write.value)}`;
-  });
 }

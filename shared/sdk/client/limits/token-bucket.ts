@@ -38,6 +38,7 @@ export function tokenBucket(limit: number, milliseconds: number): Algorithm {
     request.isSkewed !== true && BigInt(stored ?? 0) - timesOf(request).start >= horizon;
   return {
     suffixes: ["/full"],
+    windowMilliseconds: milliseconds,
     ttl,
     isLate,
     evaluate(request, [stored]) {

@@ -232,9 +232,10 @@ test('with "allow", a burst that fills the link of a healthy store stays within 
   }));
 
 test('with "allow", a request that times out is refused if others have used up the limit meanwhile', () =>
-  simulate(CALM, async ({ store }) => {
-    const options = { limit: 1, windowMilliseconds: HOUR, onOutage: "allow" } as const;
+  simulate(CALM, async ({ start, store }) => {
+    const options = { limit: 2, windowMilliseconds: HOUR, onOutage: "allow" } as const;
     const limiter = new RateLimiter(store, "api", options);
+    await start("other", (own) => new RateLimiter(own.store, "api", options).take("ada")).done;
     const stalled = Promise.withResolvers<never>();
     callsOf(store).mockReturnValueOnce(stalled.promise);
     const slow = limiter.take("ada");
@@ -255,21 +256,22 @@ test('with "allow", a request that times out is refused if others have used up t
 test.each([
   ["noSpace", "full", "passes"],
   ["planExhausted", "used up", "passes"],
-  ["limitExceeded", "at most 4096 calls may be in flight on a link", "passes"],
-  ["rateLimited", "refused", "throws"],
-  [writesTooFast({ max: 9, setting: "a flag" }).code, "a caller's written bytes", "throws"],
+  ["limitExceeded", "at most 4096 calls may be in flight on a link", "is counted"],
+  ["rateLimited", "refused", "is counted"],
+  [writesTooFast({ max: 9, setting: "a flag" }).code, "a caller's written bytes", "is counted"],
   // Servers of 0.4.0 send no code.
-  [undefined, "too many requests: wait a second and try again", "throws"],
-  [undefined, "too many bytes written per second: the limit is 9 per caller", "throws"],
+  [undefined, "too many requests: wait a second and try again", "is counted"],
+  [undefined, "too many bytes written per second: the limit is 9 per caller", "is counted"],
   [undefined, "the free plan's written rows of the day are used up", "passes"],
 ] as const)('with "allow", a request that meets %s (%s) %s', async (code, message, verdict) => {
   await simulate(CALM, async ({ store }) => {
     const error = new RpcError("resourceExhausted", message, { code });
     callsOf(store).mockRejectedValue(error);
     const options = { limit: 5, windowMilliseconds: HOUR, onOutage: "allow" } as const;
-    const taken = new RateLimiter(store, "api", options).take("ada");
-    if (verdict === "throws") await expect(taken).rejects.toMatchObject({ code });
-    else expect(await taken).toMatchObject({ allowed: true, error });
+    const take = () => new RateLimiter(store, "api", options).take("ada");
+    expect(await take()).toMatchObject({ allowed: true, error });
+    const others = await Promise.all(Array.from({ length: 19 }, take));
+    expect(others.filter(({ allowed }) => allowed)).toHaveLength(verdict === "passes" ? 19 : 4);
   });
 });
 

@@ -1,0 +1,118 @@
+/** A burst at a `RateLimiter` neither overloads the store nor passes the limit. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { describe, expect, test, vi } from "vitest";
+import { within } from "../../../../shared/base/time/timers.ts";
+import { RateLimiter, RpcError } from "../../../../shared/sdk/client/index.ts";
+import type { RateLimiterOptions, Store } from "../../../../shared/sdk/client/index.ts";
+import { caseStores } from "../../../support/peers/case-stores.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
+
+const cases = caseStores();
+const HOUR = 3_600_000;
+
+/** Makes the store serve 200 calls a second, after a trip of this length. */
+function throttle({ scope: { client } }: Store<string>, tripMilliseconds = 100) {
+  const call = client.call.bind(client);
+  let freeAt = 0;
+  return vi.spyOn(client, "call").mockImplementation(async (request, options) => {
+    freeAt = Math.max(freeAt, Date.now()) + 5;
+    const bounds = { milliseconds: options?.timeoutMilliseconds ?? 10_000 };
+    const served = sleep(freeAt - Date.now() + tripMilliseconds);
+    await within(served, bounds, () => new RpcError("deadlineExceeded", "silence"));
+    return call(request, options);
+  });
+}
+
+describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
+  /** Returns how many requests pass. Each makes a limiter of its own. */
+  async function burst(
+    store: Store<string>,
+    length: number,
+    more: Partial<RateLimiterOptions>,
+    caller = "ada",
+  ) {
+    const options = { algorithm, limit: 10, windowMilliseconds: HOUR, ...more };
+    const takes = Array.from({ length }, () => new RateLimiter(store, "api", options).take(caller));
+    return (await Promise.all(takes)).filter(({ allowed }) => allowed).length;
+  }
+
+  test.each(["allow", "throw"] as const)(
+    "600 requests at 10 a second make about 10 calls (%s)",
+    async (onOutage) => {
+      const store = cases.connect();
+      const calls = throttle(store);
+      // A bucket gains a token during the round trip.
+      expect(await burst(store, 600, { windowMilliseconds: 1000, onOutage })).toBeOneOf([10, 11]);
+      expect(calls.mock.calls.length).toBeLessThanOrEqual(11);
+    },
+  );
+
+  test("callers whose allowed requests alone overload the store get exactly their limits", async () => {
+    const store = cases.connect();
+    throttle(store, 800);
+    const bursts = ["a", "b", "c"].map((caller) =>
+      burst(store, 60, { limit: 30, onOutage: "allow" }, caller),
+    );
+    expect(await Promise.all(bursts)).toEqual([30, 30, 30]);
+  });
+
+  test("the limit holds for a client without a cache", async () => {
+    const store = cases.connect();
+    Object.assign(store.scope.core, { cache: undefined });
+    const calls = throttle(store);
+    expect(await burst(store, 300, { onOutage: "allow" })).toBe(10);
+    expect(calls.mock.calls.length).toBeLessThanOrEqual(80);
+  });
+
+  test.each([
+    ["allow", 50, 7],
+    ["local", 7, 0],
+    ["deny", 0, 7],
+  ] as const)(
+    "%s lets %i of 50 pass in an outage, and %i after it",
+    async (onOutage, during, after) => {
+      const store = cases.connect();
+      await burst(store, 3, { onOutage });
+      const calls = throttle(store, 5000);
+      expect(await burst(store, 50, { onOutage })).toBe(during);
+      expect(calls).toHaveBeenCalledTimes(7);
+      calls.mockRestore();
+      expect(await burst(store, 50, { onOutage })).toBe(after);
+    },
+  );
+
+  test("a take that waits behind one that fails is allowed, and one can be cancelled", async () => {
+    const store = cases.connect();
+    throttle(store).mockRejectedValueOnce(new RpcError("unavailable", "down"));
+    const takes = [undefined, undefined, AbortSignal.abort()].map((signal) =>
+      burst(store, 1, { limit: 1, signal }),
+    );
+    expect(await Promise.allSettled(takes)).toMatchObject([
+      { reason: { message: "down" } },
+      { value: 1 },
+      { reason: { code: "canceled" } },
+    ]);
+  });
+
+  test("a caller within its limit passes if a round trip outlasts the window", async () => {
+    const store = cases.connect();
+    throttle(store, 500);
+    const options = { limit: 2, windowMilliseconds: 100, onOutage: "deny" } as const;
+    const takes = Array.from({ length: 20 }, (_, at) =>
+      sleep(60 * at).then(() => burst(store, 1, options)),
+    );
+    expect(await Promise.all(takes)).not.toContain(0);
+  });
+
+  test("in a Worker, a request that ends during its take doesn't block the next", async () => {
+    const store = cases.connect();
+    await store.get("connected");
+    throttle(store).mockReturnValueOnce(new Promise(() => undefined));
+    vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+    void burst(store, 1, { limit: 1, onOutage: "deny" });
+    vi.unstubAllGlobals();
+    expect(await burst(store, 1, { limit: 1, onOutage: "deny" })).toBe(1);
+  });
+});
