@@ -8,7 +8,7 @@ import { HEAD_BYTES_MAX } from "./queue-head.ts";
 
 /** The conditions of a transaction grow with the square of its candidates. */
 const CANDIDATES_MAX = 16;
-/** A race lasts about a round trip, so the backoff is counted in those. It rises steeply, because all rivals but one lose. */
+/** The backoff counts round trips, the length of a race. It rises steeply, because all rivals but one lose. */
 const BACKOFF = { growth: 16, tripsMax: 256, tripMillisecondsMin: 2, millisecondsMax: 2000 };
 
 export class Contention {

@@ -224,7 +224,7 @@ type Batch = Omit<HeadRead, "signal">;
 interface Found<Value> {
   readonly entry: Entry<Value> | undefined;
   readonly revision: number;
-  /** The entry with those that follow it. */
+  /** @internal The entry with those that follow it. */
   readonly head?: Head<Value>;
 }
 

@@ -510,7 +510,7 @@ export function untilDeleted(
   return untilChanged(store, selector, { ...options, only: "delete" });
 }
 
-/** Resolves when a change of this kind has, or may have, happened at or after revision `from`. `keys` narrows the selector. */
+/** Resolves when a change of this kind has, or may have, happened at or after revision `from`, to `keys` if given. */
 export async function untilChanged<Value>(
   store: Store<Value>,
   selector: Selector,
