@@ -2,7 +2,7 @@
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
 import { isRefusal } from "../../../shared/api/refusal-pacer.ts";
 import { lengthOf, type BytesInParts } from "../../../shared/base/bytes.ts";
-import type { QueuedCall } from "./call-queue.ts";
+import type { QueuedCall } from "./grpc-queue.ts";
 import { ServedCall } from "./call.ts";
 import { DEFLATED_AT_ONCE_BYTES_MAX, deflateLongMessage } from "./compression.ts";
 import type { UnaryMethod } from "./service.ts";
