@@ -205,6 +205,19 @@ export class GrpcConnection {
     this.#whenRoom(call.message.length, () => this.#startNow(id, call));
   }
 
+  /** Sends a further short message on the stream that was started last. Throws if its window is used up. */
+  sendOnNewest(message: Buffer): void {
+    const id = this.#nextStream - 2;
+    const stream = this.#streams.get(id);
+    // The first message of a stream isn't subtracted from its window.
+    if (stream === undefined || stream.window < stream.call.message.length + message.length) {
+      throw new Error("the stream has ended, or its window is used up");
+    }
+    stream.window -= message.length;
+    this.#whenRoom(message.length, () => this.#single(FRAME.data, 0, message, id));
+    this.flush();
+  }
+
   #whenRoom(bytes: number, run: () => void): void {
     if (this.#waiting.length > 0 || this.#sendWindow < bytes) {
       this.#waiting.push({ bytes, run });

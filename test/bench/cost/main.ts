@@ -1,0 +1,113 @@
+/** The cost gate, `npm run cost`: counts what ordinary calls cost, and fails if a count has risen. */
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { freePorts } from "../../support/processes/ports.ts";
+import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
+import { folderOf, ROOT } from "../against/checkout.ts";
+import { compareCosts, type Costs, RISE_MAX } from "./counts.ts";
+
+const FOLDER = "test/bench/cost";
+const BASELINE = `${FOLDER}/baseline.json`;
+const UPDATE = `run \`npm run cost -- --write\`, and commit ${BASELINE}`;
+const USAGE = `npm run cost                       compares the counts with ${BASELINE}
+npm run cost -- --write            also replaces that file
+npm run cost -- --against COMMIT   compares them with a commit's, from 0.5.0 on`;
+const PROGRAMS = ["count-member.ts", "count-serverless.ts"];
+const PROGRAM_MILLISECONDS_MAX = 600_000;
+
+const V8_FLAGS = [
+  // Optimized code allocates less, and a background thread decides when it is ready.
+  "--no-turbofan",
+  "--no-maglev",
+  "--no-sparkplug",
+  // Otherwise the collector's work depends on the machine's speed, memory and cores.
+  "--single-threaded-gc",
+  "--no-incremental-marking",
+  "--no-flush-bytecode",
+  "--no-allocation-site-pretenuring",
+  "--min-semi-space-size=32",
+  "--max-semi-space-size=32",
+  "--initial-old-space-size=512",
+  "--max-old-space-size=1024",
+  "--random-seed=1",
+];
+
+interface Baseline {
+  /** Another version of Node has other counts. */
+  readonly node: string;
+  readonly costs: Costs;
+}
+
+async function countCheckout(root: string): Promise<Costs> {
+  const [port] = await freePorts(1);
+  const costs: Costs = {};
+  for (const program of PROGRAMS) {
+    const cwd = makeTempDir("cost");
+    const modules = ["--import", join(root, FOLDER, "meter.ts"), join(root, FOLDER, program)];
+    // The environment could name a compile cache, whose code has no counters.
+    const options = { cwd, env: {}, stdio: "inherit", timeout: PROGRAM_MILLISECONDS_MAX } as const;
+    execFileSync(process.execPath, [...V8_FLAGS, ...modules, String(port)], options);
+    Object.assign(costs, JSON.parse(readFileSync(join(cwd, "costs.json"), "utf8")));
+    removeTempDir(cwd);
+  }
+  return costs;
+}
+
+/** Counts a commit's sources with this checkout's uses and libraries. */
+async function countCommit(name: string): Promise<Costs> {
+  using stack = new DisposableStack();
+  const resolve = ["rev-parse", "--verify", `${name}^{commit}`];
+  const commit = execFileSync("git", resolve, { cwd: ROOT, encoding: "utf8" }).trim();
+  const root = folderOf(commit, stack);
+  cpSync(join(ROOT, "test/bench"), join(root, "test/bench"), { recursive: true });
+  return await countCheckout(root);
+}
+
+/** Returns whether the gate passes. */
+async function main(): Promise<boolean> {
+  const { values } = parseArgs({
+    options: { write: { type: "boolean" }, against: { type: "string" }, help: { type: "boolean" } },
+  });
+  const { write = false, against, help = false } = values;
+  if (help) {
+    console.log(USAGE);
+    return true;
+  }
+  if (!existsSync("/proc/self/io")) {
+    throw new Error("The counts need /proc/self/io. Run this on Linux, such as in a container.");
+  }
+  const baseline: Baseline =
+    against === undefined
+      ? JSON.parse(readFileSync(join(ROOT, BASELINE), "utf8"))
+      : { node: process.version, costs: await countCommit(against) };
+  if (baseline.node !== process.version && !write) {
+    const versions = `The baseline is for Node ${baseline.node}, and this is ${process.version}.`;
+    throw new Error(`${versions} Run \`npm ci\`. If the pinned version has changed, ${UPDATE}.`);
+  }
+  const costs = await countCheckout(ROOT);
+  const { table, failures, hasFallen } = compareCosts(baseline.costs, costs);
+  console.log(`The cost of one call, and its ratio to ${against ?? "the baseline"}:`);
+  console.log([table, ...failures].join("\n\n"));
+  if (write) {
+    const written: Baseline = { node: process.version, costs };
+    writeFileSync(join(ROOT, BASELINE), `${JSON.stringify(written, undefined, 2)}\n`);
+    console.log(`\nWrote ${BASELINE}. Give the reason for each rise in its commit.`);
+    return true;
+  }
+  if (against === undefined && failures.length > 0) {
+    const rule = `a count may rise by at most ${100 * RISE_MAX} %`;
+    console.log(`\nFAILED cost: ${rule}. If the change is worth it, ${UPDATE} with the reason.`);
+  } else if (against === undefined && hasFallen) {
+    console.log(`\nA count has fallen. To protect the gain, ${UPDATE}.`);
+  }
+  return failures.length === 0;
+}
+
+try {
+  process.exitCode = (await main()) ? 0 : 1;
+} catch (error) {
+  console.log(`FAILED cost: ${(error as Error).message}`);
+  process.exitCode = 2;
+}
