@@ -41,6 +41,8 @@ interface Flow<Work> {
 }
 
 export class AdmissionQueue<Work extends Queued> {
+  /** The time that work now needs after the queue, if the owner can tell that this is longer than usual. */
+  finishMilliseconds = 0;
   /** The flow whose turn is next comes first. */
   readonly #flows = new Map<Queued["flow"], Flow<Work>>();
   #size = 0;
@@ -111,7 +113,9 @@ export class AdmissionQueue<Work extends Queued> {
   /** Returns how long work with this timeout may wait. */
   waitMax(timeoutMilliseconds: number, now: number): number {
     if (this.isShedding(timeoutMilliseconds, now)) return timeoutMilliseconds * SHEDDING_SHARE;
-    return timeoutMilliseconds - Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
+    const usual = Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
+    const finish = Math.max(usual, Math.min(this.finishMilliseconds, timeoutMilliseconds / 2));
+    return timeoutMilliseconds - finish;
   }
 
   /** Returns whether the work has waited too long. The owner must then refuse it, and the queue begins to shed. */

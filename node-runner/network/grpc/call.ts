@@ -17,7 +17,7 @@ import type { CallDeadlines, Expiring } from "./deadline.ts";
 import { MessageReader, type MessageSink } from "./message-reader.ts";
 import type { GrpcQueue } from "./grpc-queue.ts";
 import type { CallContext, GrpcObserver, Method, MethodInfo } from "./service.ts";
-import { GZIP_REPLY_HEADERS, OK_TRAILERS, REPLY_HEADERS } from "./status.ts";
+import { DEADLINE_EXCEEDED, GZIP_REPLY_HEADERS, OK_TRAILERS, REPLY_HEADERS } from "./status.ts";
 import { failureOf, failureReply, failureTrailers, type Failure } from "./status.ts";
 
 /** What all calls of a server share. */
@@ -42,10 +42,6 @@ export interface CallHead {
   readonly queue: GrpcQueue | undefined;
 }
 
-const DEADLINE_EXCEEDED: Failure = {
-  code: STATUS.deadlineExceeded,
-  message: "context deadline exceeded",
-};
 /** Reused for every message; the stream copies it. */
 const prefix = new Uint8Array(PREFIX_BYTES);
 

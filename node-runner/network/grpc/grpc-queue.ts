@@ -19,6 +19,8 @@ const BYTES_MAX = 64 * 1024 * 1024;
 /** What a waiting call holds beside its request. */
 const CALL_BYTES = 512;
 const RATE_MILLISECONDS = 1000;
+/** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
+const ITERATIONS_PER_CALL = 4;
 
 export interface QueuedCall extends Queued {
   readonly requestBytes: number;
@@ -34,8 +36,9 @@ export class GrpcQueue {
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
-  /** The calls per millisecond that left the queue before `since`, and `#startedCount` at that time. */
-  #drain = { rate: Infinity, since: 0, startedCount: 0 };
+  /** The calls per millisecond that left the queue in the last period. */
+  #rate = Infinity;
+  #period = { since: 0, startedBefore: 0, iterations: 0 };
 
   get size(): number {
     return this.#queue.size;
@@ -54,7 +57,7 @@ export class GrpcQueue {
     if (!queue.isShedding(deadline - now, now)) return false;
     const ahead = Math.min(queue.size, queue.sizeOf(connection) * queue.flowCount);
     // The rate varies, and a call that is refused only after its wait has cost more.
-    if (ahead / this.#drain.rate < queue.waitMax(deadline - now, now) / 2) return false;
+    if (ahead / this.#rate < queue.waitMax(deadline - now, now) / 2) return false;
     this.refusedCount += 1;
     return true;
   }
@@ -68,7 +71,8 @@ export class GrpcQueue {
 
   add(call: QueuedCall): void {
     if (this.size === 0) {
-      this.#drain = { ...this.#drain, since: call.queuedAt, startedCount: this.#startedCount };
+      this.#beginPeriod(call.queuedAt);
+      this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
     this.#queue.add(call);
@@ -99,15 +103,25 @@ export class GrpcQueue {
     this.#windowEnd = undefined;
     if (this.size === 0) return;
     const now = performance.now();
-    const { since, startedCount } = this.#drain;
-    if (now - since >= RATE_MILLISECONDS) {
-      const rate = (this.#startedCount - startedCount) / (now - since);
-      this.#drain = { rate, since: now, startedCount: this.#startedCount };
-    }
+    this.#measure(now);
     this.#openWindow(now);
     do this.#startNext(now);
     while (this.size > 0 && this.#hasTime());
   };
+
+  #measure(now: number): void {
+    const period = this.#period;
+    const milliseconds = now - period.since;
+    period.iterations += 1;
+    if (milliseconds < RATE_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
+    this.#rate = (this.#startedCount - period.startedBefore) / milliseconds;
+    this.#queue.finishMilliseconds = (ITERATIONS_PER_CALL * milliseconds) / period.iterations;
+    this.#beginPeriod(now);
+  }
+
+  #beginPeriod(now: number): void {
+    this.#period = { since: now, startedBefore: this.#startedCount, iterations: 0 };
+  }
 
   /** Starts the next call that can still finish, and refuses those before it. */
   #startNext(now: number): void {

@@ -33,13 +33,17 @@ export interface Failure {
   readonly advice?: string;
 }
 
-/** A refusal under overload must cost far less than the call, so its response is encoded once. */
 export const OVERLOAD: Failure = {
   code: STATUS[OVERLOADED.status],
   message: OVERLOADED.message,
   limit: OVERLOADED.detail,
 };
-let overloadReply: PreparedHeaders | undefined;
+export const DEADLINE_EXCEEDED: Failure = {
+  code: STATUS.deadlineExceeded,
+  message: "context deadline exceeded",
+};
+/** Under overload these failures must cost far less than a call, so their responses are encoded once. */
+const frequentReplies = new Map<Failure, PreparedHeaders>();
 
 /** Converts a handler's error to a status. A failed assertion is rethrown, and stops the member. */
 export function failureOf(error: unknown): Failure {
@@ -65,10 +69,10 @@ export function failureTrailers({ code, message, limit, advice }: Failure): Prep
 
 /** Builds a trailers-only response. `httpStatus` differs from 200 only if the request isn't gRPC. */
 export function failureReply(failure: Failure, httpStatus = 200): PreparedHeaders {
-  if (failure === OVERLOAD)
-    return (overloadReply ??= [...REPLY_HEADERS, ...failureTrailers(failure)]);
   const status = httpStatus === 200 ? REPLY_HEADERS : unusualHeaders(httpStatus);
-  return [...status, ...failureTrailers(failure)];
+  const reply = frequentReplies.get(failure) ?? [...status, ...failureTrailers(failure)];
+  if (failure === OVERLOAD || failure === DEADLINE_EXCEEDED) frequentReplies.set(failure, reply);
+  return reply;
 }
 
 function unusualHeaders(httpStatus: number): PreparedHeaders {

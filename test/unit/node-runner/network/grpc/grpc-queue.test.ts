@@ -72,3 +72,13 @@ test("large requests start early, so that the queue holds at most 64 MiB", () =>
   for (let call = 0; call < 200; call += 1) arrive(BUSY, 2 ** 20);
   expect([queue.size, seen.started.length]).toEqual([63, 137]);
 });
+
+test("where iterations are long, no call starts so late that it would end after its deadline", () => {
+  const { queue, seen, arrive, iterate } = server();
+  for (let call = 0; call < 1000; call += 1) arrive(BUSY);
+  while (seen.now < 3000) {
+    seen.now += 500;
+    iterate();
+  }
+  expect([queue.size, seen.started.length + seen.refusedLate]).toEqual([0, 1000]);
+});
