@@ -2,12 +2,13 @@
  * Clients' writes that wait for room in the member's window (`proposal-window.ts`). None has reached Raft, so a
  * refusal or a cancellation here is certain to leave no effect. `admission-queue.ts` says how long a write may wait.
  *
- * Only writes of keys and leases wait. The member's own proposals and an operator's commands never do, and renewals,
- * reads and Raft's messages are no proposals.
+ * Releases and an operator's commands wait only for the writes of their own connection. The member's own proposals
+ * never wait, and renewals, reads and Raft's messages are no proposals.
  */
 import { AdmissionQueue, type Queued } from "../../base/admission-queue.ts";
 import { isWithinShare, Tally } from "../../base/fair-share.ts";
 import type { Command } from "../../wire/command.ts";
+import { isRelease } from "../../wire/is-release.ts";
 import type { PeerCounts } from "../peer.ts";
 
 /** A small write holds about 2 KB while it waits. `Budgets.proposalBytes` bounds the large ones. */
@@ -45,14 +46,15 @@ export class WriteQueue<Write extends QueuedWrite> {
 
   /** Whether a client's command may pass the queue. If so, its write must be given to `pass`. */
   mayPass(command: Command, connection: QueuedWrite["connection"]): boolean {
+    // A link's writes are proposed in the order of their frames.
+    if (this.#byConnection.of(connection) > 0) return false;
     const hasRoomForRelease = this.#passed.size < RELEASES_MAX;
     switch (command.kind) {
       case "leaseRevoke":
         return hasRoomForRelease;
       case "deleteRange":
       case "txn":
-        // A link's writes are proposed in the order of their frames.
-        return hasRoomForRelease && isRelease(command) && this.#byConnection.of(connection) === 0;
+        return hasRoomForRelease && isRelease(command);
       case "put":
       case "leaseGrant":
         return false;
@@ -104,13 +106,4 @@ export class WriteQueue<Write extends QueuedWrite> {
     this.#refusedCount += 1;
     return true;
   }
-}
-
-/** Every client releases a lock by deleting its one key, perhaps on the condition that the key is its own. */
-function isRelease(command: Command & { readonly kind: "deleteRange" | "txn" }): boolean {
-  if (command.kind === "deleteRange") return command.rangeEnd.length === 0;
-  const { compares, success, failure } = command;
-  const isSmall = compares.length <= 1 && success.length === 1 && failure.length === 0;
-  if (!isSmall || compares.some(({ rangeEnd }) => rangeEnd.length > 0)) return false;
-  return success[0]?.kind === "deleteRange" && isRelease(success[0]);
 }

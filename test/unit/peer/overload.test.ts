@@ -97,8 +97,13 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
   });
 
   test("a revocation passes them", async () => {
+    const { lease, id, resume } = await backlog();
+    expect((await resume(lease.revoke(id, OWN_CALL))).header.revision).toBe(259);
+  });
+
+  test("a revocation stays behind the puts of its own connection, which may use the lease", async () => {
     const { lease, id, flooder, resume } = await backlog();
-    expect((await resume(lease.revoke(id, flooder))).header.revision).toBe(259);
+    expect((await resume(lease.revoke(id, flooder))).header.revision).toBe(1003);
   });
 
   test("the release of a lock passes them", async () => {

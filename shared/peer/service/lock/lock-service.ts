@@ -12,6 +12,7 @@
  * position, and resumes it by calling another member with the same lease.
  */
 import { rpcError, type RpcError } from "../../../api/errors.ts";
+import { OVERLOADED } from "../../../api/limit-error.ts";
 import { EMPTY, concatBytes, hexOf, prefixEnd, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { ownKeyValue } from "../../../base/key-value.ts";
@@ -56,6 +57,9 @@ interface Place {
 }
 
 type Needed = Pick<Services, "kv" | "lease" | "watch">;
+
+/** Each attempt waits in the write queue for seconds, so these outlast a peak of a minute. */
+const WITHDRAWALS_MAX = 30;
 
 export class LockService {
   readonly #services: Needed;
@@ -201,11 +205,20 @@ export class LockService {
       if (ahead === undefined) return header;
       refusal = await this.#awaitDeletion(ahead.key, header.revision, caller);
     }
-    await this.#ifIn({ key, revision: createRevision }, removalOf(key), {
-      ...OWN_CALL,
-      caller: caller.call.caller,
-    });
+    await this.#withdraw(key, createRevision, { ...OWN_CALL, caller: caller.call.caller });
     throw refusal ?? rpcError("canceled");
+  }
+
+  /** A waiter's key blocks the lock while its lease lives, and its caller has gone. So a refusal is retried. */
+  async #withdraw(key: Bytes, revision: number, call: CallContext): Promise<void> {
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        await this.#ifIn({ key, revision }, removalOf(key), call);
+        return;
+      } catch (error) {
+        if (error !== OVERLOADED || attempt === WITHDRAWALS_MAX) throw error;
+      }
+    }
   }
 
   /**
