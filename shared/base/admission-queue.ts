@@ -4,18 +4,22 @@
  *
  * The work of one flow keeps its order. Flows take turns, so one tenant's backlog doesn't delay another tenant.
  *
- *     absorbing --some work can't finish in its time--> shedding
+ *     absorbing --work keeps expiring in the queue----> shedding
  *         ^                                                |
  *         +------- the queue rests, or a minute ends ------+
  *
  * A burst looks like overload until its end. So an absorbing queue keeps work for as long as it can still finish.
- * Once that has failed, the load is known to exceed the capacity. A long queue then adds only latency, and would
+ * If that keeps failing, the load is known to exceed the capacity. A long queue then adds only latency, and would
  * outlast the peak. So a shedding queue keeps work for a third of its timeout, as CoDel shortens a standing queue.
  */
 import { assert } from "./assert.ts";
 
 /** Work needs this time to finish once it has left the queue, or a quarter of a shorter timeout. */
 const FINISH_MILLISECONDS = 1000;
+/** However slow work is, it may wait for this share of its timeout. */
+const WAIT_SHARE_MIN = 0.1;
+/** Shedding begins if this share of the work expires for this long. The tail of a burst expires all at once. */
+const EXCESS = { share: 0.1, milliseconds: 1000 };
 /** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
 const SHEDDING_SHARE = 1 / 3;
 /** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
@@ -50,6 +54,8 @@ export class AdmissionQueue<Work extends Queued> {
   #checkedAt = -Infinity;
   /** Undefined while absorbing. An impatient caller's failure says nothing about work with a longer timeout. */
   #shedding: { readonly timeoutMax: number; readonly until: number } | undefined;
+  /** The work that has expired or left since an expiry that was not due to shedding. `timeouts` is a sum. */
+  #excess: { readonly since: number; expired: number; timeouts: number; left: number } | undefined;
 
   get size(): number {
     return this.#size;
@@ -70,7 +76,10 @@ export class AdmissionQueue<Work extends Queued> {
   add(work: Work): void {
     assert(!this.has(work), "work is queued once");
     const hasRested = this.#size === 0 && work.queuedAt - this.#checkedAt > REST_MILLISECONDS;
-    if (hasRested) this.#shedding = undefined;
+    if (hasRested) {
+      this.#shedding = undefined;
+      this.#excess = undefined;
+    }
     this.#size += 1;
     const flow = this.#flows.get(work.flow);
     if (flow === undefined) {
@@ -87,6 +96,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (flow?.waiting.delete(work) !== true) return false;
     if (flow.waiting.size === 0) this.#flows.delete(work.flow);
     this.#size -= 1;
+    if (this.#excess) this.#excess.left += 1;
     return true;
   }
 
@@ -112,21 +122,33 @@ export class AdmissionQueue<Work extends Queued> {
 
   /** Returns how long work with this timeout may wait. */
   waitMax(timeoutMilliseconds: number, now: number): number {
-    if (this.isShedding(timeoutMilliseconds, now)) return timeoutMilliseconds * SHEDDING_SHARE;
     const usual = Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
-    const finish = Math.max(usual, Math.min(this.finishMilliseconds, timeoutMilliseconds / 2));
-    return timeoutMilliseconds - finish;
+    const wait = timeoutMilliseconds - Math.max(usual, this.finishMilliseconds);
+    const share = this.isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
+    return Math.max(
+      timeoutMilliseconds * WAIT_SHARE_MIN,
+      Math.min(wait, timeoutMilliseconds * share),
+    );
   }
 
-  /** Returns whether the work has waited too long. The owner must then refuse it, and the queue begins to shed. */
+  /** Returns whether the work has waited too long. The owner must then refuse it. */
   expires({ queuedAt, expiresAt }: Work, now: number): boolean {
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
-    if (!this.isShedding(timeout, now)) {
-      const timeoutMax = timeout * TIMEOUT_TOLERANCE;
-      this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
-    }
+    if (!this.isShedding(timeout, now)) this.#countExcess(timeout, now);
     return true;
+  }
+
+  #countExcess(timeout: number, now: number): void {
+    this.#excess ??= { since: now, expired: 0, timeouts: 0, left: 0 };
+    const excess = this.#excess;
+    excess.expired += 1;
+    excess.timeouts += timeout;
+    if (now - excess.since < EXCESS.milliseconds) return;
+    this.#excess = undefined;
+    if (excess.expired < excess.left * EXCESS.share) return;
+    const timeoutMax = (excess.timeouts / excess.expired) * TIMEOUT_TOLERANCE;
+    this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
   }
 }

@@ -21,7 +21,6 @@ const TARGET_MILLISECONDS = 600;
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
 const STEP = { factor: 1.4, milliseconds: 100 };
-const CLIMB_STEPS = 2;
 const SIZE_MIN = 2;
 /** Fewer calls than this are no cause of a queue. */
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
@@ -37,7 +36,6 @@ interface Open {
   /** The latency before the steps, and that of the last step. */
   readonly base: number;
   readonly level: number;
-  readonly steps: number;
 }
 
 interface Limited {
@@ -62,7 +60,7 @@ export interface Load {
 export class DelayWindow {
   /** It is infinite exactly while the window is open. */
   #size = Infinity;
-  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steps: 0 };
+  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
   /** Neither do the first calls after the window has grown, because they travel ahead of the others that it adds. */
@@ -70,6 +68,13 @@ export class DelayWindow {
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
   #lowest = Infinity;
+  /** The lowest latency of the last interval. */
+  #latency = 0;
+
+  /** The time to allow for a call that starts now. */
+  get finishMilliseconds(): number {
+    return this.#latency * TOLERANCE;
+  }
 
   get size(): number {
     return Math.floor(this.#size);
@@ -89,7 +94,9 @@ export class DelayWindow {
     const state = this.#state;
     if (state.kind === "open" || startedAt < this.#resizedAt || now - startedAt <= state.target)
       return;
-    this.#resize(this.#size / 2, now);
+    // If even the fewest calls get no response, the store is away, and waiting here only takes their time.
+    if (this.#size === SIZE_MIN) this.open();
+    else this.#resize(this.#size / 2, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -100,6 +107,7 @@ export class DelayWindow {
   adjust({ inFlight, hasQueue }: Load, now: number): void {
     const state = this.#state;
     const latency = this.#lowest;
+    this.#latency = latency;
     this.#lowest = Infinity;
     this.#intervalEnd = Infinity;
     if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
@@ -119,22 +127,18 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    this.#state = { kind: "open", base: latency, level: latency, steps: 0 };
+    this.#state = { kind: "open", base: latency, level: latency };
     this.#size = Infinity;
     this.#samplesToSkip = 0;
   }
 
-  #watchForClimb(
-    { base, level, steps }: Open,
-    latency: number,
-    inFlight: number,
-    now: number,
-  ): void {
+  #watchForClimb({ base, level }: Open, latency: number, inFlight: number, now: number): void {
     if (latency < level / STEP.factor || latency < base) return this.open(latency);
     if (latency < Math.max(level * STEP.factor, level + STEP.milliseconds)) return;
     const target = targetFor(base);
-    if (steps + 1 < CLIMB_STEPS || latency <= target || inFlight < QUEUE_CALLS_MIN) {
-      this.#state = { kind: "open", base, level: latency, steps: steps + 1 };
+    // A route may get longer twice. So the last step must begin above the target.
+    if (level === base || level <= target || inFlight < QUEUE_CALLS_MIN) {
+      this.#state = { kind: "open", base, level: latency };
     } else {
       this.#state = { kind: "limited", target, provenAt: -Infinity, trial: undefined };
       this.#resize(inFlight / 2, now);

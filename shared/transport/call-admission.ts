@@ -16,8 +16,9 @@ import { DelayWindow } from "../base/delay-window.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import { linkCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
+import { isRelease } from "../wire/is-release.ts";
 import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
-import { cancelledError, withOutcome } from "./caller.ts";
+import { cancelledError } from "./caller.ts";
 import type { ClientPlatform } from "./platform.ts";
 import { isOutage } from "./signals.ts";
 import type { Lanes } from "./write-lanes.ts";
@@ -32,7 +33,8 @@ const PRUNE_MILLISECONDS = 100;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 const CHECK_MILLISECONDS = 3000;
 
-type CallKind = "write" | "get" | "localGet" | "scan" | "function";
+/** A read is local if a follower or a replica may serve it without the leader. */
+type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
 
 export interface CallBounds extends Pick<Queued, "flow"> {
   readonly timeoutMilliseconds: number;
@@ -60,8 +62,8 @@ class CallWindow {
   /** The start of the newest call that has had a response. */
   servedUpTo = -Infinity;
   prunedAt = -Infinity;
-  /** The error of the last call, if that didn't reach the store. */
-  outage: RpcError | undefined;
+  /** Whether the last call has had no response. */
+  isUnanswered = false;
 
   constructor(kind: CallKind) {
     this.isSizedByDelay = kind !== "function";
@@ -78,23 +80,28 @@ class CallWindow {
     }
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0 }, now);
+      queue.finishMilliseconds = this.limit.finishMilliseconds;
     }
     if (tickets.size + queue.size === 0 && this.limit.size < Infinity) this.limit.open();
   }
 
   refusal(): RpcError {
-    if (this.outage) return withOutcome(this.outage, "none");
+    if (this.isUnanswered) {
+      const text = "the store has not responded to earlier calls, so this one was not sent";
+      return new RpcError("unavailable", text, { code: "unreachable" });
+    }
     const text = "the store is overloaded, so the call was not sent: retry later";
     return new RpcError("resourceExhausted", text, { code: "requestTooManyRequests" });
   }
 }
 
-function kindOf(request: LinkRequest): CallKind | undefined {
-  if (request.method === "run") return "function";
-  if (isKeyWrite(request)) return "write";
-  if (request.method !== "range") return request.method === "txn" ? "scan" : undefined;
-  if (request.op.rangeEnd.length > 0) return "scan";
-  return request.serializable ? "localGet" : "get";
+/** On a link, a release keeps its place among the client's other writes. */
+function kindOf(request: LinkRequest, isOnLink: boolean): CallKind | undefined {
+  if (!("op" in request)) return request.method === "run" ? "function" : undefined;
+  const { op } = request;
+  if (isKeyWrite(request)) return !isOnLink && isRelease(op) ? "release" : "write";
+  const read = op.kind === "range" && op.rangeEnd.length === 0 ? "get" : "scan";
+  return "serializable" in request && request.serializable ? `local ${read}` : read;
 }
 
 export class CallAdmission {
@@ -112,7 +119,7 @@ export class CallAdmission {
 
   /** Returns the call's ticket, at once if it needn't wait. Returns undefined if it needs none. */
   enter(request: LinkRequest, bounds: CallBounds): Ticket | Promise<Ticket> | undefined {
-    const kind = kindOf(request);
+    const kind = kindOf(request, this.#callsMax < Infinity);
     if (kind === undefined) return undefined;
     let window = this.#windows.get(kind);
     if (window === undefined) {
@@ -135,8 +142,8 @@ export class CallAdmission {
     window.update(now);
     window.tickets.delete(ticket);
     this.#calls -= 1;
-    window.outage = isOutage(error) ? (error as RpcError) : undefined;
-    if (window.outage) window.limit.unanswered(startedAt, now);
+    window.isUnanswered = isOutage(error);
+    if (window.isUnanswered) window.limit.unanswered(startedAt, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     if (error === undefined && window.isSizedByDelay) {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);

@@ -17,23 +17,44 @@ test("flows take turns, and each keeps its order", () => {
   expect(queue.size).toBe(0);
 });
 
-test("work waits while it can finish, and for a third of its timeout once some could not", () => {
+/** Returns a queue in which work has expired at these times, with `served` others leaving before each. */
+function afterExpiries(times: readonly number[], { timeout = 9000, served = 0 } = {}) {
   const queue = new AdmissionQueue();
-  expect(queue.expires(work(0), 7999)).toBe(false);
-  expect(queue.expires(work(0), 8000)).toBe(true);
-  expect([5000, 5001].map((at) => queue.expires(work(at), 8000))).toEqual([true, false]);
+  for (let count = 0; count < served * times.length; count += 1) queue.add(work(0));
+  for (const now of times) {
+    for (let count = 0; count < served; count += 1) queue.shift();
+    expect(queue.expires(work(now - timeout, timeout), now)).toBe(true);
+  }
+  return queue;
+}
+
+test("work waits for as long as it can finish", () => {
+  const queue = new AdmissionQueue();
+  expect([9000, 400, Infinity].map((timeout) => queue.waitMax(timeout, 0))).toEqual([
+    8000,
+    300,
+    Infinity,
+  ]);
+  queue.finishMilliseconds = 2000;
+  expect([9000, 400].map((timeout) => queue.waitMax(timeout, 0))).toEqual([7000, 40]);
 });
 
-test("an impatient caller doesn't shorten the wait of others", () => {
-  const queue = new AdmissionQueue();
-  expect(queue.expires(work(5000, 100), 5075)).toBe(true);
-  expect(queue.expires(work(0), 5075)).toBe(false);
+test("once work keeps expiring, it waits for a third of its timeout", () => {
+  expect(afterExpiries([7000, 8000], { served: 5 }).waitMax(9000, 8000)).toBe(3000);
+});
+
+test("neither a burst's tail, nor rare expiries, nor impatient callers shorten the wait of others", () => {
+  const queues = [
+    afterExpiries([7900, 7950, 8000]),
+    afterExpiries([7000, 8000], { served: 50 }),
+    afterExpiries([7000, 8000], { timeout: 100 }),
+  ];
+  expect(queues.map((queue) => queue.waitMax(9000, 8000))).toEqual([8000, 8000, 8000]);
 });
 
 test("shedding outlasts an empty moment, and ends after a rest or a minute", () => {
   const isSheddingAfter = (addedAt: number, now: number): boolean => {
-    const queue = new AdmissionQueue();
-    queue.expires(work(0), 8000);
+    const queue = afterExpiries([7000, 8000]);
     queue.add(work(addedAt));
     return queue.isShedding(9000, now);
   };

@@ -7,7 +7,11 @@ import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
 const PUT: LinkRequest = untyped({ method: "put", op: {} });
-const GET: LinkRequest = untyped({ method: "range", op: { rangeEnd: [] } });
+const GET: LinkRequest = untyped({ method: "range", op: { kind: "range", rangeEnd: [] } });
+const RELEASE: LinkRequest = untyped({
+  method: "deleteRange",
+  op: { kind: "deleteRange", rangeEnd: [] },
+});
 const RENEWAL: LinkRequest = untyped({ method: "leaseKeepAlive" });
 const BOUNDS = { timeoutMilliseconds: 10_000, flow: undefined };
 
@@ -51,6 +55,7 @@ async function offer(model: Model, seconds = 30) {
 test.for<[string, Model]>([
   ["a far store", () => 1500],
   ["a failover to a far member", (now) => (now < 5000 ? 5 : 900)],
+  ["a route that gets longer twice", (now) => [5, 200][Math.floor(now / 3000)] ?? 700],
   ["an election", (now) => (now < 5000 ? 5 : Math.max(5, 9000 - now))],
   ["a disk whose flushes begin to take 2.5 s", (now) => (now < 5000 ? 5 : 5000 - (now % 2500))],
   ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
@@ -78,6 +83,7 @@ test("an overloaded store stays busy with a short queue, and only writes wait", 
   expect(sent).toBeGreaterThanOrEqual(600);
   expect(latency).toBeLessThan(900);
   expect(admission.enter(GET, BOUNDS)).not.toBeInstanceOf(Promise);
+  expect(admission.enter(RELEASE, BOUNDS)).not.toBeInstanceOf(Promise);
   expect(admission.enter(RENEWAL, BOUNDS)).toBeUndefined();
   const stop = new AbortController();
   const waiting = admission.enter(PUT, { ...BOUNDS, signal: stop.signal });
@@ -92,14 +98,15 @@ test("requests that are stopped with a call in flight don't use up the window", 
   expect(sent).toBeGreaterThan(570);
 });
 
-test("a call that waits through an outage fails with that outage, as not sent", async () => {
+test("a call that waits through an outage fails as unreachable and not sent, without another's error text", async () => {
   const admission = new CallAdmission(Date.now, 8);
   const ahead = Array.from({ length: 9 }, () => admission.enter(PUT, BOUNDS));
   const last = Promise.resolve(admission.enter(PUT, BOUNDS)).catch((error: unknown) => error);
   admission.leave(
     await ahead[0],
-    new RpcError("unavailable", "", { code: "unreachable", outcome: "unknown" }),
+    new RpcError("unavailable", "secret", { code: "unreachable", outcome: "unknown" }),
   );
   await vi.advanceTimersByTimeAsync(10_000);
+  expect(String(await last)).not.toContain("secret");
   expect(await last).toMatchObject({ code: "unreachable", outcome: "none" });
 });

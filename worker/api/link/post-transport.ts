@@ -26,7 +26,7 @@ import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
-const REFUSAL_BYTES_MAX = 1024;
+export const REFUSAL_BYTES_MAX = 1024;
 
 /** A batch of replies. A long one is still in its response, so that it streams through the edge. */
 export type MemberReplies = Bytes | Response;

@@ -11,6 +11,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { errorOf } from "../../../shared/transport/caller.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import {
   beginsWithFailure,
@@ -28,7 +29,8 @@ import { createStore } from "../../upstream/path/stages/create-store.ts";
 import { isReplicatedRange, readAtReplica } from "../../upstream/path/stages/read-at-replica.ts";
 import type { Exchange } from "../exchange.ts";
 import { deadlineOf, errorReply } from "./link-call.ts";
-import { PostTransport, type MemberReplies } from "./post-transport.ts";
+import { knownFrames } from "./member-failure.ts";
+import { PostTransport, REFUSAL_BYTES_MAX, type MemberReplies } from "./post-transport.ts";
 import { readPostedBatch, type PostedBatch } from "./posted-batch.ts";
 
 /** A client puts no more gets into one POST (`post-batcher.ts`). */
@@ -41,7 +43,7 @@ export async function servePost(exchange: Exchange): Promise<Response> {
     ...upstream.origin,
     entry: ENTRY_POINTS.post,
   });
-  const replies = await whenAdmitted(route, batch, (admitted) =>
+  const replies = await whenAdmitted(exchange, route, batch, (admitted) =>
     admitted.soleCall === undefined
       ? serveWhole(route, admitted)
       : serveSoleCall(exchange, route, admitted.hello, admitted.soleCall),
@@ -55,6 +57,7 @@ export async function servePost(exchange: Exchange): Promise<Response> {
  * puts only calls of one kind and one timeout into a batch, so the first call stands for all.
  */
 async function whenAdmitted(
+  { request }: Exchange,
   route: CallRoute,
   batch: PostedBatch,
   serve: (batch: PostedBatch) => Promise<MemberReplies>,
@@ -64,7 +67,14 @@ async function whenAdmitted(
   const [first] = calls;
   if (first === undefined || admission === undefined) return serve(batch);
   const call = { deadline: deadlineOf(first, route), route };
-  let ticket = admission.enter(first.request, { timeoutMilliseconds: timeLeft(call), flow });
+  let ticket = admission.enter(first.request, {
+    timeoutMilliseconds: timeLeft(call),
+    flow,
+    // A runtime may create the signal when it is first read, and only a call that waits needs it.
+    get signal() {
+      return request.signal;
+    },
+  });
   let admitted = batch;
   if (ticket instanceof Promise) {
     try {
@@ -76,12 +86,19 @@ async function whenAdmitted(
   }
   try {
     const replies = await serve(admitted);
-    admission.leave(ticket);
+    admission.leave(ticket, failureIn(replies));
     return replies;
   } catch (error) {
     admission.leave(ticket, error);
     throw error;
   }
+}
+
+/** A quick refusal must not pass for the latency of a store that has time. */
+function failureIn(replies: MemberReplies): RpcError | undefined {
+  if (!(replies instanceof Uint8Array) || replies.length > REFUSAL_BYTES_MAX) return undefined;
+  const last = knownFrames(replies).at(-1);
+  return last !== undefined && "failure" in last ? errorOf(last.failure) : undefined;
 }
 
 function withTimeout(batch: PostedBatch, timeoutMilliseconds: number): PostedBatch {

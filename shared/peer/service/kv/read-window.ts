@@ -57,6 +57,7 @@ export class ReadWindow {
     if (this.#limit.isDue(now)) {
       const hasQueue = queue.size + this.#running.size > this.#limit.size;
       this.#limit.adjust({ inFlight: this.#running.size, hasQueue }, now);
+      queue.finishMilliseconds = this.#limit.finishMilliseconds;
     }
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
