@@ -2,6 +2,8 @@
  * XXH32, as in the xxHash specification: the checksum of stored rows, which every read verifies.
  * JavaScript has no instruction for a CRC, and computes this several times faster. Each step is
  * invertible, so a change within one word, such as a flipped bit, always changes the result.
+ *
+ * WebAssembly doesn't make a listing faster, because each row must first be copied into its memory.
  */
 const PRIME_1 = 0x9e3779b1 | 0;
 const PRIME_2 = 0x85ebca77 | 0;
