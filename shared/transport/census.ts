@@ -22,7 +22,7 @@ import type { LinkWelcome } from "../wire/link.ts";
 export const VOTE_MILLISECONDS = 5000;
 /**
  * How long a call waits for a first count, and for a recount. The lost members of a forced cluster stay silent.
- * If the wait outlasted an attempt's turn (`turn.ts`), the call would leave the only member that responds.
+ * If the wait outlasted an attempt's turn (`attempt-timeout.ts`), the call would leave the only member that responds.
  */
 const COUNT_MILLISECONDS = 1000;
 const RECOUNT_MILLISECONDS = 250;

@@ -12,15 +12,13 @@ import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { clientConnectMilliseconds, clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { RpcError } from "../api/errors.ts";
 
-/** What a ring has learnt from its attempts, so that a far store isn't probed in every call (`turn.ts`). */
-export interface Pace {
-  patienceMilliseconds: number;
-}
-
 export interface Ring<Each extends Endpoint = Endpoint> {
   readonly count: number;
   readonly current: Each;
-  readonly pace?: Pace | undefined;
+  /** @internal What recent attempts needed, so that a far store isn't probed in every call (`attempt-timeout.ts`). */
+  readonly probeDelay?: { milliseconds: number } | undefined;
+  /** @deprecated It has no effect. @hidden */
+  readonly pace?: { patienceMilliseconds: number } | undefined;
   /** Returns the endpoint at this distance from the current one. */
   at(offset: number): Each;
   /** Fails over to the next endpoint, unless another call has already left `failed`, or `error` is not its fault. */
@@ -38,7 +36,7 @@ export function endpointsOf<Each extends Endpoint>(ring: Ring<Each>, offset = 0)
 }
 
 export class FixedRing<Each extends Endpoint> implements Ring<Each> {
-  readonly pace = { patienceMilliseconds: 0 };
+  readonly probeDelay = { milliseconds: 0 };
   readonly #all: readonly Each[];
   readonly #memory: RingMemory | undefined;
   /** It is chosen at the first use, because a client that only reads its cache tries no endpoint. */
@@ -74,10 +72,9 @@ export class FixedRing<Each extends Endpoint> implements Ring<Each> {
 export class Endpoints extends Connection {
   /** @deprecated Only the SDK uses this. @hidden */
   readonly ring: Ring;
-  /**
-   * The failure detector's backoff, which outlives each socket.
-   * @deprecated Only the SDK uses this. @hidden
-   */
+  /** @internal The failure detector's backoff, which outlives each socket. */
+  readonly keepaliveBackoff = { addedMilliseconds: 0 };
+  /** @deprecated It has no effect. @hidden */
   addedPatienceMilliseconds = 0;
 
   constructor(ring: Ring) {

@@ -9,7 +9,7 @@
  *
  * A late pong proves nothing, since the network may be slow. So new connections race (`endpoint-race.ts`).
  * The link has failed if another endpoint wins, or none does. If its own endpoint wins, the socket is either
- * dead or held up by a large message, and `#patience` decides how long it may stay silent.
+ * dead or held up by a large message, and `#keepaliveTimeout` decides how long it may stay silent.
  *
  * A wrong verdict costs a reconnect, since writes are idempotent and watches resume. Time is counted in
  * ticks, so a pause of this process doesn't count as silence.
@@ -32,16 +32,16 @@ const PONG_MILLISECONDS_MIN = 2 * TICK_MILLISECONDS;
 const PONG_MILLISECONDS_MAX = 12_000;
 const HEAD_START_MILLISECONDS = 500;
 /** The silence that ends a socket although its endpoint responds. TCP repairs a few lost packets sooner. */
-const PATIENCE_MILLISECONDS = 2700;
+const KEEPALIVE_TIMEOUT_MILLISECONDS = 2700;
 /** The same while a large message may be on its way. An idle link is pinged just before that. */
-export const BULK_PATIENCE_MILLISECONDS = 2 * LIMITS.clientSilenceMilliseconds + 3000;
+export const BULK_TIMEOUT_MILLISECONDS = 2 * LIMITS.clientSilenceMilliseconds + 3000;
 /** A message that was announced adds the time that it needs on a line of 64 kbit/s. */
 const SLOW_BYTES_PER_MILLISECOND = 8;
-/** A verdict that may have been wrong adds this to the patience, after quadrupling what was added before. */
+/** A verdict that may have been wrong adds this to the keepalive timeout, after quadrupling what was added before. */
 const BACKOFF_MILLISECONDS = 6000;
 /** It lets the largest message, of 16 MiB, pass a line of 300 kbit/s. */
 const BACKOFF_MILLISECONDS_MAX = 400_000;
-/** A socket that works for this long beyond the added patience ends the backoff. */
+/** A socket that works for this long beyond the added time ends the backoff. */
 const STABLE_MILLISECONDS = 60_000;
 
 /** An edge's other sockets to the same member. They spare each other pings and races. */
@@ -59,7 +59,7 @@ export interface MonitoredLink {
   readonly socket: Pick<SocketLike, "receivedBytes">;
   readonly schedule: Schedule;
   /** What outlives the socket, so that a message that takes long is not requested again without end. */
-  readonly backoff: { addedPatienceMilliseconds: number };
+  readonly backoff: { addedMilliseconds: number };
   /** The endpoints that could take over. */
   others(): readonly Endpoint[];
   readonly siblings?: Siblings;
@@ -189,16 +189,16 @@ export class FailureDetector {
     this.#scheduleTick();
     const state = this.#state;
     if (state.kind === "listening") {
-      const added = backoff.addedPatienceMilliseconds;
-      if (this.#age > STABLE_MILLISECONDS + added) backoff.addedPatienceMilliseconds = 0;
+      const added = backoff.addedMilliseconds;
+      if (this.#age > STABLE_MILLISECONDS + added) backoff.addedMilliseconds = 0;
       state.ticks += 1;
       if (state.ticks >= PING_AT_TICK && !this.#maySkipPing())
         this.#ping(this.#pongMilliseconds, false);
     } else if (state.kind === "racing") {
-      if (this.#silence >= this.#patience(state, LIMITS.clientTimeoutMilliseconds))
+      if (this.#silence >= this.#keepaliveTimeout(state, LIMITS.clientTimeoutMilliseconds))
         this.#giveUp(state);
     } else if (state.kind !== "stopped") {
-      const left = this.#patience(state) - this.#silence;
+      const left = this.#keepaliveTimeout(state) - this.#silence;
       if (state.kind === "held" && left <= 0) return this.#giveUp(state);
       if (this.#silence < state.raceAt) return;
       if (this.#link.siblings?.haveGivenUp() === true) this.#fail();
@@ -211,9 +211,9 @@ export class FailureDetector {
     return this.#link.others().length > 0 && (this.#link.siblings?.claimRace() ?? true);
   }
 
-  /** Only a ping shows that this very socket lives, so one is sent well before the patience ends. */
+  /** Only a ping shows that this very socket lives, so one is sent well before the keepalive timeout ends. */
   #maySkipPing(): boolean {
-    const hasTime = this.#silence < BULK_PATIENCE_MILLISECONDS - PONG_MILLISECONDS_MAX;
+    const hasTime = this.#silence < BULK_TIMEOUT_MILLISECONDS - PONG_MILLISECONDS_MAX;
     return hasTime && !this.#link.hasCalls() && this.#link.siblings?.hearMember() === true;
   }
 
@@ -242,7 +242,7 @@ export class FailureDetector {
     if (winner !== link.endpoint) return this.#fail();
     // The member may still fail while its socket stays silent, so the race repeats with backoff.
     this.#become({ kind: "held", pingedAt, isWoken, raceAt: 2 * this.#silence });
-    if (this.#silence >= this.#patience(racing)) this.#giveUp(racing);
+    if (this.#silence >= this.#keepaliveTimeout(racing)) this.#giveUp(racing);
   }
 
   async #probe(endpoint: Endpoint, aborter: Aborter): Promise<void> {
@@ -256,22 +256,22 @@ export class FailureDetector {
   }
 
   /** Returns the silence after which the link has failed. Before the backoff, it is at least `millisecondsMin`. */
-  #patience({ isWoken }: Suspicion, millisecondsMin = 0): number {
+  #keepaliveTimeout({ isWoken }: Suspicion, millisecondsMin = 0): number {
     const link = this.#link;
     if (isWoken) return millisecondsMin;
     // A small call that waits is worth a reconnect. Without a call, a watch may be getting a large event.
     const isUrgent = link.hasCalls() && !link.hasBulk();
-    const usual = isUrgent ? PATIENCE_MILLISECONDS : BULK_PATIENCE_MILLISECONDS;
+    const usual = isUrgent ? KEEPALIVE_TIMEOUT_MILLISECONDS : BULK_TIMEOUT_MILLISECONDS;
     const transfer = this.#announcedBytes / SLOW_BYTES_PER_MILLISECOND;
-    return Math.max(usual, millisecondsMin) + transfer + link.backoff.addedPatienceMilliseconds;
+    return Math.max(usual, millisecondsMin) + transfer + link.backoff.addedMilliseconds;
   }
 
   /** Fails a link that may only be slow. */
   #giveUp({ isWoken }: Suspicion): void {
     const { backoff, socket } = this.#link;
     if (socket.receivedBytes !== this.#receivedBytes) return this.received();
-    const raised = 4 * backoff.addedPatienceMilliseconds + BACKOFF_MILLISECONDS;
-    if (!isWoken) backoff.addedPatienceMilliseconds = Math.min(raised, BACKOFF_MILLISECONDS_MAX);
+    const raised = 4 * backoff.addedMilliseconds + BACKOFF_MILLISECONDS;
+    if (!isWoken) backoff.addedMilliseconds = Math.min(raised, BACKOFF_MILLISECONDS_MAX);
     this.#fail();
   }
 

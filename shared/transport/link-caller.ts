@@ -1,8 +1,10 @@
 /**
  * The WebSocket transport: one connection at a time, to one of the endpoints. A failed call is
  * retried on the next endpoint until its deadline. A write keeps its idempotency key, so it is
- * applied once, and its place among the other writes (`send-order.ts`).
+ * applied once, and its place among the other writes (`send-order.ts`). `connectivity.ts` has the states of the
+ * connection.
  */
+import { assert } from "../base/assert.ts";
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import { messageOf } from "../base/message-of.ts";
 import { RpcError } from "../api/errors.ts";
@@ -25,12 +27,13 @@ import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { linkAdmission, type CallAdmission } from "./call-admission.ts";
 import { closedError, deadlineError, isClosed, isEndpointFailure } from "./caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
+import { mayFollow, type Connectivity } from "./connectivity.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
 import { LinkConnection } from "./link-connection.ts";
 import type { Line, Write } from "./send-order.ts";
-import { AGAIN, EMPTY_WRITE, WriteSender, type Passage } from "./write-sender.ts";
+import { AGAIN, EMPTY_WRITE, WriteSender, type WriteAttempt } from "./write-sender.ts";
 import { withToken } from "./token.ts";
 import type { Greeting, Token } from "./token.ts";
 import { markRequest } from "./platform.ts";
@@ -102,9 +105,12 @@ const DIALS_PER_PROBE = 10;
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
 const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
 
-async function postInOrder({ sender, write }: Placed, passage: Passage): Promise<LinkResponse> {
+async function postInOrder(
+  { sender, write }: Placed,
+  attempt: WriteAttempt,
+): Promise<LinkResponse> {
   for (;;) {
-    const result = await sender.step(write, passage);
+    const result = await sender.step(write, attempt);
     if (result !== AGAIN) return result;
   }
 }
@@ -136,18 +142,12 @@ export class LinkCaller implements Caller {
   readonly #options: CallerOptions;
   readonly #http: HttpTransport | undefined;
   #admission: CallAdmission | undefined;
-  #connection: Promise<LinkConnection> | undefined;
-  #open: LinkConnection | undefined;
+  #state: Connectivity = { kind: "idle" };
   readonly #handshakes = new Handshakes();
   /** Retired connections that may still carry calls or watches. */
   readonly #draining = new Set<LinkConnection>();
-  /**
-   * Consecutive failed dials, the last one's error, and the time until which watches don't dial
-   * again.
-   */
+  /** The dials that have failed since the last connection. */
   #failedDials = 0;
-  #outage: RpcError | undefined;
-  #backoffUntil = 0;
   #hasConnected = false;
   readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
     this.#retry(EMPTY_WRITE, { identity });
@@ -158,12 +158,23 @@ export class LinkCaller implements Caller {
   #isKept = false;
   /** The token of the latest connection. */
   presented: PresentedToken | undefined;
-  closed = false;
 
   constructor(options: CallerOptions, http?: HttpTransport) {
     this.#options = options;
     this.#http = http;
     this.timeoutMilliseconds = options.timeoutMilliseconds;
+  }
+
+  get closed(): boolean {
+    return this.#state.kind === "shutdown";
+  }
+
+  set closed(closed: boolean) {
+    if (closed) this.close();
+  }
+
+  get #open(): LinkConnection | undefined {
+    return this.#state.kind === "ready" ? this.#state.connection : undefined;
   }
 
   /** The HTTP transport, if it is in use. */
@@ -214,7 +225,7 @@ export class LinkCaller implements Caller {
       if (!place) return send();
       return postInOrder(
         place,
-        this.#passage(attempts, bounds, { line: POSTS, send, sendEmpty: this.#sendEmpty }),
+        this.#writeAttempt(attempts, bounds, { line: POSTS, send, sendEmpty: this.#sendEmpty }),
       );
     };
     const admission = this.#admissionOf(request, options);
@@ -236,14 +247,14 @@ export class LinkCaller implements Caller {
     return Math.max(1, (movingDeadline?.() ?? deadline) - this.#options.platform.now());
   }
 
-  #passage(
+  #writeAttempt(
     attempts: Attempts,
     bounds: Bounds,
-    { line, send, sendEmpty }: Pick<Passage, "line" | "send" | "sendEmpty">,
-  ): Passage {
+    { line, send, sendEmpty }: Pick<WriteAttempt, "line" | "send" | "sendEmpty">,
+  ): WriteAttempt {
     const { signal } = bounds;
     const late = (): Error => (this.#open ? deadlineError({ write: false }) : connectTimeout());
-    const inTime: Passage["inTime"] = (awaited) =>
+    const inTime: WriteAttempt["inTime"] = (awaited) =>
       within(awaited, { milliseconds: this.#timeLeft(bounds), signal }, late);
     return {
       line,
@@ -260,7 +271,7 @@ export class LinkCaller implements Caller {
     // Each round waits or sends, and either fails at the deadline.
     for (;;) {
       const connection = await this.#connect(this.#timeLeft(bounds), bounds.signal);
-      const send: Passage["send"] = (identity) =>
+      const send: WriteAttempt["send"] = (identity) =>
         this.#send(connection, attempts.request, bounds, identity);
       if (!place) return send(attempts.identity(bounds.signal));
       // If the connection was replaced meanwhile, the earlier write may be on the new one already.
@@ -272,7 +283,7 @@ export class LinkCaller implements Caller {
         keepsOrder,
         mayPipeline: keepsOrder || this.#options.order !== "all",
       };
-      const sendEmpty: Passage["sendEmpty"] = (identity) => {
+      const sendEmpty: WriteAttempt["sendEmpty"] = (identity) => {
         const deadline = Math.max(
           bounds.deadline,
           this.#options.platform.now() + this.timeoutMilliseconds,
@@ -281,7 +292,7 @@ export class LinkCaller implements Caller {
       };
       const result = await place.sender.step(
         place.write,
-        this.#passage(attempts, bounds, { line, send, sendEmpty }),
+        this.#writeAttempt(attempts, bounds, { line, send, sendEmpty }),
       );
       if (result !== AGAIN) return result;
     }
@@ -316,8 +327,8 @@ export class LinkCaller implements Caller {
   ): Promise<WatchHandle> {
     if (this.#posts) return this.#posts.watch(create, listener, traceparent);
     // Each watch retries on its own and a page has many, so they share one backoff for dialing.
-    const isBackingOff = this.#options.platform.now() < this.#backoffUntil;
-    if (isBackingOff && !this.#connection && !this.closed) throw this.#outage as RpcError;
+    const state = this.#state;
+    if (state.kind === "backoff" && this.#options.platform.now() < state.until) throw state.error;
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
@@ -350,22 +361,19 @@ export class LinkCaller implements Caller {
   }
 
   close(): void {
-    this.closed = true;
+    this.#transition({ kind: "shutdown" });
     this.#http?.close();
     this.#handshakes.close();
     this.#options.fallback?.cancel();
-    this.#open?.close();
     for (const connection of this.#draining) connection.close();
     this.#draining.clear();
-    this.#open = undefined;
-    this.#connection = undefined;
   }
 
   /** Moves to a new connection, which presents a new token. Calls in flight end on the old one. */
   reconnect(): void {
     const connection = this.#open;
     if (connection === undefined) return;
-    this.#retire(connection);
+    this.#transition({ kind: "idle" });
     connection.endWatches(
       new RpcError("unavailable", "the token was renewed", { code: "unreachable" }),
     );
@@ -378,28 +386,46 @@ export class LinkCaller implements Caller {
     // A relay has no member ID. Its end says nothing about the endpoint.
     if (connection.welcome?.server === "intermediary") endpoints.become("disconnected");
     else endpoints.leave(connection.endpoint, error);
-    this.#retire(connection);
+    this.#transition({ kind: "idle" });
   }
 
-  #retire(connection: LinkConnection): void {
-    this.#open = undefined;
-    this.#connection = undefined;
-    connection.retire();
-    this.#draining.add(connection);
+  /** Makes every change of the state. A connection that is left drains. */
+  #transition(next: Connectivity): void {
+    const previous = this.#state;
+    // A dial may end after the client was closed.
+    if (previous.kind === "shutdown") return;
+    assert(mayFollow(previous, next), "a link's connectivity follows its diagram");
+    this.#state = next;
+    if (next.kind === "backoff") this.#failedDials += 1;
+    if (next.kind === "ready") {
+      this.#failedDials = 0;
+      this.#hasConnected = true;
+    }
+    if (previous.kind !== "ready") return;
+    previous.connection.retire();
+    this.#draining.add(previous.connection);
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
   }
 
   #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
-    this.#connection ??= this.#dial().catch((error: unknown) => {
-      this.#connection = undefined;
-      throw error;
-    });
-    if (this.#open) return this.#connection;
+    const state = this.#state;
+    if (state.kind === "ready") return state.dial;
+    const dial = state.kind === "connecting" ? state.dial : this.#startDial();
     // All waiting calls share one dial, each with its own deadline. A cancelled call fails at its
     // next attempt.
-    return within(this.#connection, { milliseconds, signal }, connectTimeout);
+    return within(dial, { milliseconds, signal }, connectTimeout);
+  }
+
+  #startDial(): Promise<LinkConnection> {
+    const dial = this.#dial().catch((error: unknown) => {
+      const state = this.#state;
+      if ("dial" in state && state.dial === dial) this.#transition({ kind: "idle" });
+      throw error;
+    });
+    this.#transition({ kind: "connecting", dial });
+    return dial;
   }
 
   /** A probe after each failed dial would double the load of an edge to which all clients reconnect. */
@@ -442,10 +468,10 @@ export class LinkCaller implements Caller {
         doubt?.catch(() => connection.close());
         if (doubt) await doubt;
         connection.followCensus();
-        if (this.closed) connection.close();
-        else this.#open = connection;
-        this.#failedDials = 0;
-        this.#hasConnected = true;
+        const state = this.#state;
+        if (state.kind === "connecting")
+          this.#transition({ kind: "ready", dial: state.dial, connection });
+        else connection.close();
         heard(this.#options, welcome);
         return connection;
       } catch (cause) {
@@ -469,10 +495,9 @@ export class LinkCaller implements Caller {
         endpoints.leave(endpoint);
       }
     }
-    this.#failedDials += 1;
-    this.#backoffUntil = platform.now() + backoff(this.#failedDials, platform.random());
-    const text = unreachableText(reasons);
-    this.#outage = new RpcError("unavailable", text, { code: "unreachable" });
-    throw this.#outage;
+    const until = platform.now() + backoff(this.#failedDials + 1, platform.random());
+    const error = new RpcError("unavailable", unreachableText(reasons), { code: "unreachable" });
+    this.#transition({ kind: "backoff", until, error });
+    throw error;
   }
 }

@@ -335,7 +335,7 @@ export class LinkConnection {
       endpoint,
       socket: this.#socket,
       schedule,
-      backoff: endpoints ?? { addedPatienceMilliseconds: 0 },
+      backoff: endpoints?.keepaliveBackoff ?? { addedMilliseconds: 0 },
       others: () => all().filter(({ name }) => name !== endpoint.name),
       hasCalls: () => this.#calls.size > 0 || this.#isDoubted,
       hasBulk: () =>

@@ -8,7 +8,7 @@ import { textOf } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { isOriginUnreached, isRefusedAsOverloaded } from "../base/cloudflare-errors.ts";
 import { messageOf } from "../base/message-of.ts";
-import { limit, runtimeTimer, within } from "../base/time/timers.ts";
+import { limit, within } from "../base/time/timers.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
 import { LINK_VERSION } from "../wire/link.ts";
@@ -29,7 +29,6 @@ import {
   deadlineError,
   errorOf,
   decodeReplies,
-  isEndpointFailure,
   withOutcome,
 } from "./caller.ts";
 import type { Greeting } from "./token.ts";
@@ -137,23 +136,6 @@ export async function unaryCall<Method extends LinkMethod>(
     code: "unreachable",
     outcome,
   });
-}
-
-/**
- * Returns a timer for an attempt that may rightly take long. After `delay` it probes the endpoint, and
- * it expires early if the probe fails. It does so even if it was cancelled during the probe.
- */
-export function probingTimer(delay: number, probe: () => Promise<unknown>): Schedule {
-  return (milliseconds, expire) => {
-    const cancelTimeout = runtimeTimer(milliseconds, expire);
-    const cancelProbe = runtimeTimer(delay, () => {
-      probe().catch((error: unknown) => isEndpointFailure(error) && expire());
-    });
-    return () => {
-      cancelTimeout();
-      cancelProbe();
-    };
-  };
 }
 
 /** Relays merge equal reads, which must not differ by a millisecond of their timeouts. */

@@ -23,10 +23,9 @@ import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { EventLink } from "./link-events.ts";
 import type { UnaryOptions } from "./unary-call.ts";
-import { unaryCall, exchangeFrames, probingTimer, ResponseError } from "./unary-call.ts";
+import { unaryCall, exchangeFrames, ResponseError } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
-import { turnMilliseconds, turnOf } from "./turn.ts";
-import type { Aborter } from "./aborter.ts";
+import { attemptTimeout, type AttemptPlan } from "./attempt-timeout.ts";
 import { withToken, type Greeting } from "./token.ts";
 import { reasonAt, unreachableText } from "./unreachable.ts";
 
@@ -157,7 +156,7 @@ export class UnaryCaller implements Caller {
 
   /**
    * Makes one attempt on one endpoint. `turns` is the number of attempts left in this round,
-   * including this one. Each has an equal share of the time (`turn.ts`).
+   * including this one. Each has an equal share of the time (`attempt-timeout.ts`).
    */
   async #try(
     endpoint: Endpoint,
@@ -168,30 +167,26 @@ export class UnaryCaller implements Caller {
     const { deadline, turns, signal } = options;
     const { request, write } = attempts;
     const greeted = (welcome: LinkWelcome): void => heard(this.#options, welcome);
-    const share = (parts = turns): number => Math.max(1, (deadline - platform.now()) / parts);
     const how = { ...options, write, heard: greeted };
-    const probe = (other: Endpoint, aborter: Aborter): Promise<unknown> =>
-      exchangeFrames(other, [], { ...how, timeoutMilliseconds: share(1), write: false, aborter });
-    const turn = (shareMax = Infinity): UnaryOptions => {
-      const left = share(1);
-      const { milliseconds, schedule } = turnOf({
+    const turn = (kind: AttemptPlan<Endpoint>["kind"], shareMax = Infinity): UnaryOptions => {
+      const { milliseconds, schedule } = attemptTimeout({
         ring: endpoints.ring,
         endpoint,
-        left,
-        share: Math.min(left / turns, shareMax),
-        probe,
+        kind,
+        left: Math.max(1, deadline - platform.now()),
+        turns,
+        shareMax,
+        probe: (each, bounds) => exchangeFrames(each, [], { ...how, ...bounds, write: false }),
         now: () => platform.now(),
       });
       return { ...how, timeoutMilliseconds: milliseconds, schedule };
     };
-    const handshake = (timeoutMilliseconds: number): Promise<unknown> =>
-      exchangeFrames(endpoint, [], { ...how, timeoutMilliseconds, write: false });
     let identity = attempts.identity(signal);
     const floorless = write && !identity && attempts.floorlessIdentity();
     if (floorless) {
       try {
         const call = { request, identity: floorless };
-        return (await unaryCall(endpoint, call, turn(), this.#exchange)) as LinkResponse;
+        return (await unaryCall(endpoint, call, turn("small"), this.#exchange)) as LinkResponse;
       } catch (error) {
         if (!needsFloor(error)) throw error;
       }
@@ -199,19 +194,11 @@ export class UnaryCaller implements Caller {
     }
     if (write && !identity) {
       // The last endpoint of a round gets all the time that is left, since the network may be slow.
-      const patience = turns > 1 ? LIMITS.clientConnectMilliseconds : Infinity;
-      await this.#exchange(endpoint, [], { ...turn(patience), write: false });
+      const shareMax = turns > 1 ? LIMITS.clientConnectMilliseconds : Infinity;
+      await this.#exchange(endpoint, [], { ...turn("small", shareMax), write: false });
       identity = attempts.identity(signal);
     }
-    // A function may rightly take long, and would start from the beginning at the next endpoint.
-    // So it gets all the time, unless the endpoint is silent to a probe too.
-    const patient = request.method === "run" &&
-      turns > 1 &&
-      turnMilliseconds(share(1), share()) < share(1) && {
-        timeoutMilliseconds: share(1),
-        schedule: probingTimer(share(), () => handshake(turnMilliseconds(share(1), share()))),
-      };
-    const last = { ...turn(), ...patient };
+    const last = turn(request.method === "run" ? "unrepeatable" : "small");
     return unaryCall(
       endpoint,
       { request, identity },

@@ -24,7 +24,7 @@ const UNSETTLED = "the connection was lost before the write's outcome was known"
 type SendEmpty = (identity: WriteIdentity) => Promise<LinkResponse>;
 
 /** One write's use of a line. */
-export interface Passage {
+export interface WriteAttempt {
   readonly line: Line;
   readonly attempts: Attempts;
   readonly signal: AbortSignal | undefined;
@@ -65,24 +65,24 @@ export class WriteSender {
     else this.#order.end(write, hasSucceeded);
   }
 
-  async step(write: Write, passage: Passage): Promise<LinkResponse | typeof AGAIN> {
-    passage.attempts.check(passage.signal);
-    const step = this.#order.next(write, passage.line);
-    if ("isKeySpent" in step && step.isKeySpent) passage.attempts.dropKey();
+  async step(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
+    attempt.attempts.check(attempt.signal);
+    const step = this.#order.next(write, attempt.line);
+    if ("isKeySpent" in step && step.isKeySpent) attempt.attempts.dropKey();
     switch (step.kind) {
       case "send":
-        return this.#send(write, passage);
+        return this.#send(write, attempt);
       case "wait":
-        return waitFor(new Promise<void>((wake) => void this.#wakes.set(write, wake)), passage);
+        return waitFor(new Promise<void>((wake) => void this.#wakes.set(write, wake)), attempt);
       case "drain":
         return waitFor(
           Promise.allSettled(step.writes.map(async (each) => this.#attempts.get(each))),
-          passage,
+          attempt,
         );
       case "fence":
-        return waitFor(this.#fenceFirst(step.writes), passage);
+        return waitFor(this.#fenceFirst(step.writes), attempt);
       case "seal":
-        return waitFor(Promise.all(step.seals.map((seal) => this.#seal(seal, passage))), passage);
+        return waitFor(Promise.all(step.seals.map((seal) => this.#seal(seal, attempt))), attempt);
       case "overtaken":
         throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
       case "unsettled":
@@ -90,16 +90,16 @@ export class WriteSender {
     }
   }
 
-  async #send(write: Write, passage: Passage): Promise<LinkResponse | typeof AGAIN> {
-    const { line, isOrdered } = passage;
-    const key = passage.attempts.identity(passage.signal);
+  async #send(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
+    const { line, isOrdered } = attempt;
+    const key = attempt.attempts.identity(attempt.signal);
     const { fences, after } = this.#order.send(write, line, key);
     const fencing = fences.map((fence) =>
-      this.#fence(fence.write, passage.sendEmpty({ ...fence.identity, isOrdered })),
+      this.#fence(fence.write, attempt.sendEmpty({ ...fence.identity, isOrdered })),
     );
     // A fence's failure matters only if the write is refused because of it.
     for (const each of fencing) each.catch(() => undefined);
-    const response = passage.send(key && line.keepsOrder ? { ...key, after, isOrdered } : key);
+    const response = attempt.send(key && line.keepsOrder ? { ...key, after, isOrdered } : key);
     this.#attempts.set(write, response);
     this.#wakeNext(write);
     try {
@@ -113,7 +113,7 @@ export class WriteSender {
     } finally {
       this.#attempts.delete(write);
     }
-    return waitFor(Promise.all(fencing), passage);
+    return waitFor(Promise.all(fencing), attempt);
   }
 
   #fenceFirst(writes: readonly Write[]): Promise<unknown> {
@@ -135,7 +135,7 @@ export class WriteSender {
     this.#order.fenced(write);
   }
 
-  async #seal({ write, identity }: EmptyWrite, { sendEmpty }: Passage): Promise<void> {
+  async #seal({ write, identity }: EmptyWrite, { sendEmpty }: WriteAttempt): Promise<void> {
     let result: SealResult;
     try {
       result = isEmptyWrite(await sendEmpty(identity)) ? "seal" : "write";
@@ -153,8 +153,8 @@ export class WriteSender {
 }
 
 /** The write itself is not in flight meanwhile, so a failure adds no doubt about its outcome. */
-async function waitFor(awaited: Promise<unknown>, passage: Passage): Promise<typeof AGAIN> {
-  await passage.inTime(
+async function waitFor(awaited: Promise<unknown>, attempt: WriteAttempt): Promise<typeof AGAIN> {
+  await attempt.inTime(
     awaited.catch((error: unknown) => {
       throw error instanceof RpcError ? withOutcome(error, "none") : error;
     }),

@@ -24,7 +24,7 @@ import type { EdgeEnv } from "./bindings.ts";
 import { ListedMembers } from "./members/listed-members.ts";
 import { followedRanges, type FollowedRanges } from "./replicas/followed-ranges.ts";
 import { Hedges } from "./members/hedge.ts";
-import { MemberPulses } from "./members/member-pulse.ts";
+import { HealthTable } from "./members/member-health.ts";
 import { ListedRing } from "./members/listed-ring.ts";
 import { objectMember, urlMembers, type Member, type Members } from "./members/members.ts";
 import type { StoreAccess } from "./named-stores/store-access.ts";
@@ -49,10 +49,8 @@ export interface EdgeConfig extends AccessConfig {
   readonly hedges: Hedges | undefined;
   /** The memory budget that all watches and links share. */
   readonly readers: Readers;
-  /** What the clients' sockets know together about each member. */
-  readonly pulses: MemberPulses;
-  /** When each member last responded to a proxied request, by its name. A failure removes it. */
-  readonly respondedAt: Map<string, number>;
+  /** What this isolate has heard from each member. */
+  readonly health: HealthTable;
   /** Undefined if no range has replicas. */
   readonly followed: FollowedRanges | undefined;
 }
@@ -109,14 +107,13 @@ function createConfig(env: EdgeEnv, settings: Settings, isDefaultStore: boolean)
     hubs: Array.from({ length: settings.hubShards }, (_, shard) => `leases:${shard}`),
     platform,
     hedges: createHedges(settings, platform),
-    pulses: new MemberPulses(),
+    health: new HealthTable(),
     readers: new Readers({
       bytesMax: READERS_BYTES_MAX,
       readerBytesMax: READER_BYTES_MAX,
       stallMilliseconds: settings.stallMilliseconds,
       now: () => platform.now(),
     }),
-    respondedAt: new Map(),
     followed: followedRanges(env, settings),
   };
 }

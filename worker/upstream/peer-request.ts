@@ -19,10 +19,8 @@ const UNAVAILABLE = 503;
  * It covers Patroni's loop of ten seconds.
  */
 const HEALTHY_MILLISECONDS = 15_000;
-/** Each named store has members of its own. */
-const MEMBERS_MAX = 1024;
 
-type Route = Pick<EdgeConfig, "members" | "settings" | "respondedAt">;
+type Route = Pick<EdgeConfig, "members" | "settings" | "health">;
 
 export interface PeerRequest {
   /** The default is POST. */
@@ -78,23 +76,21 @@ export function requestPeer(
  * A sole voter starts with any call, and no other could take over. A sole Node member may be down, and only
  * a probe lets its writes fail with a known outcome.
  */
-function isTrusted(
-  { members, settings, respondedAt }: Route,
-  { name, isServerless }: Member,
-): boolean {
+function isTrusted({ members, settings, health }: Route, { name, isServerless }: Member): boolean {
   if (members.count === 1 && isServerless === true) return true;
   if (settings.probesEachWrite) return false;
-  return isRecent(respondedAt.get(name) ?? 0, HEALTHY_MILLISECONDS);
+  return isRecent(health.of({ name }).servedAt, HEALTHY_MILLISECONDS);
 }
 
 async function noteHealth(
-  { respondedAt }: Route,
+  { health }: Route,
   { name }: Member,
   responding: Promise<Response>,
 ): Promise<Response> {
-  const response = await responding.finally(() => respondedAt.delete(name));
-  if (respondedAt.size >= MEMBERS_MAX) respondedAt.clear();
-  if (response.status !== UNAVAILABLE) respondedAt.set(name, Date.now());
+  const response = await responding.finally(() => {
+    health.of({ name }).servedAt = -Infinity;
+  });
+  if (response.status !== UNAVAILABLE) health.of({ name }).servedAt = Date.now();
   return response;
 }
 

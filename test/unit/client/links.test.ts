@@ -12,7 +12,7 @@ import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts
 import { failureOf } from "../../support/failure-of.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
-import { BULK_PATIENCE_MILLISECONDS } from "../../../shared/transport/failure-detector.ts";
+import { BULK_TIMEOUT_MILLISECONDS } from "../../../shared/transport/failure-detector.ts";
 
 let services: MemoryServices;
 let a: Endpoint;
@@ -340,7 +340,7 @@ describe("a member that stops responding", () => {
     await watch.ready;
     const next = watch[Symbol.asyncIterator]().next();
     a.state = "silent";
-    await pass(BULK_PATIENCE_MILLISECONDS + 3000);
+    await pass(BULK_TIMEOUT_MILLISECONDS + 3000);
     expect(b.sockets.size).toBe(1);
     await store.put("k", "v");
     await pass(1000);

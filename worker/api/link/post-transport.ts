@@ -6,13 +6,12 @@ import { limit } from "../../../shared/base/time/timers.ts";
 import type { WaitBounds } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
 import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { brokenError, checkGreeted, postedReplies } from "../../../shared/transport/unary-call.ts";
 import {
-  brokenError,
-  checkGreeted,
-  postedReplies,
-  probingTimer,
-} from "../../../shared/transport/unary-call.ts";
-import { turnMilliseconds, turnOf } from "../../../shared/transport/turn.ts";
+  attemptTimeout,
+  turnMilliseconds,
+  type AttemptPlan,
+} from "../../../shared/transport/attempt-timeout.ts";
 import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
@@ -68,7 +67,7 @@ export class PostTransport extends UnaryTransport {
     const member = members.current;
     const aborter = new Aborter();
     let isWaiting = true;
-    const cancelTimeout = limit(this.#patience(member, frames, deadline), () => {
+    const cancelTimeout = limit(this.#timeoutOf(member, frames, deadline), () => {
       // A probe that fails late must not cut off a response that is streaming.
       if (isWaiting) aborter.abort();
     });
@@ -131,35 +130,20 @@ export class PostTransport extends UnaryTransport {
   }
 
   /** Returns how long an attempt may take, and when a probe tells a slow member from a silent one. */
-  #patience(member: Member, frames: readonly LinkCallFrame[], deadline: number): WaitBounds {
-    const { count } = this.#route.members;
-    const left = timeLeft({ deadline, route: this.#route });
-    if (count === 1) return { milliseconds: left };
-    const requests = frames.flatMap((frame) => (frame.kind === "call" ? [frame.request] : []));
-    const share = left / count;
+  #timeoutOf(member: Member, frames: readonly LinkCallFrame[], deadline: number): WaitBounds {
     const { members: ring, client, config } = this.#route;
-    const turnWith = (milliseconds: number): WaitBounds =>
-      turnOf({
-        ring,
-        endpoint: member,
-        left,
-        share: milliseconds,
-        now: () => config.platform.now(),
-        probe: (other, aborter) =>
-          client.handshake(other, { timeoutMilliseconds: left, requireLeader: false, aborter }),
-      });
-    if (turnMilliseconds(left, share) === left) return turnWith(share);
-    // A function would start from the beginning at the next member, and a keyless write can't be retried.
-    if (frames.some(isKeylessWrite) || requests.some(({ method }) => method === "run")) {
-      const probe = (): Promise<void> =>
-        this.#probe(member, turnMilliseconds(left, (left - share) / count));
-      return { milliseconds: left, schedule: probingTimer(share, probe) };
-    }
-    // A handshake is its own probe. And if a write's member was only slow, the retry gets the stored outcome.
-    const turn = this.#turnMilliseconds(deadline);
-    if (requests.every(isLinkWrite) || share <= turn) return turnWith(turn);
-    // A read may be large, so it has its whole share unless the member is silent.
-    return { ...turnWith(turn / 2), milliseconds: turnMilliseconds(left, share) };
+    const left = timeLeft({ deadline, route: this.#route });
+    const isOnlyAttempt = turnMilliseconds(left, left / ring.count) === left;
+    return attemptTimeout({
+      ring,
+      endpoint: member,
+      kind: kindOf(frames),
+      left,
+      turns: ring.count,
+      shareMax: isOnlyAttempt ? Infinity : this.#turnMilliseconds(deadline),
+      probe: (each, bounds) => client.handshake(each, { ...bounds, requireLeader: false }),
+      now: () => config.platform.now(),
+    });
   }
 
   /** Returns how long one of the edge's own calls waits for a silent member. */
@@ -243,6 +227,14 @@ async function post(
 
 function refusalBytesMax(frames: readonly LinkCallFrame[]): number {
   return REFUSAL_BYTES_MAX * Math.max(1, frames.length);
+}
+
+function kindOf(frames: readonly LinkCallFrame[]): AttemptPlan<Member>["kind"] {
+  const requests = frames.flatMap((frame) => (frame.kind === "call" ? [frame.request] : []));
+  if (frames.some(isKeylessWrite) || requests.some(({ method }) => method === "run"))
+    return "unrepeatable";
+  // If a write's member was only slow, the retry gets the stored outcome.
+  return requests.every(isLinkWrite) ? "small" : "large";
 }
 
 function isRange(frame: LinkCallFrame): boolean {

@@ -101,7 +101,7 @@ export class SocketTransport implements Transport {
       },
       end: (code, reason) => client.end(code, reason),
     };
-    const upstream = { members, pulses: config.pulses, after: this.after };
+    const upstream = { members, health: config.health, after: this.after };
     this.#socket = new UpstreamSocket(upstream, listener, window, isUser);
     this.#pages = new PacedPages(window, {
       send: (frame) => void this.#routeCall(frame)?.catch((error) => this.#fail(frame, error)),

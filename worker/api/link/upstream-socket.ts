@@ -36,7 +36,7 @@ import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
-import type { MemberPulses } from "../../upstream/members/member-pulse.ts";
+import type { HealthTable } from "../../upstream/members/member-health.ts";
 import { WatchCredit } from "./watch-credit.ts";
 
 /** WebSocket close codes (IANA's registry), after which the client connects again. */
@@ -53,7 +53,7 @@ const LONG_WAIT_POLL_SHARE = 1 / 3;
 
 interface UpstreamHost {
   readonly members: Members;
-  readonly pulses: MemberPulses;
+  readonly health: HealthTable;
   /** The link's `SharedTimer`, because the failure detector cancels a tick for most calls and pings. */
   readonly after: Schedule;
 }
@@ -72,7 +72,7 @@ export class UpstreamSocket {
   /** The member that was dialled, once the socket is open. */
   member: Member | undefined;
   readonly #members: Members;
-  readonly #pulses: MemberPulses;
+  readonly #health: HealthTable;
   readonly #after: Schedule;
   readonly #listener: UpstreamListener;
   readonly #credit: WatchCredit;
@@ -93,13 +93,13 @@ export class UpstreamSocket {
   /** Responses pass undecoded, so a call counts as in flight until the next ping. */
   #hasCalledSincePing = false;
   #hasWatched = false;
-  /** Whether messages count as the member's pulse. A relay's must not hide a failed voter that has a substitute. */
-  #carriesPulse = false;
+  /** Whether messages count as signs of the member's life. A relay's must not hide a failed voter that has a substitute. */
+  #reportsHealth = false;
   #cancelDetourCheck = (): void => undefined;
   #releaseDial = (): void => undefined;
 
   constructor(
-    { members, pulses, after }: UpstreamHost,
+    { members, health, after }: UpstreamHost,
     listener: UpstreamListener,
     window: ClientWindow,
     isUser = false,
@@ -107,14 +107,14 @@ export class UpstreamSocket {
     this.#isUser = isUser;
     this.#credit = new WatchCredit(window, (frame) => this.send([frame]));
     this.#members = members;
-    this.#pulses = pulses;
+    this.#health = health;
     this.#after = after;
     this.#listener = listener;
   }
 
   /** Connects. Nothing has been sent yet, so it is safe to try every member. */
   async open(): Promise<void> {
-    const dials = this.#pulses.dialsTo(this.#members);
+    const dials = this.#health.dialsTo(this.#members);
     const place = dials.enter() ?? (await this.#waitForPlace(dials));
     if (place === undefined) return;
     this.#releaseDial = () => dials.leave(place);
@@ -215,7 +215,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     this.#detector?.received();
     if (data === LINK_PONG) {
-      if (this.#carriesPulse) this.#pulses.of(member).heard();
+      if (this.#reportsHealth) this.#health.of(member).heard();
       if (this.#ownPings > 0) this.#ownPings -= 1;
       else this.#listener.pong();
     }
@@ -223,7 +223,7 @@ export class UpstreamSocket {
     const batch = new Uint8Array(data);
     if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
-    if (this.#carriesPulse) this.#pulses.of(member).heard();
+    if (this.#reportsHealth) this.#health.of(member).heard();
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
     // A client waits for its welcome before it calls, so little can arrive meanwhile.
@@ -240,7 +240,7 @@ export class UpstreamSocket {
       if (isEndpointFailure(error)) this.#abandon(member, error);
     }
     if (first?.kind !== "welcome") return;
-    this.#carriesPulse = first.server === "member" || this.#members.count === 1;
+    this.#reportsHealth = first.server === "member" || this.#members.count === 1;
     this.#monitor(member, first);
     const doubt = member.admit?.(first, "");
     if (doubt === undefined) return this.#followCensus(member, first);
@@ -296,12 +296,12 @@ export class UpstreamSocket {
       endpoint: member,
       socket: this.#socket as SocketLike,
       schedule: this.#after,
-      backoff: { addedPatienceMilliseconds: 0 },
+      backoff: { addedMilliseconds: 0 },
       siblings: {
-        hearMember: () => this.#pulses.of(member).wasHeardWithin(WATCH_TICK_MILLISECONDS),
-        haveGivenUp: () => this.#pulses.of(member).hasFailed,
-        claimRace: () => this.#pulses.of(member).claimRace(),
-        raceLost: () => this.#pulses.of(member).raceLost(),
+        hearMember: () => this.#health.of(member).wasHeardWithin(WATCH_TICK_MILLISECONDS),
+        haveGivenUp: () => this.#health.of(member).hasFailed,
+        claimRace: () => this.#health.of(member).claimRace(),
+        raceLost: () => this.#health.of(member).raceLost(),
       },
       others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
       hasCalls: () => this.#hasCalledSincePing,
@@ -330,7 +330,7 @@ export class UpstreamSocket {
         // This socket may be the isolate's only request, and then no other probes the failed member.
         void members.locate?.(0);
         this.#checkDetourAfter(2 * milliseconds, member);
-      } else if (this.#pulses.dialsTo(members).hasQueue) {
+      } else if (this.#health.dialsTo(members).hasQueue) {
         // This socket works, and its client would have to queue for the next one.
         this.#checkDetourAfter(withJitter(2 * milliseconds, Math.random()), member);
       } else if (members.current.name !== member.name) {

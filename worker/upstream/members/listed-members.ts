@@ -1,6 +1,6 @@
 /**
- * The one owner of what an isolate knows about each member in `QUORATE_PEERS`: its cluster, whether it
- * responds, and its last refusal. All requests to these members pass through here.
+ * Whether the edge may use each member in `QUORATE_PEERS`: its cluster, and the reason of its last refusal or
+ * failure. All requests to these members pass through here.
  *
  * A member that refuses the edge, or belongs to another cluster, fails as `unavailable` without effect. So
  * every path moves on as from a member that is down, and the error names the setting to check.

@@ -39,11 +39,11 @@ export class ListedRing extends NearestRing {
 
   locate(timeoutMilliseconds: number): Promise<void> | undefined {
     if (this.count < 2) return undefined;
-    const patience = timeoutMilliseconds / 2;
-    if (this.#racedAt === undefined) return this.#runFirstRace(patience);
+    const waitMax = timeoutMilliseconds / 2;
+    if (this.#racedAt === undefined) return this.#runFirstRace(waitMax);
     const age = Math.abs(Date.now() - this.#racedAt);
     if (!this.#hasFinishedRace && age < POLLING_MILLISECONDS) {
-      return this.#pollFirstRace(Math.min(patience, POLLING_MILLISECONDS - age));
+      return this.#pollFirstRace(Math.min(waitMax, POLLING_MILLISECONDS - age));
     }
     if (age >= RACES_APART_MILLISECONDS) this.seekNearest();
     return undefined;

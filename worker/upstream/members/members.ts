@@ -117,8 +117,8 @@ export function viewOf(members: Members, at: Members["at"]): Members {
     get isOnDetour() {
       return members.isOnDetour;
     },
-    get pace() {
-      return members.pace;
+    get probeDelay() {
+      return members.probeDelay;
     },
     at,
     leave: (failed, error) => members.leave(failed, error),

@@ -31,7 +31,7 @@ export const PROBE_MILLISECONDS = 10_000;
 export type ProbeKind = "responds" | "serves";
 
 export abstract class NearestRing implements Members {
-  readonly pace = { patienceMilliseconds: 0 };
+  readonly probeDelay = { milliseconds: 0 };
   readonly #schedule: Schedule;
   #members: readonly Member[] = [];
   /** `0 <= #position < #members.length`, once there are members. */

@@ -1,6 +1,7 @@
 /** The trips of a write through the JSON gateway. */
 import { expect, test } from "vitest";
 import { EMPTY } from "../../../../shared/base/bytes.ts";
+import { HealthTable } from "../../../../worker/upstream/members/member-health.ts";
 import { memberOver } from "../../../../worker/upstream/members/members.ts";
 import { requestPeer } from "../../../../worker/upstream/peer-request.ts";
 import { useVirtualTime } from "../../../support/virtual-time.ts";
@@ -16,7 +17,7 @@ function ringOf(count: number, { isServerless = false, probesEachWrite = true })
   });
   const route = {
     members: { count, current: { ...current, isServerless }, leave: () => undefined },
-    respondedAt: new Map(),
+    health: new HealthTable(),
     settings: { timeoutMilliseconds: 5000, probesEachWrite },
   };
   /** Returns the paths of the requests that one write takes. */

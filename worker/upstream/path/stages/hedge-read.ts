@@ -3,7 +3,7 @@
  * and how many hedges the isolate can afford.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { turnMilliseconds } from "../../../../shared/transport/turn.ts";
+import { turnMilliseconds } from "../../../../shared/transport/attempt-timeout.ts";
 import { Aborter } from "../../../../shared/transport/aborter.ts";
 import { isEndpointFailure } from "../../../../shared/transport/caller.ts";
 import { heard } from "../../../../shared/transport/link-caller.ts";

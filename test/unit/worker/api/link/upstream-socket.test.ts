@@ -13,7 +13,7 @@ import {
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
 import { SharedTimer } from "../../../../../worker/cluster/shared-timer.ts";
-import { MemberPulses } from "../../../../../worker/upstream/members/member-pulse.ts";
+import { HealthTable } from "../../../../../worker/upstream/members/member-health.ts";
 import type { Member } from "../../../../../worker/upstream/members/members.ts";
 
 beforeEach(() => void vi.useFakeTimers());
@@ -81,11 +81,11 @@ async function edgeWith(watchers: number) {
   const near = fakeMember();
   const other = fakeMember();
   const ring = new FixedRing([near, other] as unknown as Member[]);
-  const pulses = new MemberPulses();
+  const health = new HealthTable();
   const end = vi.fn();
   const open = ({ watches = true } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
-      { members: ring, pulses, after: new SharedTimer(() => Date.now()).after },
+      { members: ring, health, after: new SharedTimer(() => Date.now()).after },
       { batch() {}, pong() {}, visible: (error) => error, end },
       new ClientWindow(),
     );

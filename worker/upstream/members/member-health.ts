@@ -1,5 +1,6 @@
 /**
- * What the sockets of this isolate know together about each member. A new connection costs both sides a TLS
+ * One record of health for each member, to which this isolate's sockets and proxied requests report.
+ * A new connection costs both sides a TLS
  * handshake. If thousands of sockets each dialled or tested a busy member, they would keep it busy. So:
  *
  * - A member that talks to one socket is alive. The others needn't ping it.
@@ -19,11 +20,13 @@ const MEMBERS_MAX = 1000;
 const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
 
-class MemberPulse {
+class MemberHealth {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
   dials: DialWindow | undefined;
+  /** When it last served a proxied request. A later failure resets this. */
+  servedAt = -Infinity;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
 
@@ -50,16 +53,16 @@ class MemberPulse {
   }
 }
 
-export class MemberPulses {
-  readonly #byName = new Map<string, MemberPulse>();
+export class HealthTable {
+  readonly #byName = new Map<string, MemberHealth>();
 
-  of({ name }: { readonly name: string }): MemberPulse {
+  of({ name }: { readonly name: string }): MemberHealth {
     const known = this.#byName.get(name);
     if (known !== undefined) return known;
     if (this.#byName.size >= MEMBERS_MAX) this.#byName.clear();
-    const pulse = new MemberPulse();
-    this.#byName.set(name, pulse);
-    return pulse;
+    const health = new MemberHealth();
+    this.#byName.set(name, health);
+    return health;
   }
 
   /** A dial that times out moves on to the next member, so a store's members share one window. */

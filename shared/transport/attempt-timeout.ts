@@ -1,0 +1,128 @@
+/**
+ * How long an attempt without a socket waits for its endpoint. Each endpoint has a share of the call's time, so
+ * that a silent one leaves time for the others. But the share of a short timeout may be less than a round trip.
+ * Such an attempt runs on, unless a race of probes shows that another endpoint responds and its own doesn't.
+ */
+import { runtimeTimer } from "../base/time/timers.ts";
+import type { Schedule, WaitBounds } from "../base/time/timers.ts";
+import type { Aborter } from "./aborter.ts";
+import { isEndpointFailure } from "./caller.ts";
+import { raceEndpoints, type Race } from "./endpoint-race.ts";
+import { endpointsOf, type Ring } from "./endpoints.ts";
+import type { Endpoint } from "./platform.ts";
+
+/** A healthy store responds within this time anywhere on earth. Without a probe, no attempt is dropped sooner. */
+const TURN_MILLISECONDS_MIN = 1500;
+/** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
+const PROBE_DELAY = { factor: 1.5, decay: 0.9 };
+
+export interface AttemptPlan<Each extends Endpoint> {
+  readonly ring: Ring<Each>;
+  readonly endpoint: Each;
+  /**
+   * A small call is cheap to repeat elsewhere. A large one may need its whole share for the transfer. An unrepeatable
+   * one, such as a function that would start from the beginning, stays for as long as its endpoint responds.
+   */
+  readonly kind: "small" | "large" | "unrepeatable";
+  /** The call's time that is left, and the number of attempts that share it, including this one. */
+  readonly left: number;
+  readonly turns: number;
+  /** The longest wait for a silent endpoint, however long its share is. */
+  readonly shareMax: number;
+  /** Sends only a hello. If there is an aborter, that replaces the timeout. */
+  probe(
+    endpoint: Each,
+    bounds: { timeoutMilliseconds: number; aborter?: Aborter },
+  ): Promise<unknown>;
+  now(): number;
+}
+
+/** Returns the time after which an attempt is dropped without a probe. */
+export function turnMilliseconds(left: number, share: number): number {
+  return left < 2 * TURN_MILLISECONDS_MIN ? left : Math.max(share, TURN_MILLISECONDS_MIN);
+}
+
+/** Returns an attempt's timeout, and a timer that expires sooner if probes show that its endpoint is silent. */
+export function attemptTimeout<Each extends Endpoint>(plan: AttemptPlan<Each>): WaitBounds {
+  const { kind, left, turns, shareMax } = plan;
+  const share = left / turns;
+  const milliseconds = turnMilliseconds(left, share);
+  if (kind === "unrepeatable" && milliseconds < left) {
+    const rest = left - share;
+    const bounds = { timeoutMilliseconds: turnMilliseconds(rest, rest / turns) };
+    return {
+      milliseconds: left,
+      schedule: probingTimer(share, () => plan.probe(plan.endpoint, bounds)),
+    };
+  }
+  if (kind === "large" && share > shareMax) return { ...turnOf(shareMax / 2, plan), milliseconds };
+  return turnOf(Math.min(share, shareMax), plan);
+}
+
+/**
+ * Returns a timer for an attempt that may rightly take long. After `delay` it probes the endpoint, and
+ * it expires early if the probe fails. It does so even if it was cancelled during the probe.
+ */
+function probingTimer(delay: number, probe: () => Promise<unknown>): Schedule {
+  return (milliseconds, expire) => {
+    const cancelTimeout = runtimeTimer(milliseconds, expire);
+    const cancelProbe = runtimeTimer(delay, () => {
+      probe().catch((error: unknown) => isEndpointFailure(error) && expire());
+    });
+    return () => {
+      cancelTimeout();
+      cancelProbe();
+    };
+  };
+}
+
+function turnOf<Each extends Endpoint>(share: number, plan: AttemptPlan<Each>): WaitBounds {
+  const { ring, left } = plan;
+  const milliseconds = turnMilliseconds(left, share);
+  // A round's last endpoint has all the time. It is still probed, because the others may have failed only since
+  // it was their leader and went silent, and they may have elected another by now.
+  const delay = share < left ? share : left / ring.count;
+  return { milliseconds, schedule: delay < milliseconds ? racingTimer(delay, plan) : undefined };
+}
+
+function racingTimer<Each extends Endpoint>(delay: number, plan: AttemptPlan<Each>): Schedule {
+  const { ring, endpoint } = plan;
+  const { probeDelay = { milliseconds: 0 } } = ring;
+  return (milliseconds, expire) => {
+    const start = plan.now();
+    const raceAfter = Math.max(delay, probeDelay.milliseconds);
+    let race: Race<Each> | undefined;
+    let isOver = false;
+    const giveUp = (): void => {
+      if (isOver) return;
+      isOver = true;
+      expire();
+    };
+    const startRace = (): void => {
+      cancelTimer = runtimeTimer(milliseconds - raceAfter, giveUp);
+      race = raceEndpoints({
+        probe: (each, aborter) => plan.probe(each, { timeoutMilliseconds: plan.left, aborter }),
+        incumbent: endpoint,
+        others: endpointsOf(ring)
+          .filter(({ name }) => name !== endpoint.name)
+          .slice(0, 1),
+        headStartMilliseconds: delay / 2,
+        timeoutMilliseconds: milliseconds,
+        schedule: runtimeTimer,
+      });
+      void race.winner.then((winner) => winner && winner !== endpoint && giveUp());
+    };
+    let cancelTimer =
+      raceAfter < milliseconds
+        ? runtimeTimer(raceAfter, startRace)
+        : runtimeTimer(milliseconds, giveUp);
+    return () => {
+      cancelTimer();
+      race?.cancel();
+      if (isOver) return;
+      isOver = true;
+      const needed = Math.min(PROBE_DELAY.factor * (plan.now() - start), TURN_MILLISECONDS_MIN);
+      probeDelay.milliseconds = Math.max(needed, PROBE_DELAY.decay * probeDelay.milliseconds);
+    };
+  };
+}
