@@ -27,6 +27,8 @@ export const linkCallsMax = 4096;
 export const clientConnectMilliseconds = 2000;
 /** How long that handshake may still take meanwhile. With TLS it needs four round trips. */
 export const clientHandshakeMilliseconds = 60_000;
+/** A handshake counts as queued after this time. An edge then says so, before its client would dial again. */
+export const handshakeProgressMilliseconds = 1000;
 /**
  * After a link has been silent for between one and two times this, the client probes it. A machine
  * that has slept doesn't learn of dead connections, and proxies close idle ones after about a

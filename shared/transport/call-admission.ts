@@ -225,7 +225,7 @@ export function unaryAdmission(lanes: Lanes, platform: ClientPlatform): CallAdmi
 }
 
 /** Before the compatibility date 2024-10-14, workerd continues a promise in whichever request has resolved it. */
-function mayWakeOtherRequests(): boolean {
+export function mayWakeOtherRequests(): boolean {
   const { Cloudflare } = globalThis as {
     Cloudflare?: { compatibilityFlags?: Record<string, boolean> };
   };

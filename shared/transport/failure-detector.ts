@@ -44,6 +44,9 @@ const BACKOFF_MILLISECONDS_MAX = 400_000;
 /** A socket that works for this long beyond the added time ends the backoff. */
 const STABLE_MILLISECONDS = 60_000;
 
+/** A crowd that reconnects keeps its server busy for up to this multiple of one handshake's time. */
+const BUSY_FACTOR = 4;
+
 /** An edge's other sockets to the same member. They spare each other pings and races. */
 interface Siblings {
   hearMember(): boolean;
@@ -97,6 +100,8 @@ export class FailureDetector {
   #age = 0;
   #silence = 0;
   #pongMilliseconds = PONG_MILLISECONDS_MIN;
+  /** Until `#age` reaches this, the server is known to have a queue, and a pong may be that much later. */
+  #busy = { until: 0, milliseconds: 0 };
   /** The socket's `receivedBytes` at the last sign of life. */
   #receivedBytes: number | undefined;
   /** The size of the message that is on its way, if it was announced and the socket won't show its progress. */
@@ -141,6 +146,12 @@ export class FailureDetector {
     this.#silence = 0;
     this.#announcedBytes = 0;
     this.#receivedBytes = this.#link.socket.receivedBytes;
+  }
+
+  /** Reports that the handshake has waited this long at a busy server, as the next messages may too. */
+  expectDelay(milliseconds: number): void {
+    const until = this.#age + BUSY_FACTOR * milliseconds;
+    this.#busy = { until, milliseconds: Math.min(2 * milliseconds, PONG_MILLISECONDS_MAX) };
   }
 
   /** Reports that the next message is large. */
@@ -193,10 +204,14 @@ export class FailureDetector {
       if (this.#age > STABLE_MILLISECONDS + added) backoff.addedMilliseconds = 0;
       state.ticks += 1;
       if (state.ticks >= PING_AT_TICK && !this.#maySkipPing())
-        this.#ping(this.#pongMilliseconds, false);
+        this.#ping(this.#pongTimeout(), false);
     } else if (state.kind === "racing") {
-      if (this.#silence >= this.#keepaliveTimeout(state, LIMITS.clientTimeoutMilliseconds))
-        this.#giveUp(state);
+      // A probe waits in the same queue as the ping, so a race that began late needs more time too.
+      const raceEnd = Math.max(
+        LIMITS.clientTimeoutMilliseconds,
+        state.isWoken ? 0 : 2 * this.#pongTimeout(),
+      );
+      if (this.#silence >= this.#keepaliveTimeout(state, raceEnd)) this.#giveUp(state);
     } else if (state.kind !== "stopped") {
       const left = this.#keepaliveTimeout(state) - this.#silence;
       if (state.kind === "held" && left <= 0) return this.#giveUp(state);
@@ -204,6 +219,11 @@ export class FailureDetector {
       if (this.#link.siblings?.haveGivenUp() === true) this.#fail();
       else if (left <= PONG_MILLISECONDS_MIN || this.#claimEarlyRace()) void this.#race(state);
     }
+  }
+
+  #pongTimeout(): number {
+    const { until, milliseconds } = this.#busy;
+    return Math.max(this.#pongMilliseconds, this.#age < until ? milliseconds : 0);
   }
 
   /** Each race costs the member a connection. Without other endpoints, an early one could change nothing. */

@@ -3,20 +3,46 @@
  * this one may be down. But the network may only be slow, so the handshake continues, and the first
  * one that completes is used (as in RFC 8305, "Happy Eyeballs").
  *
- * An endpoint may also be slow because all its clients connect at once, as after a deploy. If each of
- * thousands adds a socket every two seconds, it may never catch up. With `redialMilliseconds`, a dial only waits on.
+ * An endpoint may also be slow because all its clients connect at once, as after a deploy. If each of thousands
+ * added a socket every two seconds, it would never catch up. So an endpoint with a handshake in flight gets a spare
+ * socket only if that handshake makes no progress, and with backoff unless a call is running out of time.
  */
 import { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
+import { doubledDelay } from "../base/time/backoff.ts";
 import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
-import type { Endpoint } from "./platform.ts";
+import { onWake, type Endpoint } from "./platform.ts";
+
+/** The time between two sockets, once two have been silent. gRPC gives each connect 20 seconds. */
+const BACKOFF_MILLISECONDS = { first: 12_000, max: 20_000 };
+/** A handshake that makes progress at some age may reach this multiple of that age. An edge reports more often. */
+const PROGRESS_FACTOR = 4;
+
+interface Redial {
+  /** The app's least time between two sockets to one endpoint. */
+  readonly redialMilliseconds: number;
+  readonly isSole: boolean;
+  /** Whether a call is waiting that the backoff could outlast. */
+  readonly isUrgent: boolean;
+}
 
 export class Handshakes {
   /** Between two dials, it has at most one for each endpoint: the oldest. */
   readonly #pending = new Set<LinkConnection>();
   /** When the latest socket was opened to the endpoint of each of those. */
   readonly #dialedAt = new WeakMap<LinkConnection, number>();
+  /** The sockets that have outlasted their dials, since there was last no handshake in flight. */
+  #timeouts = 0;
+  /** Set while there are such timeouts. A page that has changed its network starts over. */
+  #stopListening: (() => void) | undefined;
+  /** The newest socket, until a handshake completes. */
+  #latest: LinkConnection | undefined;
+
+  /** Whether the last dial has failed before its socket opened, and no other is in flight. */
+  get wasRefused(): boolean {
+    return !this.isPending && this.#latest?.progressMilliseconds === undefined;
+  }
 
   get isPending(): boolean {
     return this.#pending.size > 0;
@@ -32,16 +58,19 @@ export class Handshakes {
   waitIfRecent(
     endpoint: Endpoint,
     now: number,
-    { redialMilliseconds, isSole }: { redialMilliseconds: number; isSole: boolean },
+    { redialMilliseconds, isSole, isUrgent }: Redial,
   ): Promise<LinkConnection> | undefined {
     this.#dropClosed();
     const oldest = this.#pendingAt(endpoint);
-    if (oldest === undefined || redialMilliseconds === 0) return undefined;
+    if (oldest === undefined) return undefined;
     const age = now - (this.#dialedAt.get(oldest) ?? -Infinity);
-    if (age >= redialMilliseconds) return undefined;
-    // Without another endpoint to try, a shorter wait would only be repeated.
-    const milliseconds = isSole ? redialMilliseconds - age : LIMITS.clientConnectMilliseconds;
-    return this.#first(endpoint, milliseconds);
+    if (age >= redialMilliseconds && this.#isSpareDue(now, isUrgent)) return undefined;
+    // Without another endpoint to try, a wait that is shorter than the app's would only be repeated.
+    const isFixed = isSole && age < redialMilliseconds;
+    return this.#first(
+      endpoint,
+      isFixed ? redialMilliseconds - age : LIMITS.clientConnectMilliseconds,
+    );
   }
 
   /** Resolves to the first connection that opens, which may be an earlier one. */
@@ -49,22 +78,44 @@ export class Handshakes {
     const oldest = this.#pendingAt(latest.endpoint);
     this.#dialedAt.set(oldest ?? latest, now);
     this.#pending.add(latest);
-    return this.#first(latest.endpoint, LIMITS.clientConnectMilliseconds, oldest && latest);
+    this.#latest = latest;
+    return this.#first(latest.endpoint, LIMITS.clientConnectMilliseconds, latest);
+  }
+
+  #isSpareDue(now: number, isUrgent: boolean): boolean {
+    let silence = Infinity;
+    for (const each of this.#pending) {
+      if (now - each.dialedAt < PROGRESS_FACTOR * (each.progressMilliseconds ?? 0)) return false;
+      silence = Math.min(silence, now - (this.#dialedAt.get(each) ?? each.dialedAt));
+    }
+    if (isUrgent || this.#timeouts < 2) return true;
+    return silence >= doubledDelay(this.#timeouts - 2, BACKOFF_MILLISECONDS);
   }
 
   #dropClosed(): void {
     for (const each of this.#pending) if (each.closed) this.#pending.delete(each);
+    if (this.isPending) return;
+    this.#timeouts = 0;
+    this.#stopListening?.();
+    this.#stopListening = undefined;
+  }
+
+  #timedOut(): void {
+    this.#timeouts += 1;
+    this.#stopListening ??= onWake(() => {
+      this.#timeouts = 0;
+    });
   }
 
   #pendingAt(endpoint: Endpoint): LinkConnection | undefined {
     return [...this.#pending].find((each) => each.endpoint === endpoint);
   }
 
-  /** `spare` is a second socket to the endpoint, which lasts only for this wait. */
+  /** `latest` is the socket that this dial has opened. If it is a spare one, it lasts only for this wait. */
   async #first(
     endpoint: Endpoint,
     milliseconds: number,
-    spare?: LinkConnection,
+    latest?: LinkConnection,
   ): Promise<LinkConnection> {
     const late = (): RpcError =>
       new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
@@ -76,7 +127,8 @@ export class Handshakes {
     } catch (error) {
       // A rejected token would be rejected by the others too.
       if ((error as RpcError).status !== "unavailable") this.close();
-      spare?.close();
+      if (latest?.closed === false) this.#timedOut();
+      if (latest !== this.#pendingAt(endpoint)) latest?.close();
       this.#dropClosed();
       throw error;
     }
@@ -84,11 +136,12 @@ export class Handshakes {
 
   close(): void {
     for (const each of this.#pending) each.close();
-    this.#pending.clear();
+    this.#dropClosed();
   }
 
   #choose(connection: LinkConnection): LinkConnection {
     this.#pending.delete(connection);
+    this.#latest = undefined;
     this.close();
     return connection;
   }

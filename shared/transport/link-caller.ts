@@ -6,6 +6,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { isOverloaded } from "../base/cloudflare-errors.ts";
+import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { messageOf } from "../base/message-of.ts";
 import { RpcError } from "../api/errors.ts";
 import { runtimeTimer, within } from "../base/time/timers.ts";
@@ -22,7 +23,12 @@ import type {
   LinkWelcome,
   PresentedToken,
 } from "../wire/link.ts";
-import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
+import {
+  BACKOFF_MILLISECONDS_MAX,
+  ConnectTimeoutError,
+  backoff,
+  callWithRetries,
+} from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { linkAdmission, type CallAdmission } from "./call-admission.ts";
 import { closedError, deadlineError, isClosed, isEndpointFailure } from "./caller.ts";
@@ -99,8 +105,6 @@ interface Placed {
 
 /** The dials that fit into a default timeout. */
 const WATCH_DIALS_MAX = 5;
-/** An edge that has served a socket is asked whether it has any only once in this many failed dials. */
-const DIALS_PER_PROBE = 10;
 
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
 const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
@@ -128,9 +132,9 @@ function timerUntil(deadline: () => number, platform: ClientPlatform): Schedule 
   };
 }
 
-/** A token may have expired during a slow handshake. The dial then goes on with a new one. */
-function ignoreRejectedToken(error: RpcError): undefined {
+function keepRejectedToken(error: RpcError): RpcError {
   if (error.status !== "unauthenticated") throw error;
+  return error;
 }
 
 function connectTimeout(): RpcError {
@@ -149,6 +153,8 @@ export class LinkCaller implements Caller {
   /** The dials that have failed since the last connection. */
   #failedDials = 0;
   #hasConnected = false;
+  /** The latest deadline of the calls that have had little time left while they waited for this connection. */
+  #urgentUntil = -Infinity;
   readonly #sendEmpty = (identity: WriteIdentity): Promise<LinkResponse> =>
     this.#retry(EMPTY_WRITE, { identity });
   readonly #writes = new WriteSender(this.#sendEmpty);
@@ -332,7 +338,7 @@ export class LinkCaller implements Caller {
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined));
+      : this.#connect(this.timeoutMilliseconds, undefined, { isUrgent: false }));
     return connection.watch(
       create,
       {
@@ -400,6 +406,7 @@ export class LinkCaller implements Caller {
     if (next.kind === "ready") {
       this.#failedDials = 0;
       this.#hasConnected = true;
+      this.#urgentUntil = -Infinity;
     }
     if (previous.kind !== "ready") return;
     previous.connection.retire();
@@ -407,11 +414,18 @@ export class LinkCaller implements Caller {
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
   }
 
-  #connect(milliseconds: number, signal: AbortSignal | undefined): Promise<LinkConnection> {
+  /** Watches and the renewals of long leases can wait for the backoff of a silent handshake, and other calls can't. */
+  #connect(
+    milliseconds: number,
+    signal: AbortSignal | undefined,
+    { isUrgent } = { isUrgent: milliseconds <= clientTimeoutMilliseconds },
+  ): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
     const state = this.#state;
     if (state.kind === "ready") return state.dial;
+    if (isUrgent)
+      this.#urgentUntil = Math.max(this.#urgentUntil, this.#options.platform.now() + milliseconds);
     const dial = state.kind === "connecting" ? state.dial : this.#startDial();
     // All waiting calls share one dial, each with its own deadline. A cancelled call fails at its
     // next attempt.
@@ -428,16 +442,42 @@ export class LinkCaller implements Caller {
     return dial;
   }
 
-  /** A probe after each failed dial would double the load of an edge to which all clients reconnect. */
+  /** An edge that has served a socket is suspected only if it keeps refusing upgrades, which a busy one doesn't. */
   #mayLackSockets(): boolean {
     if (!this.#hasConnected) return true;
-    return (this.#failedDials + 1) % DIALS_PER_PROBE === 0 && !this.#handshakes.isPending;
+    return (
+      this.#handshakes.wasRefused && backoff(this.#failedDials, 1) === BACKOFF_MILLISECONDS_MAX
+    );
+  }
+
+  /** Waits for the handshakes in flight, or adds one. A token may cost a request to the app, so a wait gets none. */
+  async #handshake(endpoint: Endpoint): Promise<LinkConnection> {
+    const { endpoints, platform, role, token, schedule, redialMilliseconds = 0 } = this.#options;
+    const now = (): number => platform.now();
+    const waiting = this.#handshakes.waitIfRecent(endpoint, now(), {
+      redialMilliseconds,
+      isSole: endpoints.ring.count === 1,
+      isUrgent: now() < this.#urgentUntil,
+    });
+    const earlier = waiting && (await waiting.catch(keepRejectedToken));
+    if (earlier instanceof LinkConnection) return earlier;
+    return withToken(token, this.timeoutMilliseconds, async (presented) => {
+      // A token may have expired during a slow handshake, so only a new one gets another socket.
+      if (earlier && presented === this.presented) throw earlier;
+      const completed = this.#handshakes.completed();
+      if (completed) return completed;
+      const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
+      this.presented = presented;
+      const greeting = { role, token: presented, asksForOrder: true } as const;
+      const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule, now });
+      if (this.closed) latest.close();
+      return this.#handshakes.race(latest, now());
+    });
   }
 
   /** Tries each endpoint once, starting with the current one. */
   async #dial(): Promise<LinkConnection> {
-    const { endpoints, platform, role, token, schedule, fallback } = this.#options;
-    const redialMilliseconds = this.#options.redialMilliseconds ?? 0;
+    const { endpoints, platform, fallback } = this.#options;
     const { ring } = endpoints;
     const reasons: string[] = [];
     const locating = ring.locate?.(this.timeoutMilliseconds);
@@ -445,24 +485,7 @@ export class LinkCaller implements Caller {
     for (let attempt = 0; attempt < ring.count; attempt += 1) {
       const endpoint = ring.current;
       try {
-        // A token may cost a request to the app, so a dial that only waits gets none.
-        const waiting = this.#handshakes.waitIfRecent(endpoint, platform.now(), {
-          redialMilliseconds,
-          isSole: ring.count === 1,
-        });
-        const earlier = waiting && (await waiting.catch(ignoreRejectedToken));
-        const connection =
-          earlier ??
-          (await withToken(token, this.timeoutMilliseconds, async (presented) => {
-            const completed = this.#handshakes.completed();
-            if (completed) return completed;
-            const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
-            this.presented = presented;
-            const greeting = { role, token: presented, asksForOrder: true } as const;
-            const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule });
-            if (this.closed) latest.close();
-            return this.#handshakes.race(latest, platform.now());
-          }));
+        const connection = await this.#handshake(endpoint);
         const welcome = connection.welcome as LinkWelcome;
         const doubt = connection.endpoint.admit?.(welcome, this.presented ?? "");
         doubt?.catch(() => connection.close());

@@ -52,6 +52,7 @@ interface ConnectionOptions {
   /** The client's endpoints, of which the others could take over from this one. */
   readonly endpoints?: Endpoints;
   readonly schedule?: Schedule | undefined;
+  readonly now?: () => number;
 }
 
 interface Pending {
@@ -75,6 +76,10 @@ export class LinkConnection {
   welcome: LinkWelcome | undefined;
   /** Resolves after the handshake. Rejects with outcome `none`. */
   readonly opened: Promise<LinkConnection>;
+  /** @internal When the handshake began. */
+  readonly dialedAt: number;
+  /** @internal The handshake's age when the socket opened, or when an edge last reported it as queued. */
+  progressMilliseconds: number | undefined;
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
   readonly #streams = new Map<number, WatchListener>();
@@ -107,6 +112,7 @@ export class LinkConnection {
     this.#socket = socket;
     this.#greeting = greeting;
     this.#options = options;
+    this.dialedAt = this.#now();
     const off = limit({ milliseconds: LIMITS.clientHandshakeMilliseconds }, () => {
       this.#fail(
         new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
@@ -237,14 +243,25 @@ export class LinkConnection {
     this.#fail(closedError());
   }
 
-  #hello(): Bytes {
-    return encodeCallFrame({ kind: "hello", version: LINK_VERSION, ...this.#greeting });
+  #now(): number {
+    return this.#options.now?.() ?? performance.now();
+  }
+
+  #progressed(): void {
+    this.progressMilliseconds = this.#now() - this.dialedAt;
+  }
+
+  #hello(extra?: { readonly asksForProgress: true }): Bytes {
+    return encodeCallFrame({ kind: "hello", version: LINK_VERSION, ...this.#greeting, ...extra });
   }
 
   #listen(): void {
     const socket = this.#socket;
     socket.binaryType = "arraybuffer";
-    const hello = (): void => this.#queueBytes(this.#hello());
+    const hello = (): void => {
+      this.#progressed();
+      this.#queueBytes(this.#hello({ asksForProgress: true }));
+    };
     if (socket.readyState === 1) hello();
     else socket.addEventListener("open", hello);
     socket.addEventListener("message", ({ data }) => this.#receive(data));
@@ -296,6 +313,7 @@ export class LinkConnection {
         this.#settle(frame.id)?.reject(errorOf(frame.failure));
         return;
       case "sync":
+        if (this.#state.kind === "connecting") return this.#progressed();
         if (frame.nextBytes) this.#detector?.announced(frame.nextBytes);
         this.#queue({ kind: "synced", number: frame.number });
         return;
@@ -356,6 +374,8 @@ export class LinkConnection {
           }),
         ),
     });
+    const wasQueued = (this.progressMilliseconds ?? 0) >= LIMITS.handshakeProgressMilliseconds;
+    if (wasQueued) detector.expectDelay(this.#now() - this.dialedAt);
     this.#state = { kind: "open" };
     this.#detector = detector;
     this.#stopListening = onWake(() => detector.wake());

@@ -4,7 +4,7 @@
  * frame can grow at its end.
  *
  * From the client:
- *   hello          [0, version, role, token or [secret, user, password], asksForOrder?]
+ *   hello          [0, version, role, token or [secret, user, password], asksForOrder?, asksForProgress?]
  *   call           [1, id, timeout, flags, method, ..., traceparent, identity]
  *   cancel         [2, id]
  *   watchOpen      [3, stream, flags, traceparent?]
@@ -126,7 +126,8 @@ const NO_FAILURE = {
 export function encodeCallFrame(frame: LinkCallFrame): Bytes {
   switch (frame.kind) {
     case "hello": {
-      const asks = frame.asksForOrder ? [true] : [];
+      const flags = [frame.asksForOrder === true, frame.asksForProgress === true];
+      const asks = flags.slice(0, flags.lastIndexOf(true) + 1);
       return encodeCbor([0, frame.version, ROLES.indexOf(frame.role), frame.token, ...asks]);
     }
     case "call":
@@ -366,6 +367,7 @@ export function callFrameOf(value: unknown): LinkCallFrame {
         role: nameOf(fields[2], ROLES, "role"),
         token: presentedTokenOf(fields[3]),
         ...(fields[4] === true && { asksForOrder: true }),
+        ...(fields[5] === true && { asksForProgress: true }),
       };
     case 1: {
       const flags = countOf(fields[3], "flags");

@@ -314,6 +314,8 @@ export type LinkCallFrame =
       readonly token: PresentedToken;
       /** Asks for `keepsOrder`. An edge before 0.4.0 drops this, as it drops a write's `after`. */
       readonly asksForOrder?: true | undefined;
+      /** Asks an edge for a `sync` now and then while the handshake waits in its queue. Those need no response. */
+      readonly asksForProgress?: true | undefined;
     }
   | {
       readonly kind: "call";

@@ -68,6 +68,7 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
                         The commit uses this checkout's dependencies; to compare those too, name an installed checkout's folder
   --only REGEXP         for --against, the rows to measure, such as "1 voter.*put"; --rounds is its only other option
   --soak LIST           instead of the comparison: an hour of many clients, with faults; --soak --help has its options
+  --reconnect           instead of the comparison: a crowd loses all its sockets at once; --reconnect --help has its options
   --overload            instead of the comparison: goodput at up to four times the capacity; --overload --help has its options
   --sides etcd,quorate  which sides run
   --etcd PATH           the etcd to compare with, instead of the one in PATH
@@ -378,6 +379,10 @@ async function main(): Promise<number> {
   if (args.some((arg) => /^--soak(=|$)/.test(arg))) {
     const { soak } = await import("./soak/main.ts");
     return soak(args);
+  }
+  if (args.includes("--reconnect")) {
+    const { reconnect } = await import("./overload/reconnect.ts");
+    return reconnect(args);
   }
   if (args.includes("--overload")) {
     const { overload } = await import("./overload/main.ts");

@@ -11,9 +11,10 @@ import {
 } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import { memberAt, TestMember } from "../../../shared/sdk/testing/test-cluster.ts";
 import { deadlineError } from "../../../shared/transport/caller.ts";
+import type { ClientPlatform, FetchLike } from "../../../shared/transport/platform.ts";
 import { putOp } from "../../unit/peer/driven-cluster.ts";
 import { PageLine } from "../serverless/page-line.ts";
-import { SECRET } from "../serverless/platform.ts";
+import { Edge, SECRET } from "../serverless/platform.ts";
 import type { Run } from "../serverless/run.ts";
 import { Processor, type Costs } from "./processor.ts";
 
@@ -26,6 +27,8 @@ export interface Deployment {
   put(key: string): Promise<unknown>;
   /** The sockets that clients have opened. */
   dials(): number;
+  /** Breaks all of those, as a load balancer does when it restarts. */
+  disconnect(): void;
   stop(): void;
 }
 
@@ -58,9 +61,8 @@ class ProcessNetwork extends MemoryNetwork {
   }
 }
 
-export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
-  const { world, prng } = run;
-  const program = currentProcess() as ProgramProcess;
+/** Starts members, and returns the network by which `program` reaches them. */
+async function startCluster({ world }: Run, count: number, costs: Costs, program: ProgramProcess) {
   const network = new ProcessNetwork(setImmediate);
   const around = { network, tickMilliseconds: 100, functions: undefined, report() {} };
   const ids = Array.from({ length: count }, (_, place) => BigInt(place + 1));
@@ -74,47 +76,87 @@ export async function startMembers(run: Run, count: number, costs: Costs): Promi
   await Promise.all(members.map((member) => member.ready()));
   const serverAt = (url: string) =>
     servers[members.indexOf(memberAt(members, url))] as (typeof servers)[0];
+  const platform = {
+    fetch: (url, init) => serverAt(url).links.fetch(url, init),
+    openSocket: (url) => {
+      const { process, links } = serverAt(url);
+      process.after(0, () => Processor.of(process).spend(costs.handshake));
+      return links.openSocket(url);
+    },
+  } satisfies Partial<ClientPlatform>;
+  const putAt = (position: number, key: string): Promise<unknown> => {
+    const { member, process } = servers[position] as (typeof servers)[0];
+    const cancels: (() => void)[] = [];
+    const milliseconds = GRPC_TIMEOUT_MILLISECONDS;
+    const onCancel = (cancel: () => void): void => void cancels.push(cancel);
+    const call = { timeoutMilliseconds: milliseconds, requireLeader: false, onCancel };
+    const response = process.serve(() => member.services.kv.put(putOp(key, "v"), call));
+    return within(response, { milliseconds }, () => {
+      process.after(0.5, () => cancels.forEach((cancel) => cancel()));
+      return deadlineError({ write: true });
+    });
+  };
+  const stop = (): void => servers.forEach(({ process }) => process.kill());
+  return { urls: members.map(({ url }) => url), servers, platform, putAt, stop };
+}
+
+export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
+  const { prng } = run;
+  const program = currentProcess() as ProgramProcess;
+  const { urls, servers, platform, putAt, stop } = await startCluster(run, count, costs, program);
   let dials = 0;
+  const openSocket: ClientPlatform["openSocket"] = (url) => {
+    dials += 1;
+    return platform.openSocket(url);
+  };
   return {
     connect: (transport, sdk = connect) => {
       const first = prng.below(count);
-      return sdk({
-        endpoints: [...members.slice(first), ...members.slice(0, first)].map(({ url }) => url),
-        transport,
-        platform: {
-          fetch: (url, init) => serverAt(url).links.fetch(url, init),
-          openSocket: (url) => {
-            const { process, links } = serverAt(url);
-            dials += 1;
-            process.after(0, () => Processor.of(process).spend(costs.handshake));
-            return links.openSocket(url);
-          },
-        },
-      });
+      const endpoints = [...urls.slice(first), ...urls.slice(0, first)];
+      return sdk({ endpoints, transport, platform: { ...platform, openSocket } });
     },
-    put: (key) => {
-      const { member, process } = prng.pick(servers);
-      const cancels: (() => void)[] = [];
-      const milliseconds = GRPC_TIMEOUT_MILLISECONDS;
-      const onCancel = (cancel: () => void): void => void cancels.push(cancel);
-      const call = { timeoutMilliseconds: milliseconds, requireLeader: false, onCancel };
-      const response = process.serve(() => member.services.kv.put(putOp(key, "v"), call));
-      return within(response, { milliseconds }, () => {
-        process.after(0.5, () => cancels.forEach((cancel) => cancel()));
-        return deadlineError({ write: true });
-      });
-    },
+    put: (key) => putAt(prng.below(count), key),
     dials: () => dials,
-    stop: () => servers.forEach(({ process }) => process.kill()),
+    disconnect: () => servers.forEach(({ links }) => links.reset()),
+    stop,
   };
 }
 
 export async function startVoters(run: Run, count: number, costs: Costs): Promise<Deployment> {
-  const { platform, prng } = run;
+  const { platform } = run;
   platform.deploy({ QUORATE_VOTERS: `${count}` });
   platform.onCall = ({ method, to: { instance } }) => {
     if (method === "fetch") instance?.enter(() => Processor.of(instance).spend(costs.handshake));
   };
+  return throughEdge(run);
+}
+
+/** One isolate of the edge before Node members. It pays for each socket on either side. */
+export async function startEdge(run: Run, count: number, costs: Costs): Promise<Deployment> {
+  const isolate = run.platform.newIsolate("edge");
+  const { urls, platform, putAt, stop } = await startCluster(run, count, costs, isolate);
+  const fetch = async (url: string, init: Parameters<FetchLike>[1]): Promise<Response> => {
+    if (new Headers(init.headers).has("upgrade")) {
+      Processor.of(isolate).spend(costs.edgeDial ?? 0);
+      return new Response(null, { webSocket: platform.openSocket(url) } as ResponseInit);
+    }
+    const body = await (await platform.fetch(url, init)).arrayBuffer();
+    return new Response(body, { headers: { "content-length": `${body.byteLength}` } });
+  };
+  const env = { QUORATE_PEERS: urls.join(), QUORATE_SECRET: SECRET, MEMBER_NETWORK: { fetch } };
+  const edge = new Edge(isolate, env);
+  const serve = edge.serve.bind(edge);
+  edge.serve = (request) => {
+    if (request.headers.has("upgrade"))
+      isolate.enter(() => Processor.of(isolate).spend(costs.edgeUpgrade ?? 0));
+    return serve(request);
+  };
+  run.platform.edge = () => edge;
+  return { ...(await throughEdge(run)), put: (key) => putAt(run.prng.below(count), key), stop };
+}
+
+async function throughEdge(run: Run): Promise<Deployment> {
+  const { platform, prng } = run;
   const put = (key: string) =>
     platform.edge(prng.below(3)).withStore(undefined, (store) => store.put(key, "v"));
   await put("first");
@@ -126,6 +168,13 @@ export async function startVoters(run: Run, count: number, costs: Costs): Promis
       sdk({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
     put,
     dials: () => line.dials,
+    disconnect: () => line.connections.forEach((connection) => connection.reset()),
     stop() {},
   };
 }
+
+export const DEPLOYMENTS = {
+  members: startMembers,
+  voters: startVoters,
+  "members behind an edge": startEdge,
+};

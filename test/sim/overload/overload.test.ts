@@ -23,6 +23,8 @@ const PEAKS: readonly Setting[] = [
   { servers: "members", count: 3, callers: "one post each", readShare: 0.03 },
   { servers: "members", count: 1, callers: "gRPC", readShare: 0.1 },
   { servers: "members", count: 3, callers: "gRPC", readShare: 0.1 },
+  { servers: "members behind an edge", count: 3, callers: "socket", readShare: 0.1 },
+  { servers: "members behind an edge", count: 3, callers: "post", readShare: 0.1 },
   { servers: "voters", count: 1, callers: "socket", readShare: 0.5 },
   { servers: "voters", count: 3, callers: "socket", readShare: 0.5 },
   { servers: "voters", count: 1, callers: "openStore", readShare: 0.5 },

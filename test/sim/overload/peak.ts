@@ -2,8 +2,8 @@
 import type { connect } from "../../../shared/sdk/client/index.ts";
 import { offerPeak, outcomeOf, termOf, type PeakFigures } from "../../support/open-loop.ts";
 import { runScenario, type Run } from "../serverless/run.ts";
-import { startMembers, startVoters, type Deployment } from "./deployments.ts";
-import { chargeMembers } from "./processor.ts";
+import { DEPLOYMENTS, type Deployment } from "./deployments.ts";
+import { chargeMembers, type Costs } from "./processor.ts";
 
 const BUSY_CLIENTS = 10;
 const BYSTANDERS = 5;
@@ -11,7 +11,7 @@ const BYSTANDERS = 5;
 const PUT_MILLISECONDS = 20;
 
 export interface Setting {
-  readonly servers: "members" | "voters";
+  readonly servers: keyof typeof DEPLOYMENTS;
   readonly count: number;
   /** A few busy clients, a new client for each call, or the deployment's calls without a client. */
   readonly callers: "socket" | "post" | "one post each" | "gRPC" | "openStore";
@@ -19,6 +19,8 @@ export interface Setting {
   readonly readShare: number;
   /** The busy clients' `connect`, if they are of another release. */
   readonly sdk?: typeof connect;
+  /** By default, a handshake costs its member as much as a put. */
+  readonly socketCosts?: Omit<Costs, "call" | "entry">;
 }
 
 export interface PeakResult extends PeakFigures {
@@ -35,19 +37,24 @@ export interface CostlyStore extends Deployment {
 
 /** Runs `play` on a new store whose work takes time. */
 export async function onCostlyStore<Result>(
-  { servers, count, readShare }: Omit<Setting, "callers">,
+  { servers, count, readShare, socketCosts }: Omit<Setting, "callers">,
   seed: number,
   play: (store: CostlyStore) => Promise<Result>,
 ): Promise<Result> {
   const call = PUT_MILLISECONDS * readShare;
-  const costs = { call, entry: PUT_MILLISECONDS - call, handshake: PUT_MILLISECONDS };
+  const costs = {
+    call,
+    entry: PUT_MILLISECONDS - call,
+    handshake: PUT_MILLISECONDS,
+    ...socketCosts,
+  };
   const capacity = 1000 / (costs.entry + call / (servers === "members" ? count : 1));
   let result: Result | undefined;
   const scenario = {
     faultMilliseconds: 0,
     async play(run: Run) {
       run.undo.push(chargeMembers(costs));
-      const store = await (servers === "members" ? startMembers : startVoters)(run, count, costs);
+      const store = await DEPLOYMENTS[servers](run, count, costs);
       result = await play({ ...store, capacity });
       store.stop();
     },

@@ -17,6 +17,9 @@ export interface Costs {
   readonly entry: number;
   /** Accepting a socket. */
   readonly handshake: number;
+  /** What an edge before members pays to accept a client's socket, and to open one to a member. */
+  readonly edgeUpgrade?: number;
+  readonly edgeDial?: number;
 }
 
 const processors = new WeakMap<SimProcess, Processor>();

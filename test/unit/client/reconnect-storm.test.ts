@@ -140,3 +140,21 @@ test("an edge that had sockets is asked whether it has any only after many refus
   await pass(20);
   expect(posts).toHaveBeenCalled();
 });
+
+test("a watch backs off from a silent edge, and is back within 25 seconds of its recovery", async () => {
+  const { edge, store, sockets } = await cutOff("silent");
+  await pass(30);
+  expect(sockets).toHaveBeenCalledTimes(3);
+  edge.state = "up";
+  await pass(25);
+  expect(store.connection.state).toBe("connected");
+});
+
+test("a call gets past handshakes that hang for most of its time", async () => {
+  const { edge, store } = await cutOff("silent");
+  const written = store.put("k", "v");
+  await pass(7);
+  edge.state = "up";
+  await pass(3);
+  await expect(written).resolves.toMatchObject({ revision: 2 });
+});

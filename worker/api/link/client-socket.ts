@@ -145,7 +145,9 @@ export class ClientSocket {
       refuse: (error) => this.#refuse(error),
       end: (code, reason) => this.#end(code, reason),
     });
-    this.#transport.open(hello);
+    this.#transport.open(hello, () => {
+      if (hello.asksForProgress) this.#syncs.signOfLife();
+    });
   }
 
   /** Sends a batch as the caller may see it, unless its token has expired. */

@@ -131,9 +131,9 @@ export class SocketTransport implements Transport {
   }
 
   /** Connects to a member, which gets `hello` first. */
-  open(hello: LinkCallFrame): void {
+  open(hello: LinkCallFrame, stillQueued = (): void => undefined): void {
     this.#socket.send([hello]);
-    void this.#socket.open();
+    void this.#socket.open({ tenant: this.#route.tenant, stillQueued });
   }
 
   /**

@@ -7,8 +7,8 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { doubledDelay, withJitter } from "../../../shared/base/time/backoff.ts";
-import { pause, runtimeTimer, within, type Schedule } from "../../../shared/base/time/timers.ts";
+import { withJitter } from "../../../shared/base/time/backoff.ts";
+import { runtimeTimer, type Schedule, type WaitBounds } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
 import { ClusterGuard } from "../../../shared/transport/cluster-guard.ts";
@@ -30,7 +30,8 @@ import {
   type LinkCallFrame,
   type LinkWelcome,
 } from "../../../shared/wire/link.ts";
-import type { DialWindow, Place } from "../../upstream/members/dial-window.ts";
+import { dialTimeout, dialWithin } from "../../upstream/members/dial-timeout.ts";
+import { QueuedDial } from "../../upstream/members/dial-window.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
@@ -46,16 +47,19 @@ const TRY_AGAIN_LATER = 1013;
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
 const UNADMITTED_BATCHES_MAX = 4;
-/** A Worker's requests can't share a promise, so a socket polls for its turn to dial, at these intervals. */
-const TURN_POLL_MILLISECONDS = { first: 20, max: 2000 };
-/** Thousands of polls would keep the isolate busy, so a pause is at least this share of the wait so far. */
-const LONG_WAIT_POLL_SHARE = 1 / 3;
 
 interface UpstreamHost {
   readonly members: Members;
   readonly health: HealthTable;
   /** The link's `SharedTimer`, because the failure detector cancels a tick for most calls and pings. */
   readonly after: Schedule;
+}
+
+interface OpenOptions {
+  /** Tenants take turns in the queue of dials. */
+  readonly tenant?: number;
+  /** Called now and then while the socket waits in that queue. */
+  readonly stillQueued?: () => void;
 }
 
 export interface UpstreamListener {
@@ -113,21 +117,33 @@ export class UpstreamSocket {
   }
 
   /** Connects. Nothing has been sent yet, so it is safe to try every member. */
-  async open(): Promise<void> {
-    const dials = this.#health.dialsTo(this.#members);
-    const place = dials.enter() ?? (await this.#waitForPlace(dials));
-    if (place === undefined) return;
-    this.#releaseDial = () => dials.leave(place);
+  async open({ tenant, stillQueued = () => undefined }: OpenOptions = {}): Promise<void> {
+    const members = this.#members;
+    const window = this.#health.dialsTo(members);
+    const queued = new QueuedDial(tenant);
+    this.#releaseDial = () => window.leave(queued);
     try {
+      const place = window.enter(queued) ?? (await window.wait(queued, stillQueued));
+      if (this.#isClosed) return;
+      if (place === undefined)
+        return this.#listener.end(TRY_AGAIN_LATER, "too many clients connect: try again");
       // Each attempt has a timeout of its own.
-      await withMember(this.#members, Infinity, async (member) => {
-        if (!this.#isClosed) await dials.timed(place, member.name, () => this.#dial(member));
+      await withMember(members, Infinity, async (member) => {
+        if (this.#isClosed) return;
+        const bounds = dialTimeout({
+          members,
+          member,
+          health: this.#health.of(member),
+          window,
+          place,
+        });
+        await window.timed(place, member.name, () => this.#dial(member, bounds));
       });
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
       this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
     } finally {
-      dials.leave(place);
+      window.leave(queued);
     }
   }
 
@@ -169,23 +185,7 @@ export class UpstreamSocket {
     }
   }
 
-  /** Returns undefined if the link ends first, at the latest when the client gives up its handshake. */
-  async #waitForPlace(dials: DialWindow): Promise<Place | undefined> {
-    let waited = 0;
-    for (let polls = 0; ; polls += 1) {
-      const usual = doubledDelay(polls, TURN_POLL_MILLISECONDS);
-      const delay = withJitter(Math.max(usual, waited * LONG_WAIT_POLL_SHARE), Math.random());
-      await pause(delay);
-      waited += delay;
-      if (this.#isClosed) return undefined;
-      const place = dials.enter();
-      if (place !== undefined) return place;
-    }
-  }
-
-  /** Resolves once the member's socket is open. */
-  async #dial(member: Member): Promise<void> {
-    const socket = await member.dial();
+  #listen(member: Member, socket: SocketLike): void {
     const broke = (code = SERVICE_RESTART, reason = "the link to the member broke"): void => {
       if (this.#socket === socket) this.#listener.end(code, reason);
     };
@@ -193,12 +193,12 @@ export class UpstreamSocket {
     socket.addEventListener("message", ({ data }) => this.#receive(member, data));
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
-    try {
-      await within(whenOpen(socket), { milliseconds: LIMITS.clientConnectMilliseconds });
-    } catch (error) {
-      socket.close();
-      throw error;
-    }
+  }
+
+  /** Resolves once the member's socket is open. */
+  async #dial(member: Member, bounds: WaitBounds): Promise<void> {
+    const socket = await dialWithin(member, bounds, (each) => this.#listen(member, each));
+    this.#health.of(member).acceptedAt = Date.now();
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
     this.member = member;

@@ -6,9 +6,15 @@
  * dial that has queued, and grows by one for each that hasn't. So for a member that is only far, it doubles with each
  * round of dials while sockets wait. Each burst starts with the initial window.
  *
+ * The other sockets wait in the order of their arrival, and tenants take turns. A client before 0.6.0 adds a spare
+ * socket every few seconds and closes it after two, so in a long queue only its first socket is ever dialled.
+ *
  * A request may be canceled at any moment, so its place in the window also expires.
  */
+import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { runtimeTimer } from "../../../shared/base/time/timers.ts";
+import { mayWakeOtherRequests } from "../../../shared/transport/call-admission.ts";
 import { isRecent } from "./is-recent.ts";
 
 /** At a round trip of 100 ms, the initial window opens 200 sockets a second. */
@@ -23,14 +29,30 @@ const EXCUSED_MILLISECONDS_MAX = LIMITS.clientConnectMilliseconds / 2;
 const FASTEST_KEPT_MILLISECONDS = 60_000;
 /** The place of a canceled request must expire well within the default timeout of the calls that wait. */
 const PLACE_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
-/** The sockets of a long queue ask for a place more often than this. */
-const QUEUE_MILLISECONDS = 1000;
+/** A socket reports its wait whenever that has grown by this factor, which is less than its client allows. */
+const REPORT_FACTOR = 2.5;
+/** Where one request can't wake another, a socket looks for its place this often. */
+const POLL_MILLISECONDS = 250;
 /** A burst is over when no dial has ended for this long. */
 const BURST_MILLISECONDS = 10_000;
 
 /** A socket keeps its place while it tries one member after another. */
 export interface Place {
-  dialedAt: number;
+  renewedAt: number;
+}
+
+/** A socket that waits for a place. */
+export class QueuedDial implements Queued {
+  readonly flow: Queued["flow"];
+  readonly queuedAt = Date.now();
+  readonly expiresAt = this.queuedAt + LIMITS.clientHandshakeMilliseconds;
+  /** It is set when the socket leaves the queue for the window. */
+  place: Place | undefined;
+  wake = (): void => undefined;
+
+  constructor(flow: Queued["flow"]) {
+    this.flow = flow;
+  }
 }
 
 function hasQueued(milliseconds: number, fastest: number): boolean {
@@ -41,48 +63,98 @@ function hasQueued(milliseconds: number, fastest: number): boolean {
 export class DialWindow {
   #size = WINDOW.initial;
   #resizedAt = -Infinity;
-  /** The places are in the order of their last dials. */
+  /** The places are in the order of their last renewals. */
   readonly #places = new Set<Place>();
-  #refusedAt = -Infinity;
+  readonly #queue = new AdmissionQueue<QueuedDial>();
   readonly #fastest = new Map<string, { readonly milliseconds: number; readonly at: number }>();
 
   /** Whether sockets wait for a place. */
   get hasQueue(): boolean {
-    return isRecent(this.#refusedAt, QUEUE_MILLISECONDS);
+    this.#admit();
+    return this.#queue.size > 0;
   }
 
-  /** Returns undefined if the window is full. */
-  enter(): Place | undefined {
+  /** Whether so many sockets dial at once that they may be what slows each other. */
+  get isCrowded(): boolean {
+    return this.#places.size >= WINDOW.min;
+  }
+
+  /** Returns the socket's place, or undefined if it must `wait`. Either way, it must `leave`. */
+  enter(dial: QueuedDial): Place | undefined {
+    const hasRested = !isRecent(this.#resizedAt, BURST_MILLISECONDS);
+    const isNewBurst = !this.hasQueue && hasRested;
+    if (isNewBurst) this.#size = WINDOW.initial;
+    this.#queue.add(dial);
+    this.#admit();
+    return dial.place;
+  }
+
+  /** Resolves to undefined if the socket leaves first, or once its client must have given up. */
+  async wait(dial: QueuedDial, report: () => void): Promise<Place | undefined> {
+    const mayWake = mayWakeOtherRequests();
+    const waitMax = dial.expiresAt - dial.queuedAt;
+    let reportAt: number = LIMITS.handshakeProgressMilliseconds;
+    let waited = 0;
+    while (this.#queue.has(dial) && waited < waitMax) {
+      if (waited >= reportAt) {
+        report();
+        reportAt *= REPORT_FACTOR;
+      }
+      const delay = mayWake ? Math.min(reportAt, waitMax) - waited : POLL_MILLISECONDS;
+      let cancelTimer = (): void => undefined;
+      await new Promise<void>((resolve) => {
+        cancelTimer = runtimeTimer(delay, resolve);
+        if (mayWake) dial.wake = resolve;
+      });
+      // In a Worker, only the request that has set a timer can cancel it.
+      cancelTimer();
+      waited += delay;
+      this.#admit();
+    }
+    return dial.place;
+  }
+
+  leave(dial: QueuedDial): void {
+    if (this.#queue.delete(dial)) dial.wake();
+    if (dial.place !== undefined && this.#places.delete(dial.place)) this.#admit();
+  }
+
+  /** Keeps a place from expiring, because its dial is still in flight. */
+  renew(place: Place): void {
+    place.renewedAt = Date.now();
+    if (this.#places.delete(place)) this.#places.add(place);
+  }
+
+  /** Afterwards, the window is full or the queue is empty. */
+  #admit(): void {
     for (const place of this.#places) {
-      if (isRecent(place.dialedAt, PLACE_MILLISECONDS)) break;
+      if (isRecent(place.renewedAt, PLACE_MILLISECONDS)) break;
       this.#places.delete(place);
+      this.#resize(-1);
     }
-    if (!isRecent(this.#resizedAt, BURST_MILLISECONDS)) this.#size = WINDOW.initial;
-    if (this.#places.size >= this.#size) {
-      this.#refusedAt = Date.now();
-      return undefined;
+    while (this.#queue.size > 0 && this.#places.size < this.#size) {
+      const dial = this.#queue.shift() as QueuedDial;
+      const now = Date.now();
+      // A canceled request never leaves the queue by itself.
+      if (now >= dial.expiresAt) continue;
+      dial.place = { renewedAt: now };
+      this.#places.add(dial.place);
+      dial.wake();
     }
-    const place = { dialedAt: Date.now() };
-    this.#places.add(place);
-    return place;
-  }
-
-  leave(place: Place): void {
-    this.#places.delete(place);
   }
 
   /** Runs a dial, and adjusts the window by its duration. */
   async timed(place: Place, memberName: string, dial: () => Promise<void>): Promise<void> {
-    place.dialedAt = Date.now();
-    if (this.#places.delete(place)) this.#places.add(place);
+    const dialedAt = Date.now();
+    this.renew(place);
     try {
       await dial();
     } catch (error) {
       // A prompt refusal says nothing about a queue.
-      if (!isRecent(place.dialedAt, QUEUED_MILLISECONDS)) this.#resize(-1);
+      if (!isRecent(dialedAt, QUEUED_MILLISECONDS)) this.#resize(-1);
       throw error;
     }
-    const milliseconds = Date.now() - place.dialedAt;
+    const milliseconds = Date.now() - dialedAt;
     const fastest = this.#record(memberName, milliseconds);
     this.#resize(hasQueued(milliseconds, fastest) ? -1 : 1);
   }
@@ -100,7 +172,7 @@ export class DialWindow {
 
   #resize(change: number): void {
     // While no socket waits, fast dials don't show that a member could take more of them.
-    const max = this.hasQueue ? WINDOW.max : WINDOW.initial;
+    const max = this.#queue.size > 0 ? WINDOW.max : WINDOW.initial;
     this.#size = Math.min(max, Math.max(WINDOW.min, this.#size + change));
     this.#resizedAt = Date.now();
   }

@@ -17,6 +17,7 @@ import { CLUSTER_HEADER, OTHER_CLUSTER_STATUS } from "../../../shared/wire/clust
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
 import { ADDRESS_HEADER } from "../../cluster/http-call.ts";
 import type { Settings } from "../../settings/settings.ts";
+import { DialTimeoutError } from "./dial-timeout.ts";
 import { memberOver, type Member, type MemberInit } from "./members.ts";
 
 /** How long a failure is reported without a new attempt, and the time between two log lines about it. */
@@ -106,7 +107,8 @@ export class ListedMembers {
         try {
           return await direct.dial(signal);
         } catch (error) {
-          throw signal?.aborted ? error : this.#broken(state, error);
+          const hasLostRace = signal?.aborted && !(signal.reason instanceof DialTimeoutError);
+          throw hasLostRace ? error : this.#broken(state, error);
         }
       },
       admit: (welcome) => this.#admit(state, welcome),

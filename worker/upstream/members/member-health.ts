@@ -20,13 +20,17 @@ const MEMBERS_MAX = 1000;
 const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
 
-class MemberHealth {
+export class MemberHealth {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
   dials: DialWindow | undefined;
   /** When it last served a proxied request. A later failure resets this. */
   servedAt = -Infinity;
+  /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
+  acceptedAt = -Infinity;
+  /** When another member last accepted a probe while this one's dials were waiting. */
+  outrunAt = -Infinity;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
 

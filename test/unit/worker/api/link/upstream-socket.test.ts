@@ -83,14 +83,18 @@ async function edgeWith(watchers: number) {
   const ring = new FixedRing([near, other] as unknown as Member[]);
   const health = new HealthTable();
   const end = vi.fn();
-  const open = ({ watches = true } = {}): UpstreamSocket => {
+  const open = ({
+    watches = true,
+    tenant = 0,
+    stillQueued = (): void => undefined,
+  } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
       { members: ring, health, after: new SharedTimer(() => Date.now()).after },
       { batch() {}, pong() {}, visible: (error) => error, end },
       new ClientWindow(),
     );
     if (watches) socket.send([WATCH]);
-    void socket.open();
+    void socket.open({ tenant, stillQueued });
     return socket;
   };
   const sockets: UpstreamSocket[] = [];
@@ -187,7 +191,7 @@ test("all clients connect although a full window of handshakes outlasts a dial's
   end.mockImplementation(() => setTimeout(() => sockets.push(open()), 100));
   await vi.advanceTimersByTimeAsync(20_000);
   expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(150);
-  expect(end.mock.calls.length).toBeLessThanOrEqual(64);
+  expect(end).not.toHaveBeenCalled();
 });
 
 test("a far member that replaces a silent one gets the full window", async () => {
@@ -295,4 +299,37 @@ test("a socket that has died alone doesn't make another give up at a late pong",
   quiet.send([WATCH]);
   await vi.advanceTimersByTimeAsync(10_000);
   expect(end).toHaveBeenCalledTimes(1);
+});
+
+test("a crowd leaves a silent member after two seconds, with one probe", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(2100);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
+  expect(other.sockets).toHaveLength(20 + 1);
+});
+
+test("queued sockets keep their order, tenants take turns, and one that has closed is never dialled", async () => {
+  const { near, open } = await edgeWith(0);
+  near.openMilliseconds = 1900;
+  const stillQueued = vi.fn();
+  const dialing = Array.from({ length: 64 }, () => open({ watches: false, stillQueued }));
+  const queued = [0, 0, 0, 1].map((tenant) => open({ tenant, stillQueued }));
+  await vi.advanceTimersByTimeAsync(1100);
+  expect(stillQueued).toHaveBeenCalledTimes(4);
+  near.openMilliseconds = 500;
+  for (const socket of [queued[0], dialing[0], dialing[1]]) socket?.close();
+  await vi.advanceTimersByTimeAsync(600);
+  expect(queued.map(({ member }) => member !== undefined)).toEqual([false, true, false, true]);
+});
+
+test("sockets get their turn in a Worker whose requests can't wake each other", async () => {
+  const { near, open } = await edgeWith(0);
+  using _ = vi.spyOn(navigator, "userAgent", "get").mockReturnValue("Cloudflare-Workers");
+  const sockets = Array.from({ length: 70 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(100);
+  expect(near.sockets).toHaveLength(64);
+  await vi.advanceTimersByTimeAsync(200);
+  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
 });
