@@ -3,7 +3,7 @@
  * that a silent one leaves time for the others. But the share of a short timeout may be less than a round trip.
  * Such an attempt runs on, unless a race of probes shows that another endpoint responds and its own doesn't.
  */
-import { runtimeTimer } from "../base/time/timers.ts";
+import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule, WaitBounds } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
 import { isEndpointFailure } from "./caller.ts";
@@ -15,6 +15,13 @@ import type { Endpoint } from "./platform.ts";
 const TURN_MILLISECONDS_MIN = 1500;
 /** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
 const PROBE_DELAY = { factor: 1.5, decay: 0.9 };
+
+/** What other calls have recently heard from an endpoint. */
+interface EndpointHealth {
+  readonly isBusy: boolean;
+  readonly isSilent: boolean;
+  heard(): void;
+}
 
 export interface AttemptPlan<Each extends Endpoint> {
   readonly ring: Ring<Each>;
@@ -29,6 +36,8 @@ export interface AttemptPlan<Each extends Endpoint> {
   readonly turns: number;
   /** The longest wait for a silent endpoint, however long its share is. */
   readonly shareMax: number;
+  /** With this, a small call outlasts its turn at a busy endpoint, since it would only queue again at the next one. */
+  readonly health?: EndpointHealth | undefined;
   /** Sends only a hello. If there is an aborter, that replaces the timeout. */
   probe(
     endpoint: Each,
@@ -56,7 +65,11 @@ export function attemptTimeout<Each extends Endpoint>(plan: AttemptPlan<Each>): 
     };
   }
   if (kind === "large" && share > shareMax) return { ...turnOf(shareMax / 2, plan), milliseconds };
-  return turnOf(Math.min(share, shareMax), plan);
+  const turn = turnOf(Math.min(share, shareMax), plan);
+  // The request may have been lost on its way, so even a busy endpoint leaves one turn for a retry.
+  const queuedMax = left - turn.milliseconds;
+  if (plan.health === undefined || queuedMax <= turn.milliseconds) return turn;
+  return { milliseconds: queuedMax, schedule: keepaliveTimer(turn, plan.health, plan) };
 }
 
 /**
@@ -72,6 +85,43 @@ function probingTimer(delay: number, probe: () => Promise<unknown>): Schedule {
     return () => {
       cancelTimeout();
       cancelProbe();
+    };
+  };
+}
+
+/** Returns a timer that expires with the turn, unless the endpoint is busy. It then expires once a probe has failed. */
+function keepaliveTimer<Each extends Endpoint>(
+  turn: WaitBounds,
+  health: EndpointHealth,
+  plan: AttemptPlan<Each>,
+): Schedule {
+  return (milliseconds, expire) => {
+    const end = plan.now() + milliseconds;
+    let isOver = false;
+    let cancel: () => void;
+    const checkLater = (): void => {
+      const left = end - plan.now();
+      const interval = turn.milliseconds / 2;
+      cancel =
+        left > interval ? runtimeTimer(interval, () => void check()) : runtimeTimer(left, expire);
+    };
+    const check = async (): Promise<void> => {
+      // One sign of life serves all the calls that wait at the endpoint.
+      if (!health.isSilent) return checkLater();
+      try {
+        const timeoutMilliseconds = Math.max(1, Math.min(turn.milliseconds, end - plan.now()));
+        await plan.probe(plan.endpoint, { timeoutMilliseconds });
+        health.heard();
+        if (!isOver) checkLater();
+      } catch {
+        if (!isOver) expire();
+      }
+    };
+    if (health.isBusy) checkLater();
+    else cancel = limit(turn, () => (health.isBusy ? void check() : expire()));
+    return () => {
+      isOver = true;
+      cancel();
     };
   };
 }

@@ -44,9 +44,6 @@ const BACKOFF_MILLISECONDS_MAX = 400_000;
 /** A socket that works for this long beyond the added time ends the backoff. */
 const STABLE_MILLISECONDS = 60_000;
 
-/** A crowd that reconnects keeps its server busy for up to this multiple of one handshake's time. */
-const BUSY_FACTOR = 4;
-
 /** An edge's other sockets to the same member. They spare each other pings and races. */
 interface Siblings {
   hearMember(): boolean;
@@ -70,6 +67,8 @@ export interface MonitoredLink {
   hasCalls(): boolean;
   /** Whether one of those may be a large message, or get one, whose progress this runtime doesn't show. */
   hasBulk(): boolean;
+  /** How long a message may wait at the server, if that is known to be busy. */
+  queueMilliseconds?(): number;
   /** The tick while no call is in flight; infinite for none. */
   idleTickMilliseconds(): number;
   /** Sends something to which the member responds at once. */
@@ -100,8 +99,6 @@ export class FailureDetector {
   #age = 0;
   #silence = 0;
   #pongMilliseconds = PONG_MILLISECONDS_MIN;
-  /** Until `#age` reaches this, the server is known to have a queue, and a pong may be that much later. */
-  #busy = { until: 0, milliseconds: 0 };
   /** The socket's `receivedBytes` at the last sign of life. */
   #receivedBytes: number | undefined;
   /** The size of the message that is on its way, if it was announced and the socket won't show its progress. */
@@ -146,12 +143,6 @@ export class FailureDetector {
     this.#silence = 0;
     this.#announcedBytes = 0;
     this.#receivedBytes = this.#link.socket.receivedBytes;
-  }
-
-  /** Reports that the handshake has waited this long at a busy server, as the next messages may too. */
-  expectDelay(milliseconds: number): void {
-    const until = this.#age + BUSY_FACTOR * milliseconds;
-    this.#busy = { until, milliseconds: Math.min(2 * milliseconds, PONG_MILLISECONDS_MAX) };
   }
 
   /** Reports that the next message is large. */
@@ -207,10 +198,8 @@ export class FailureDetector {
         this.#ping(this.#pongTimeout(), false);
     } else if (state.kind === "racing") {
       // A probe waits in the same queue as the ping, so a race that began late needs more time too.
-      const raceEnd = Math.max(
-        LIMITS.clientTimeoutMilliseconds,
-        state.isWoken ? 0 : 2 * this.#pongTimeout(),
-      );
+      const queued = state.isWoken ? 0 : 2 * this.#pongTimeout();
+      const raceEnd = Math.max(LIMITS.clientTimeoutMilliseconds, queued);
       if (this.#silence >= this.#keepaliveTimeout(state, raceEnd)) this.#giveUp(state);
     } else if (state.kind !== "stopped") {
       const left = this.#keepaliveTimeout(state) - this.#silence;
@@ -222,8 +211,8 @@ export class FailureDetector {
   }
 
   #pongTimeout(): number {
-    const { until, milliseconds } = this.#busy;
-    return Math.max(this.#pongMilliseconds, this.#age < until ? milliseconds : 0);
+    const queued = Math.min(2 * (this.#link.queueMilliseconds?.() ?? 0), PONG_MILLISECONDS_MAX);
+    return Math.max(this.#pongMilliseconds, queued);
   }
 
   /** Each race costs the member a connection. Without other endpoints, an early one could change nothing. */

@@ -316,7 +316,9 @@ export class LinkCaller implements Caller {
     } catch (error) {
       const { status, code } = error as Partial<RpcError>;
       // A timeout may be the call's own fault. The connection finds out whether its member responds.
-      if (status === "unavailable" && isEndpointFailure(error)) this.#leave(connection, error);
+      const isBusy = code === "timeout" && connection.isCommitting;
+      if (status === "unavailable" && isEndpointFailure(error) && !isBusy)
+        this.#leave(connection, error);
       if (code === "writeForgotten") {
         // The applied index from the handshake is as old as the connection, so fetch a newer one.
         const newest = await connection.call({ method: "status" }, how());

@@ -47,6 +47,10 @@ import type { Greeting } from "./token.ts";
 const BATCH_HEAD_BYTES_MAX = 9;
 /** A slow uplink needs seconds for requests of this size in all, and a ping waits behind them. */
 const BULK_REQUEST_BYTES = 16 * 1024;
+/** After a handshake that has queued, the rest of its crowd may keep the server busy for this multiple of its time. */
+const BUSY_FACTOR = 4;
+/** A member that has completed a write this recently has a quorum and a working disk. */
+const COMMITTING_MILLISECONDS = 2000;
 
 interface ConnectionOptions {
   /** The client's endpoints, of which the others could take over from this one. */
@@ -99,6 +103,8 @@ export class LinkConnection {
    * voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
    */
   #isDoubted = false;
+  /** When a write last succeeded. */
+  #wroteAt = -Infinity;
   readonly #greeting: Greeting;
   readonly #options: ConnectionOptions;
 
@@ -138,6 +144,11 @@ export class LinkConnection {
   /** Whether a call has timed out and a probe is overdue, so that new calls are better off on a new connection. */
   get isStalled(): boolean {
     return this.#isDoubted && this.#detector?.isOverdue === true;
+  }
+
+  /** @internal Whether the member completes writes. If it also reports a timeout, it is busy and not stuck. */
+  get isCommitting(): boolean {
+    return this.#now() - this.#wroteAt < COMMITTING_MILLISECONDS;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -306,9 +317,13 @@ export class LinkConnection {
         this.#welcomed?.();
         if (this.#state.kind === "connecting") this.#monitor(frame);
         return;
-      case "result":
-        this.#settle(frame.id)?.resolve(frame.response);
+      case "result": {
+        const call = this.#settle(frame.id);
+        // A function may have run at the edge, or have written nothing.
+        if (call?.write && frame.response.method !== "run") this.#wroteAt = this.#now();
+        call?.resolve(frame.response);
         return;
+      }
       case "error":
         this.#settle(frame.id)?.reject(errorOf(frame.failure));
         return;
@@ -349,6 +364,9 @@ export class LinkConnection {
     const all = () => (endpoints ? endpointsOf(endpoints.ring) : []);
     // Behind a relay, no other endpoint would serve a watch any better.
     const canFailOver = server === "member" && (endpoints?.ring.count ?? 1) > 1;
+    const wasQueued = (this.progressMilliseconds ?? 0) >= LIMITS.handshakeProgressMilliseconds;
+    const waited = wasQueued ? this.#now() - this.dialedAt : 0;
+    const busyUntil = this.#now() + BUSY_FACTOR * waited;
     const detector = new FailureDetector({
       endpoint,
       socket: this.#socket,
@@ -358,6 +376,7 @@ export class LinkConnection {
       hasCalls: () => this.#calls.size > 0 || this.#isDoubted,
       hasBulk: () =>
         [...this.#calls.values()].reduce((sum, { bytes }) => sum + bytes, 0) > BULK_REQUEST_BYTES,
+      queueMilliseconds: () => (this.#now() < busyUntil ? waited : 0),
       idleTickMilliseconds: () =>
         canFailOver && this.#streams.size > 0
           ? WATCH_TICK_MILLISECONDS
@@ -374,8 +393,6 @@ export class LinkConnection {
           }),
         ),
     });
-    const wasQueued = (this.progressMilliseconds ?? 0) >= LIMITS.handshakeProgressMilliseconds;
-    if (wasQueued) detector.expectDelay(this.#now() - this.dialedAt);
     this.#state = { kind: "open" };
     this.#detector = detector;
     this.#stopListening = onWake(() => detector.wake());

@@ -5,6 +5,7 @@ import type { SocketLike } from "../../../shared/transport/platform.ts";
 import { disconnectCrowd, gatherCrowd } from "../../support/crowd.ts";
 import { readOrExit } from "../../support/usage.ts";
 import { folderOf, loadCheckout, ROOT, type Checkout } from "../against/checkout.ts";
+import { usageOfAll } from "../process-usage.ts";
 import { loadLine, machineLine } from "../report.ts";
 import { BenchWorker } from "../serverless-worker.ts";
 import { startCheckout } from "../sides.ts";
@@ -21,8 +22,8 @@ Cuts the sockets of default clients, each of which has a watch and a lease of 60
   --client-commit COMMIT  takes only the client from that commit
   --profile PREFIX        writes the Worker's CPU profile to PREFIX-CASE.cpuprofile
 `;
-const TABLE_HEAD = `| Deployment | Connected after 60 s | Seconds until all were | Dials per client | Leases lost |
-|---|--:|--:|--:|--:|`;
+const TABLE_HEAD = `| Deployment | Connected after 60 s | Seconds until all were | Dials per client | Leases lost | CPU ms per client |
+|---|--:|--:|--:|--:|--:|`;
 
 function readOptions(args: string[]) {
   const string = { type: "string" } as const;
@@ -113,14 +114,16 @@ export async function reconnect(args: string[]): Promise<number> {
       stack.use(client.connect({ ...target, platform })),
     );
     const measure = async (): Promise<void> => {
+      const cpuBefore = usageOfAll(pids).cpuSeconds;
       await using _ = limitCpu({ pids, share });
       const { connected, secondsToReturn, dialsPerClient, leasesLost } = await disconnectCrowd(
         crowd,
         network,
       );
+      const cpu = (1000 * (usageOfAll(pids).cpuSeconds - cpuBefore)) / clients;
       const seconds = connected === clients ? secondsToReturn.toFixed(0) : "";
       console.log(
-        `| ${[name, connected, seconds, dialsPerClient.toFixed(1), leasesLost].join(" | ")} |`,
+        `| ${[name, connected, seconds, dialsPerClient.toFixed(1), leasesLost, cpu.toFixed(1)].join(" | ")} |`,
       );
     };
     await (inspected && worker

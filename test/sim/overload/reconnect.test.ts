@@ -1,8 +1,8 @@
 /** A crowd loses its sockets once, at servers whose handshakes take time. `OVERLOAD_SEEDS=40` runs that many seeds. */
-import { expect, test, vi } from "vitest";
-import { Handshakes } from "../../../shared/transport/handshakes.ts";
+import { expect, test } from "vitest";
 import { disconnectCrowd, gatherCrowd, type CrowdFigures } from "../../support/crowd.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
+import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, type Setting } from "./peak.ts";
 
 const CLIENTS = 300;
@@ -11,7 +11,9 @@ const SEEDS = Array.from(
   (_, offset) => freshSeed() + offset,
 );
 
-type Crowd = Pick<Setting, "servers" | "count" | "socketCosts"> & { readonly slowest: string };
+type Crowd = Pick<Setting, "servers" | "count" | "socketCosts" | "sdk"> & {
+  readonly slowest: string;
+};
 
 const SLOW_EDGE = { handshake: 5, edgeUpgrade: 15, edgeDial: 45 };
 const SLOW_MEMBER = { handshake: 60, edgeUpgrade: 1, edgeDial: 1 };
@@ -32,7 +34,7 @@ const CROWDS: readonly Crowd[] = [
 
 function simulateCrowd(setting: Crowd, seed: number): Promise<CrowdFigures> {
   return onCostlyStore({ ...setting, readShare: 0.9 }, seed, async (deployment) => {
-    const crowd = await gatherCrowd(CLIENTS, () => deployment.connect("socket"));
+    const crowd = await gatherCrowd(CLIENTS, () => deployment.connect("socket", setting.sdk));
     const figures = await disconnectCrowd(crowd, deployment);
     for (const { store } of crowd) store.close();
     return figures;
@@ -48,13 +50,19 @@ test.for(CROWDS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed }))
   },
 );
 
-test("the edge gets a crowd back whose clients add a socket every few seconds, as released ones do", async () => {
-  using _ = vi.spyOn(Handshakes.prototype, "waitIfRecent").mockReturnValue(undefined);
-  const socketCosts = { handshake: 5, edgeUpgrade: 3, edgeDial: 45 };
-  const figures = await simulateCrowd(
-    { servers: "members behind an edge", count: 1, slowest: "edge", socketCosts },
-    1,
-  );
-  expect(figures).toMatchObject({ connected: CLIENTS, leasesLost: 0 });
-  expect(figures.dialsPerClient).toBeGreaterThan(3.5);
-});
+test.runIf(hasLastRelease())(
+  "the edge gets a crowd of 0.5.0 back, which adds sockets every few seconds",
+  async () => {
+    const { connect: sdk } = await importReleased<{ connect: NonNullable<Setting["sdk"]> }>(
+      "shared/sdk/client/index.ts",
+      "c17cb2c",
+    );
+    const socketCosts = { handshake: 5, edgeUpgrade: 3, edgeDial: 45 };
+    const figures = await simulateCrowd(
+      { servers: "members behind an edge", count: 1, slowest: "edge", socketCosts, sdk },
+      1,
+    );
+    expect(figures).toMatchObject({ connected: CLIENTS, leasesLost: 0 });
+    expect(figures.dialsPerClient).toBeGreaterThan(3.5);
+  },
+);

@@ -10,14 +10,25 @@ import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../../shared/
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
-/** Fails over from a member that reports being unavailable in this batch. */
-export function leaveIfUnavailable(members: Members, member: Member, batch: Bytes): void {
-  for (const frame of knownFrames(batch)) {
+/** Fails over from a member that reports being unavailable in these replies. */
+export function leaveIfUnavailable(
+  members: Members,
+  member: Member,
+  replies: readonly LinkReplyFrame[],
+): void {
+  for (const frame of replies) {
     // The client has chosen the timeout, so a missed deadline says nothing about the member.
     if (!("failure" in frame) || frame.failure.status !== "unavailable") continue;
     const error = errorOf(frame.failure);
     if (isEndpointFailure(error)) return members.leave(member, error);
   }
+}
+
+/** Whether the member has refused one of these calls because it has too much to do. */
+export function hasBackpressure(replies: readonly LinkReplyFrame[]): boolean {
+  return replies.some(
+    (frame) => "failure" in frame && frame.failure.code === "requestTooManyRequests",
+  );
 }
 
 /** Returns a batch in which no refusal of the edge's password looks like the caller's fault. */

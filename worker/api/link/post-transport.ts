@@ -22,10 +22,17 @@ import type { Member } from "../../upstream/members/members.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";
 import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/path/call.ts";
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
-import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
+import {
+  hasBackpressure,
+  knownFrames,
+  leaveIfUnavailable,
+  withEdgeBlamed,
+} from "./member-failure.ts";
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
 export const REFUSAL_BYTES_MAX = 1024;
+/** A write that takes longer than this has most likely waited in a queue. */
+const QUEUED_WRITE_MILLISECONDS = 1000;
 
 /** A batch of replies. A long one is still in its response, so that it streams through the edge. */
 export type MemberReplies = Bytes | Response;
@@ -67,16 +74,22 @@ export class PostTransport extends UnaryTransport {
     const member = members.current;
     const aborter = new Aborter();
     let isWaiting = true;
-    const cancelTimeout = limit(this.#timeoutOf(member, frames, deadline), () => {
+    const bounds = this.#timeoutOf(member, frames, deadline);
+    // A member that knows when the edge gives up refuses a queued write before that, so that its outcome is known.
+    const isTurnOfWrites = members.count > 1 && mayQueue(frames);
+    const sent = isTurnOfWrites ? frames.map((frame) => withTimeoutMax(frame, bounds)) : frames;
+    const cancelTimeout = limit(bounds, () => {
       // A probe that fails late must not cut off a response that is streaming.
       if (isWaiting) aborter.abort();
     });
     try {
       return await (this.#sendHedged(member, frames, aborter, deadline) ??
-        this.#send(member, frames, aborter));
+        this.#send(member, sent, aborter));
     } catch (error) {
       if (!(error instanceof RpcError) || !isEndpointFailure(error)) throw error;
       members.leave(member, error);
+      // If the store is busy, an isolate that gave every member only one turn would never hear that.
+      if (isTurnOfWrites && aborter.isAborted) route.config.health.of(members.current).queued();
       const { status, code, outcome } = error;
       throw new RpcError(status, reasonAt(member.name, error), { code, outcome, cause: error });
     } finally {
@@ -138,6 +151,7 @@ export class PostTransport extends UnaryTransport {
       ring,
       endpoint: member,
       kind: kindOf(frames),
+      health: mayQueue(frames) ? config.health.of(member) : undefined,
       left,
       turns: ring.count,
       shareMax: isOnlyAttempt ? Infinity : this.#turnMilliseconds(deadline),
@@ -182,6 +196,7 @@ export class PostTransport extends UnaryTransport {
   ): Promise<Forwarded> {
     const batch = joinFrames([this.#hello, ...frames].map(encodeCallFrame));
     const write = frames.some((frame) => frame.kind === "call" && isLinkWrite(frame.request));
+    const sentAt = Date.now();
     let replies: MemberReplies;
     try {
       replies = await aborter.race(post(member, batch, frames, aborter));
@@ -193,7 +208,15 @@ export class PostTransport extends UnaryTransport {
       throw aborter.isAborted ? deadlineError({ write, cause }) : brokenError(cause, write);
     }
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
-      leaveIfUnavailable(this.#route.members, member, replies);
+      const { members, config } = this.#route;
+      const decoded = knownFrames(replies);
+      leaveIfUnavailable(members, member, decoded);
+      if (members.count > 1 && mayQueue(frames)) {
+        const health = config.health.of(member);
+        health.heard();
+        if (hasBackpressure(decoded) || Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS)
+          health.queued();
+      }
       if (typeof this.#route.client.greeting.token !== "string")
         replies = withEdgeBlamed(member, replies);
     }
@@ -235,6 +258,20 @@ function kindOf(frames: readonly LinkCallFrame[]): AttemptPlan<Member>["kind"] {
     return "unrepeatable";
   // If a write's member was only slow, the retry gets the stored outcome.
   return requests.every(isLinkWrite) ? "small" : "large";
+}
+
+/** Whether the frames are writes that can be retried, and that a busy member holds in its queue. */
+function mayQueue(frames: readonly LinkCallFrame[]): boolean {
+  return frames.length > 0 && kindOf(frames) === "small";
+}
+
+function withTimeoutMax(frame: LinkCallFrame, { milliseconds }: WaitBounds): LinkCallFrame {
+  if (frame.kind !== "call") return frame;
+  const timeoutMilliseconds = Math.min(
+    frame.timeoutMilliseconds || Infinity,
+    Math.ceil(milliseconds),
+  );
+  return { ...frame, timeoutMilliseconds };
 }
 
 function isRange(frame: LinkCallFrame): boolean {

@@ -283,7 +283,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     // Looking at the first frame lets most batches pass undecoded.
     const hasFailure = beginsWithFailure(batch);
-    if (hasFailure) leaveIfUnavailable(this.#members, member, batch);
+    if (hasFailure) leaveIfUnavailable(this.#members, member, knownFrames(batch));
     this.#listener.batch(hasFailure && !this.#isUser ? withEdgeBlamed(member, batch) : batch);
     this.#credit.received(batch.length);
   }

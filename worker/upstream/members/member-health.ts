@@ -5,6 +5,7 @@
  *
  * - A member that talks to one socket is alive. The others needn't ping it.
  * - One socket at a time tests a silent member, and the others take its verdict.
+ * - A busy member's writes wait in its queue, and aren't repeated at another member.
  * - Only a few sockets dial at once (`dial-window.ts`).
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
@@ -19,6 +20,8 @@ const MEMBERS_MAX = 1000;
 /** A member counts as silent after this time, which is less than any socket waits before it starts a race. */
 const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
+/** A member counts as busy for this long after a sign of a queue. */
+const BUSY_MILLISECONDS = 10_000;
 
 export class MemberHealth {
   /** Whether a socket has given the member up since it was last heard. */
@@ -33,6 +36,21 @@ export class MemberHealth {
   outrunAt = -Infinity;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
+  #busyAt = -Infinity;
+
+  /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
+  get isBusy(): boolean {
+    return isRecent(this.#busyAt, BUSY_MILLISECONDS);
+  }
+
+  get isSilent(): boolean {
+    return !this.wasHeardWithin(SILENCE_MILLISECONDS);
+  }
+
+  /** Reports a sign of a queue of writes. */
+  queued(): void {
+    this.#busyAt = Date.now();
+  }
 
   heard(): void {
     this.#heardAt = Date.now();
@@ -41,7 +59,7 @@ export class MemberHealth {
 
   /** If other sockets hear the member, then only this socket has failed. */
   raceLost(): void {
-    this.hasFailed = !this.wasHeardWithin(SILENCE_MILLISECONDS);
+    this.hasFailed = this.isSilent;
   }
 
   wasHeardWithin(milliseconds: number): boolean {
@@ -50,7 +68,7 @@ export class MemberHealth {
 
   /** Returns whether the caller is the one to test the member now. */
   claimRace(): boolean {
-    if (this.wasHeardWithin(SILENCE_MILLISECONDS)) return false;
+    if (!this.isSilent) return false;
     if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;

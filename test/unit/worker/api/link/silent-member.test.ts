@@ -58,8 +58,12 @@ function slowMembers(isFirstSilent: boolean) {
   };
   const config = configOver(PEERS, { fetch, now: () => Date.now() });
   /** Returns the HTTP status or the error's, and how many seconds that took. */
-  const post = async (request: LinkRequest, timeoutMilliseconds: number) => {
-    const identity = request.method === "run" ? IDENTITY : undefined;
+  const post = async (
+    request: LinkRequest,
+    timeoutMilliseconds: number,
+    hasKey = request.method === "run",
+  ) => {
+    const identity = hasKey ? IDENTITY : undefined;
     const frames: LinkCallFrame[] = [
       { kind: "hello", version: LINK_VERSION, role: "client", token: "" },
       { kind: "call", id: 1, timeoutMilliseconds, requireLeader: true, request, identity },
@@ -120,4 +124,25 @@ test("a POSTed write without an idempotency key is not sent to a silent member",
   const { called, post } = slowMembers(true);
   expect(await post(putRequest("k", "v"), 20_000)).toEqual([200, 9.7]);
   expect(called).toEqual(["2"]);
+});
+
+test.for([
+  { was: "calm", is: "silent", ended: ["deadlineExceeded", 1.7] },
+  { was: "calm", is: "slow", ended: ["deadlineExceeded", 1.7] },
+  { was: "busy", is: "slow", ended: [200, 8] },
+  { was: "busy", is: "silent", ended: ["deadlineExceeded", 2.5] },
+])(
+  "a POSTed write at a member that was $was and is $is ends as $ended",
+  async ({ was, is, ended }) => {
+    const { config, post } = slowMembers(is === "silent");
+    if (was === "busy") config.health.of(config.members.current).queued();
+    expect(await post(putRequest("k", "v"), 10_000, true)).toEqual(ended);
+  },
+);
+
+test("if all members are slow, the retry of a POSTed write waits at the second", async () => {
+  const { called, post } = slowMembers(false);
+  await post(putRequest("k", "v"), 10_000, true);
+  expect(await post(putRequest("k", "v"), 10_000, true)).toEqual([200, 8]);
+  expect(called).toEqual(["1", "2"]);
 });

@@ -328,8 +328,7 @@ test("sockets get their turn in a Worker whose requests can't wake each other", 
   const { near, open } = await edgeWith(0);
   using _ = vi.spyOn(navigator, "userAgent", "get").mockReturnValue("Cloudflare-Workers");
   const sockets = Array.from({ length: 70 }, () => open({ watches: false }));
-  await vi.advanceTimersByTimeAsync(100);
   expect(near.sockets).toHaveLength(64);
-  await vi.advanceTimersByTimeAsync(200);
-  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
+  // In a Worker, the edge ignores fake timers.
+  await vi.waitUntil(() => sockets.every(({ member }) => member !== undefined), 20_000);
 });
