@@ -10,10 +10,10 @@ that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn
   --seconds 3600    the length of each run, after the keys are written and the clients have connected
   --keys 1000000    keys, with values of 100 bytes
   --clients 2000    clients, each with its own socket, token, lease and watch
-  --ttl 600         the TTL of their leases, in seconds
+  --ttl 60          the TTL of their leases, in seconds
   --calls 20        calls a second of all clients together: half are gets, and half are puts
   --churn 1         how many clients, locks, TTL keys and jobs come and go each second, under new names
-  --quick           other defaults, for CI: 30 seconds, 5000 keys, 30 clients, a TTL of 90 seconds, 10 calls
+  --quick           other defaults, for CI: 30 seconds, 5000 keys, 30 clients, 10 calls
   --plant-leak N    makes the Worker keep N bytes for each request, to show that the run then fails
   --etcd PATH       the etcd to run, instead of the one in PATH
   --out DIR         the folder for each run's samples and for the plot (soak-results)
@@ -23,8 +23,8 @@ that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn
 const KINDS = ["edge", "serverless", "etcd"] as const;
 export type Kind = (typeof KINDS)[number];
 
-const FULL = { seconds: 3600, keys: 1_000_000, clients: 2000, ttl: 600, calls: 20, churn: 1 };
-const QUICK = { ...FULL, seconds: 30, keys: 5000, clients: 30, ttl: 90, calls: 10 };
+const FULL = { seconds: 3600, keys: 1_000_000, clients: 2000, ttl: 60, calls: 20, churn: 1 };
+const QUICK = { ...FULL, seconds: 30, keys: 5000, clients: 30, calls: 10 };
 export type Size = Readonly<typeof FULL>;
 
 export interface SoakOptions {

@@ -5,8 +5,6 @@ import { SHORT_TTL_SECONDS } from "./session.ts";
 import type { Driver, QuorateTarget, Session, SessionOptions } from "./session.ts";
 
 const CHURN_MILLISECONDS = 30_000;
-/** The manual advises this for thousands of clients. */
-const REDIAL_MILLISECONDS = 30_000;
 
 export async function quorateDriver(target: QuorateTarget, size: Size): Promise<Driver> {
   const { connect, signToken, JobQueue, Mutex } = await apiOf(target.project);
@@ -20,7 +18,7 @@ export async function quorateDriver(target: QuorateTarget, size: Size): Promise<
 
   async function open({ address, ownKey, onVersion, onLoss }: SessionOptions): Promise<Session> {
     const token = tokensFor(ownKey, ["data/", ownKey]);
-    const store = connect({ edge: address, token, redialMilliseconds: REDIAL_MILLISECONDS });
+    const store = connect({ edge: address, token });
     try {
       const lease = await store.lease({ ttl: size.ttl });
       const watch = store.watch(ownKey);
