@@ -52,9 +52,8 @@ export interface ConnectOptions extends Credentials {
   /** The default timeout of a call, retries included; 10 000 by default. */
   readonly timeoutMilliseconds?: number | undefined;
   /**
-   * How long a slow WebSocket handshake may last before the client opens another socket to the same address. The
-   * default is 2000, and the wait is always between that and 60 000. With thousands of clients, 30 000 spares a
-   * server that they all reconnect to. But a handshake that hangs then delays the client for that long.
+   * The least time that a slow WebSocket handshake gets before the client opens another socket to the same address,
+   * between 2000 and 60 000. You don't need it, because the client backs off from a busy server by itself.
    */
   readonly redialMilliseconds?: number | undefined;
   /** Closes the client when it aborts. */
