@@ -17,7 +17,7 @@ Cuts the sockets of default clients, each of which has a watch and a lease of 60
 
   --only REGEXP           the cases to run, of: ${CASES.join(", ")}
   --clients 300           the size of the crowd
-  --share 0.08            the share of a core that each server process gets from the cut on
+  --share 0.15            the share of a core that each server process gets from the cut on
   --commit COMMIT         measures that commit's servers and client instead of this checkout's
   --client-commit COMMIT  takes only the client from that commit
   --profile PREFIX        writes the Worker's CPU profile to PREFIX-CASE.cpuprofile
@@ -39,7 +39,7 @@ function readOptions(args: string[]) {
     help: boolean,
   };
   const { values } = parseArgs({ args, options });
-  const share = Number(values.share ?? 0.08);
+  const share = Number(values.share ?? 0.15);
   if (!(share > 0 && share <= 1)) throw new Error("--share must be above 0 and at most 1");
   const clients = Number(values.clients ?? 300);
   if (!Number.isInteger(clients) || clients < 1)

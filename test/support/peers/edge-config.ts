@@ -3,6 +3,7 @@ import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import type { ClientPlatform } from "../../../shared/transport/platform.ts";
 import type { MemberNetwork } from "../../../worker/upstream/bindings.ts";
 import { configOf, type EdgeConfig } from "../../../worker/upstream/edge-config.ts";
+import { HealthTable } from "../../../worker/upstream/members/member-health.ts";
 import { urlMembers } from "../../../worker/upstream/members/members.ts";
 
 /** The edge reaches the members at `peers` through the `fetch` and `openSocket` of `given`. */
@@ -18,5 +19,5 @@ export function configOver(peers: string, given: Partial<ClientPlatform>): EdgeC
   const leave = ring.leave.bind(ring);
   // The edge's rings tell members by their names, since callers may have their own views of them.
   ring.leave = ({ name }) => leave(members.find((member) => member.name === name) ?? ring.at(1));
-  return { ...config, platform, members: ring };
+  return { ...config, platform, members: ring, health: new HealthTable() };
 }

@@ -207,18 +207,18 @@ export class PostTransport extends UnaryTransport {
       this.hasFailed = true;
       throw aborter.isAborted ? deadlineError({ write, cause }) : brokenError(cause, write);
     }
+    const { members, config, client } = this.#route;
+    let hasQueued = Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS;
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
-      const { members, config } = this.#route;
       const decoded = knownFrames(replies);
       leaveIfUnavailable(members, member, decoded);
-      if (members.count > 1 && mayQueue(frames)) {
-        const health = config.health.of(member);
-        health.heard();
-        if (hasBackpressure(decoded) || Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS)
-          health.queued();
-      }
-      if (typeof this.#route.client.greeting.token !== "string")
-        replies = withEdgeBlamed(member, replies);
+      hasQueued ||= hasBackpressure(decoded);
+      if (typeof client.greeting.token !== "string") replies = withEdgeBlamed(member, replies);
+    }
+    if (members.count > 1 && mayQueue(frames)) {
+      const health = config.health.of(member);
+      health.heard();
+      if (hasQueued) health.queued();
     }
     this.#replies ??= replies;
     return FORWARDED;

@@ -1,6 +1,7 @@
 /** The sockets of one isolate share what they hear from a member, so that many of them don't overload it. */
 import { randomUUID } from "node:crypto";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { pause } from "../../../../../shared/base/time/timers.ts";
 import { FixedRing } from "../../../../../shared/transport/endpoints.ts";
 import type { SocketLike } from "../../../../../shared/transport/platform.ts";
 import { encodeReplyFrame, joinFrames } from "../../../../../shared/wire/link-codec.ts";
@@ -329,6 +330,12 @@ test("sockets get their turn in a Worker whose requests can't wake each other", 
   using _ = vi.spyOn(navigator, "userAgent", "get").mockReturnValue("Cloudflare-Workers");
   const sockets = Array.from({ length: 70 }, () => open({ watches: false }));
   expect(near.sockets).toHaveLength(64);
-  // In a Worker, the edge ignores fake timers.
-  await vi.waitUntil(() => sockets.every(({ member }) => member !== undefined), 20_000);
+  const waiting = () => sockets.filter(({ member }) => member === undefined);
+  // In a Worker, the edge ignores fake timers, which only the member uses here.
+  for (let step = 0; step < 100 && waiting().length > 0; step += 1) {
+    await vi.advanceTimersByTimeAsync(5);
+    await pause(50);
+  }
+  expect(waiting()).toHaveLength(0);
+  for (const socket of sockets) socket.close();
 });
