@@ -10,7 +10,7 @@ import { WORKER_NAME } from "../../node-runner/cli/dev/edge.ts";
 import { connect, type Store } from "../../shared/sdk/client/index.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { jsonOf, PATIENT, startServerless, type StrictEdge, untilHealthy } from "../edge/edge.ts";
-import { BULK_PATIENCE_MILLISECONDS } from "../../shared/transport/failure-detector.ts";
+import { BULK_TIMEOUT_MILLISECONDS } from "../../shared/transport/failure-detector.ts";
 
 describe.each([1, 3])("a store of %i voters", (voters) => {
   const dataDir = makeTempDir("sleep");
@@ -106,7 +106,7 @@ describe.each([1, 3])("a store of %i voters", (voters) => {
     await evictAll();
     const before = await meter();
     // Long enough for the clients to check their idle links.
-    await pause(BULK_PATIENCE_MILLISECONDS + 3000);
+    await pause(BULK_TIMEOUT_MILLISECONDS + 3000);
     expect(await meter()).toEqual(before);
     await store.put("i/1", "x");
     await expect.poll(() => seen).toEqual(["put i/1"]);

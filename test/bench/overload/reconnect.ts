@@ -59,7 +59,7 @@ class Network {
     this.#dials += 1;
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
-    return socket as SocketLike;
+    return socket;
   };
 
   dials(): number {
