@@ -18,7 +18,7 @@ export interface CrowdFigures {
   readonly leasesLost: number;
 }
 
-/** Gives each client a lease and a watch. They arrive over a third of the TTL, so that their renewals are spread evenly. */
+/** Gives each client a lease and a watch. They arrive over a third of the TTL, so that their renewals are spread. */
 export async function gatherCrowd(size: number, connect: () => Store<string>): Promise<Resident[]> {
   const crowd: Resident[] = [];
   while (crowd.length < size) {

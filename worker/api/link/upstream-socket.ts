@@ -97,7 +97,7 @@ export class UpstreamSocket {
   /** Responses pass undecoded, so a call counts as in flight until the next ping. */
   #hasCalledSincePing = false;
   #hasWatched = false;
-  /** Whether messages count as signs of the member's life. A relay's must not hide a failed voter that has a substitute. */
+  /** Whether messages show that the member lives. A relay's must not hide a failed voter with a substitute. */
   #reportsHealth = false;
   #cancelDetourCheck = (): void => undefined;
   #releaseDial = (): void => undefined;

@@ -9,7 +9,7 @@ import { runtimeTimer, within, type WaitBounds } from "../../../shared/base/time
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import type { DialWindow, Place } from "./dial-window.ts";
 import { isRecent } from "./is-recent.ts";
-import type { MemberHealth } from "./member-health.ts";
+import type { HealthRecord } from "./member-health.ts";
 import type { Member, Members } from "./members.ts";
 
 /** The first check leaves a probe the time to decide by the usual timeout. */
@@ -27,7 +27,7 @@ export class DialTimeoutError extends Error {
 export interface Dial {
   readonly members: Members;
   readonly member: Member;
-  readonly health: MemberHealth;
+  readonly health: HealthRecord;
   readonly window: DialWindow;
   readonly place: Place;
 }
@@ -82,7 +82,7 @@ export async function dialWithin(
   }
 }
 
-function isAccepting({ acceptedAt }: MemberHealth): boolean {
+function isAccepting({ acceptedAt }: HealthRecord): boolean {
   return isRecent(acceptedAt, CHECK_MILLISECONDS);
 }
 

@@ -23,7 +23,7 @@ const RACES_APART_MILLISECONDS = 1000;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 
-export class MemberHealth {
+export class HealthRecord {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
@@ -76,13 +76,13 @@ export class MemberHealth {
 }
 
 export class HealthTable {
-  readonly #byName = new Map<string, MemberHealth>();
+  readonly #byName = new Map<string, HealthRecord>();
 
-  of({ name }: { readonly name: string }): MemberHealth {
+  of({ name }: { readonly name: string }): HealthRecord {
     const known = this.#byName.get(name);
     if (known !== undefined) return known;
     if (this.#byName.size >= MEMBERS_MAX) this.#byName.clear();
-    const health = new MemberHealth();
+    const health = new HealthRecord();
     this.#byName.set(name, health);
     return health;
   }

@@ -39,7 +39,7 @@ export interface MemberInit extends RequestInit {
   readonly tenant?: number;
 }
 
-export interface Members extends Ring<Member> {
+export interface Members extends Omit<Ring<Member>, "pace"> {
   /** Whether the current member only replaces a nearer one that has failed. */
   readonly isOnDetour?: boolean | undefined;
 }
