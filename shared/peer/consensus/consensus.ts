@@ -595,7 +595,7 @@ export class Consensus {
     this.#applier.endTurn();
     this.#inTurn = false;
     if (this.#stopped) return;
-    this.#proposals.turnEnded(this.#applier.waitingCount > 0, this.#host.now());
+    this.#proposals.turnEnded(this.#applier.waitingCount > 0, this.#host);
     if (this.#applier.congested) this.#retryApplying();
     if (!this.#holdsCommits) this.#releaseCommitsLater();
     if (this.#hasWork()) this.#turnSoon();

@@ -56,11 +56,18 @@ export class ProposalWindow {
     return this.#size;
   }
 
+  /** True if a turn without a backlog or a queue would change nothing. */
+  get isAtRest(): boolean {
+    return this.#usedAt === Number.NEGATIVE_INFINITY;
+  }
+
   turnEnded({ isBehind, hasQueue, inFlight, appliedCount }: TurnEnd, now: number): void {
     if (isBehind || hasQueue || inFlight * GROWTH > this.#size) {
       this.#usedAt = now;
     } else if (now - this.#usedAt > UNUSED_MILLISECONDS) {
       this.#rate = 0;
+      this.#mark = undefined;
+      this.#usedAt = Number.NEGATIVE_INFINITY;
       this.#resize(SIZE.initial);
     }
     const mark = this.#mark;

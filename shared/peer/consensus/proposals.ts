@@ -39,6 +39,7 @@ import {
   writeIdentityOf,
 } from "../../wire/command-codec.ts";
 import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
+import type { Host } from "../host.ts";
 import type { CallContext } from "../services.ts";
 import type { HeldBack } from "../state/apply-operations.ts";
 import type { ApplyResult, Outcome } from "../state/state-machine.ts";
@@ -182,10 +183,15 @@ export class Proposals {
   }
 
   /** Resizes the window. `isBehind` says whether committed entries are left to apply. */
-  turnEnded(isBehind: boolean, now: number): void {
-    const { appliedCount } = this;
+  turnEnded(isBehind: boolean, clock: Pick<Host, "now">): void {
     const hasQueue = this.#waiting.size > 0;
-    this.#window.turnEnded({ isBehind, hasQueue, inFlight: this.#inFlight, appliedCount }, now);
+    // An object pays for each reading of its clock.
+    if (!isBehind && !hasQueue && this.#window.isAtRest) return;
+    const { appliedCount } = this;
+    this.#window.turnEnded(
+      { isBehind, hasQueue, inFlight: this.#inFlight, appliedCount },
+      clock.now(),
+    );
   }
 
   /** Allows proposals that were rejected for lack of a leader to be offered again. */
@@ -265,7 +271,7 @@ export class Proposals {
    */
   flush(raft: ProposalTaker, now: number): void {
     this.#due = false;
-    this.#admit(now);
+    if (this.#waiting.size > 0) this.#admit(now);
     this.#requeueBehind();
     while (this.#queue.length > 0) {
       const message = emptyMessage(raft);
