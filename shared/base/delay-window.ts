@@ -36,6 +36,7 @@ interface Open {
   /** The latency before the steps, and that of the last step. */
   readonly base: number;
   readonly level: number;
+  readonly steppedAt: number;
 }
 
 interface Limited {
@@ -45,6 +46,10 @@ interface Limited {
   provenAt: number;
   /** The interval since which the latency has stayed above the target, and has not fallen. */
   trial: { readonly at: number; readonly size: number; readonly latency: number } | undefined;
+}
+
+function isStepAbove(level: number, latency: number): boolean {
+  return latency >= Math.max(level * STEP.factor, level + STEP.milliseconds);
 }
 
 function targetFor(latency: number): number {
@@ -60,7 +65,7 @@ export interface Load {
 export class DelayWindow {
   /** It is infinite exactly while the window is open. */
   #size = Infinity;
-  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity };
+  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steppedAt: 0 };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
   /** Neither do the first calls after the window has grown, because they travel ahead of the others that it adds. */
@@ -127,21 +132,28 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    this.#state = { kind: "open", base: latency, level: latency };
+    this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0 };
     this.#size = Infinity;
     this.#samplesToSkip = 0;
   }
 
-  #watchForClimb({ base, level }: Open, latency: number, inFlight: number, now: number): void {
-    if (latency < level / STEP.factor || latency < base) return this.open(latency);
-    if (latency < Math.max(level * STEP.factor, level + STEP.milliseconds)) return;
+  #watchForClimb(
+    { base, level, steppedAt }: Open,
+    latency: number,
+    inFlight: number,
+    now: number,
+  ): void {
+    const hasFallen = latency < level / STEP.factor;
+    if (latency < base || (hasFallen && latency > TARGET_MILLISECONDS)) return this.open(latency);
+    if (!hasFallen && !isStepAbove(level, latency)) return;
     const target = targetFor(base);
-    // A route may get longer twice. So the last step must begin above the target.
-    if (level === base || level <= target || inFlight < QUEUE_CALLS_MIN) {
-      this.#state = { kind: "open", base, level: latency };
-    } else {
+    // A route may get longer twice. So a step below the target counts only if the next one follows at once.
+    const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
+    if (isClimb && latency > target && inFlight >= QUEUE_CALLS_MIN) {
       this.#state = { kind: "limited", target, provenAt: -Infinity, trial: undefined };
       this.#resize(inFlight / 2, now);
+    } else {
+      this.#state = { kind: "open", base, level: latency, steppedAt: now };
     }
   }
 
@@ -151,7 +163,10 @@ export class DelayWindow {
     now: number,
   ): void {
     const { target } = state;
-    state.trial ??= { at: now, size: this.#size, latency };
+    // While the latency still doubles, the store works off calls that were sent before the trial.
+    if (state.trial === undefined || latency > 2 * state.trial.latency) {
+      state.trial = { at: now, size: this.#size, latency };
+    }
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
     if (isProven) {
