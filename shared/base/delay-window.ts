@@ -16,7 +16,7 @@
 
 const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
-const TARGET_MILLISECONDS = 600;
+const TARGET_MILLISECONDS = 1000;
 /** Latencies that differ by less than this factor count as equal. */
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
@@ -26,9 +26,10 @@ const SIZE_MIN = 2;
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
 /** Other clients need this time to shrink their windows too, before the latency can show the effect. */
 const TRIAL_MILLISECONDS = 2000;
+/** A queue that has been shown explains high latency for this long. */
 const PROOF_MILLISECONDS = 15_000;
-/** The factors by which one interval changes the size. */
-const SHRINK_MAX = 0.9;
+/** The factors by which one interval changes the size. A pause of the store must not take most of it away. */
+const SHRINK = { min: 0.7, max: 0.9 };
 const GROW = { min: 1.1, max: 2 };
 
 interface Open {
@@ -94,14 +95,15 @@ export class DelayWindow {
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
   }
 
-  /** Reports a call that has had no response. A window that has grown too far may get no other signal. */
-  unanswered(startedAt: number, now: number): void {
+  /** Reports a call that the store has refused or not answered. A far too large window gets no other signal. */
+  failed(how: "refused" | "unanswered", startedAt: number, now: number): void {
     const state = this.#state;
-    if (state.kind === "open" || startedAt < this.#resizedAt || now - startedAt <= state.target)
-      return;
+    if (state.kind === "open" || startedAt < this.#resizedAt) return;
+    if (now - startedAt <= state.target) return;
     // If even the fewest calls get no response, the store is away, and waiting here only takes their time.
-    if (this.#size === SIZE_MIN) this.open();
-    else this.#resize(this.#size / 2, now);
+    if (how === "unanswered" && this.#size === SIZE_MIN) return this.open();
+    state.provenAt = now;
+    this.#resize(this.#size / 2, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -151,7 +153,7 @@ export class DelayWindow {
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
     if (isClimb && latency > target && inFlight >= QUEUE_CALLS_MIN) {
       this.#state = { kind: "limited", target, provenAt: -Infinity, trial: undefined };
-      this.#resize(inFlight / 2, now);
+      this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     } else {
       this.#state = { kind: "open", base, level: latency, steppedAt: now };
     }
@@ -170,7 +172,7 @@ export class DelayWindow {
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
     if (isProven) {
-      this.#resize(this.#size * Math.min(target / latency, SHRINK_MAX), now);
+      this.#resize(this.#size * Math.max(SHRINK.min, Math.min(SHRINK.max, target / latency)), now);
     } else if (this.#size > half) {
       this.#resize(half, now);
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {

@@ -133,6 +133,11 @@ export class CallAdmission {
     return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
   }
 
+  /** Reports that the store has refused an attempt as too much. The call keeps its place. */
+  refused(ticket: Ticket | undefined): void {
+    ticket?.window.limit.failed("refused", ticket.startedAt, this.#now());
+  }
+
   /** Reports the end of a call, with its error if it has failed. */
   leave(ticket: Ticket | undefined, error?: unknown): void {
     if (ticket === undefined) return;
@@ -143,7 +148,7 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.isUnanswered = isOutage(error);
-    if (window.isUnanswered) window.limit.unanswered(startedAt, now);
+    if (window.isUnanswered) window.limit.failed("unanswered", startedAt, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     if (error === undefined && window.isSizedByDelay) {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);

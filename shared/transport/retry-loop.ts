@@ -107,6 +107,7 @@ export async function callWithRetries(
         deadline = options.deadline?.() ?? deadline;
         let latest = deadline;
         if (isBackpressure(failure)) {
+          admission?.refused(ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
           latest -= timeoutMilliseconds / 4;

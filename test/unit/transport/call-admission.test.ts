@@ -66,7 +66,7 @@ test.for<[string, Model]>([
 test.for<[string, (prng: Prng) => Model]>([
   ["climbs in steps", () => (now) => [5, 300, 900][Math.floor(now / 3000)] ?? 1500],
   ["climbs steadily to 2 s", () => (now) => Math.min(2000, now / 10)],
-  ["climbs to just above the target", () => (now) => Math.min(800, now / 10)],
+  ["climbs to just above the target", () => (now) => Math.min(1300, now / 10)],
   [
     "is erratic",
     (prng) => {
@@ -81,7 +81,7 @@ test.for<[string, (prng: Prng) => Model]>([
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {
   const { admission, sent, latency } = await offer(queueOf(20));
   expect(sent).toBeGreaterThanOrEqual(600);
-  expect(latency).toBeLessThan(900);
+  expect(latency).toBeLessThan(1250);
   expect(admission.enter(GET, BOUNDS)).not.toBeInstanceOf(Promise);
   expect(admission.enter(RELEASE, BOUNDS)).not.toBeInstanceOf(Promise);
   expect(admission.enter(RENEWAL, BOUNDS)).toBeUndefined();
