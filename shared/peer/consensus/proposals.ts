@@ -271,9 +271,10 @@ export class Proposals {
    */
   flush(raft: ProposalTaker, now: number): void {
     this.#due = false;
-    if (this.#waiting.size > 0) this.#admit(now);
+    this.#admit(now);
     this.#requeueBehind();
-    while (this.#queue.length > 0) {
+    // One refusal makes all later writes of its client fail here, so their room is filled again at once.
+    while (this.#queue.length > 0 || (this.#behind.length === 0 && this.#admit(now))) {
       const message = emptyMessage(raft);
       const taken = this.#fill(message);
       if (taken.length === 0) continue;
@@ -325,18 +326,20 @@ export class Proposals {
     this.#isBehindDue = false;
   }
 
-  /** Fills the window with the proposals that wait for it, and refuses those that have waited too long. */
-  #admit(now: number): void {
+  /** Fills the window, and refuses the proposals that have waited too long. Returns whether it has any to offer. */
+  #admit(now: number): boolean {
+    if (this.#waiting.size === 0) return false;
     let room = this.#room;
     while (room > 0) {
       const proposal = this.#waiting.shift(now);
-      if (proposal === undefined) return;
+      if (proposal === undefined) break;
       if (this.#refuseIfLate(proposal, now)) continue;
       const extended = proposal.deadline + (now - proposal.queuedAt);
       proposal.deadline = Math.min(extended, proposal.callerDeadline);
       this.#queue.push(proposal);
       room -= 1;
     }
+    return this.#queue.length > 0;
   }
 
   #refuseIfLate(proposal: Proposal, now: number): boolean {
