@@ -96,14 +96,14 @@ export class DelayWindow {
   }
 
   /** Reports a call that the store has refused or not answered. A far too large window gets no other signal. */
-  failed(how: "refused" | "unanswered", startedAt: number, now: number): void {
+  failed(startedAt: number, inFlight: number, now: number): void {
     const state = this.#state;
-    if (state.kind === "open" || startedAt < this.#resizedAt) return;
-    if (now - startedAt <= state.target) return;
-    // If even the fewest calls get no response, the store is away, and waiting here only takes their time.
-    if (how === "unanswered" && this.#size === SIZE_MIN) return this.open();
-    state.provenAt = now;
-    this.#resize(this.#size / 2, now);
+    const target = state.kind === "open" ? targetFor(state.base) : state.target;
+    if (startedAt < this.#resizedAt || now - startedAt <= target) return;
+    // Failures that follow fast responses are an outage, which a smaller window would not shorten.
+    if (state.kind === "open" && state.level <= target) return;
+    this.#state = { kind: "limited", target, provenAt: now, trial: undefined };
+    this.#resize((Math.min(this.#size, inFlight) * target) / (now - startedAt), now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -126,7 +126,7 @@ export class DelayWindow {
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     if (latency > target) return this.#shrink(state, { latency, isProven }, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
-    const hasSeenQueue = state.provenAt > -Infinity || target === TARGET_MILLISECONDS;
+    const hasSeenQueue = state.provenAt > -Infinity;
     const factor = hasSeenQueue ? Math.max(GROW.min, Math.sqrt(target / latency)) : GROW.max;
     if (hasQueue) this.#resize(this.#size * Math.min(GROW.max, factor), now);
     else if (latency < target / TOLERANCE) this.open(latency);
@@ -152,8 +152,9 @@ export class DelayWindow {
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
     if (isClimb && latency > target && inFlight >= QUEUE_CALLS_MIN) {
-      this.#state = { kind: "limited", target, provenAt: -Infinity, trial: undefined };
       this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
+      const trial = { at: now, size: this.#size, latency };
+      this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
     } else {
       this.#state = { kind: "open", base, level: latency, steppedAt: now };
     }
@@ -174,6 +175,7 @@ export class DelayWindow {
     if (isProven) {
       this.#resize(this.#size * Math.max(SHRINK.min, Math.min(SHRINK.max, target / latency)), now);
     } else if (this.#size > half) {
+      state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {
       // A pause of the store may have made one of the two latencies far too high.

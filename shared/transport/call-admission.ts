@@ -135,7 +135,7 @@ export class CallAdmission {
 
   /** Reports that the store has refused an attempt as too much. The call keeps its place. */
   refused(ticket: Ticket | undefined): void {
-    ticket?.window.limit.failed("refused", ticket.startedAt, this.#now());
+    ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
   }
 
   /** Reports the end of a call, with its error if it has failed. */
@@ -148,7 +148,7 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.isUnanswered = isOutage(error);
-    if (window.isUnanswered) window.limit.failed("unanswered", startedAt, now);
+    if (window.isUnanswered) window.limit.failed(startedAt, window.tickets.size, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     if (error === undefined && window.isSizedByDelay) {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);

@@ -110,3 +110,20 @@ test("a call that waits through an outage fails as unreachable and not sent, wit
   expect(String(await last)).not.toContain("secret");
   expect(await last).toMatchObject({ code: "unreachable", outcome: "none" });
 });
+
+test.for([
+  { name: "slow responses close the window", latency: 4000, waits: true },
+  { name: "fast responses are an outage, and leave it open", latency: 5, waits: false },
+])("timeouts after $name", async ({ latency, waits }) => {
+  const admission = new CallAdmission(Date.now);
+  const call = async (milliseconds: number, error?: RpcError): Promise<void> => {
+    const ticket = await admission.enter(PUT, BOUNDS);
+    vi.advanceTimersByTime(milliseconds);
+    for (let others = 0; others < 3; others += 1) void admission.enter(PUT, BOUNDS);
+    admission.leave(ticket, error);
+  };
+  await call(5);
+  await call(latency);
+  await call(10_000, new RpcError("deadlineExceeded", "", { code: "deadlineExceeded" }));
+  expect(admission.enter(PUT, BOUNDS) instanceof Promise).toBe(waits);
+});

@@ -47,7 +47,7 @@ export class ReadWindow {
     if (place === undefined) return;
     this.#running.delete(read);
     if (hasSucceeded) this.#limit.responded(place.startedAt, now);
-    else this.#limit.failed("unanswered", place.startedAt, now);
+    else this.#limit.failed(place.startedAt, this.#running.size, now);
     this.#admit(now);
     if (this.#running.size === 0 && this.#limit.size < Infinity) this.#limit.open();
   }
