@@ -100,9 +100,7 @@ export function rateLimits(store: Store<string>, options: RateLimitOptions = {})
       await shared().refund(key, refund);
     },
     resetKey: (key) => shared().reset(key),
-    resetAll: async () => {
-      await counters.delete({ all: true });
-    },
+    resetAll: () => shared().resetAll(),
   };
 }
 

@@ -196,3 +196,14 @@ test.each([
     .get("*", (c) => c.text(""));
   for (const status of expected) expect((await app.request("/")).status).toBe(status);
 });
+
+test("resetAll also clears what was counted in an outage", async () => {
+  const store = cluster.connect();
+  const limits = rateLimits(store, { prefix: "reset-local/", onOutage: "local" });
+  limits.init({ windowMs: 60_000, limit: 1 });
+  vi.spyOn(store.scope.client, "call").mockRejectedValueOnce(new RpcError("unavailable", "down"));
+  await limits.increment("ann");
+  expect(await limits.increment("ann")).toMatchObject({ totalHits: 2 });
+  await limits.resetAll();
+  expect(await limits.increment("ann")).toMatchObject({ totalHits: 1 });
+});

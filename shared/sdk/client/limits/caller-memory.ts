@@ -30,6 +30,8 @@ interface CallerRecord {
   /** The oldest reservation is first, and `reserved` is the sum of their costs. */
   readonly reservations: Set<Reservation>;
   reserved: number;
+  /** When `known` and `local` were last cleared. */
+  resetTick: number;
 }
 
 /** Ticks order this process's events, because a Worker's clock gives many of them the same time. */
@@ -49,7 +51,7 @@ export class CallerMemory {
   readonly #beganTick = nextTick();
   readonly #algorithm: Algorithm;
   readonly #record: CallerRecord;
-  readonly #limiter: { respondedTick: number };
+  readonly #limiter: { respondedTick: number; resetTick: number };
   /** Any write of the caller's keys empties this slot, such as the app's own delete. */
   readonly #unwritten: () => Slot<true>;
 
@@ -61,11 +63,16 @@ export class CallerMemory {
     this.now = cache.now;
     this.#algorithm = algorithm;
     this.#unwritten = () => cache.slot(range, "limit");
-    this.#limiter = kept(cache, `limiter ${toBinaryString(scope.prefix)}`, { respondedTick: 0 });
+    this.#limiter = kept(cache, `limiter ${toBinaryString(scope.prefix)}`, {
+      respondedTick: 0,
+      resetTick: 0,
+    });
     this.#record = kept<CallerRecord>(cache, `limit ${toBinaryString(range.key)}`, {
       reservations: new Set(),
       reserved: 0,
+      resetTick: 0,
     });
+    if (this.#record.resetTick < this.#limiter.resetTick) this.forget();
   }
 
   /** Whether the store has responded to any take of this limiter since this take began. */
@@ -166,6 +173,12 @@ export class CallerMemory {
   forget(): void {
     this.#record.known = undefined;
     this.#record.local = undefined;
+    this.#record.resetTick = nextTick();
+  }
+
+  /** Each caller's record is cleared at its next take. */
+  forgetAllCallers(): void {
+    this.#limiter.resetTick = nextTick();
   }
 
   #localAt({ now }: Request): CallerRecord["local"] {

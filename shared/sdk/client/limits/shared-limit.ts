@@ -38,8 +38,6 @@ const POLL_MILLISECONDS = { first: 1, max: 32 };
 /** A take isn't sent with less than this share of its timeout left, because it would only load the store. */
 const TIME_LEFT_SHARE_MIN = 0.25;
 
-type TimedOptions = CallOptions & { readonly timeoutMilliseconds: number };
-
 export class SharedLimit {
   readonly #store: Store<string>;
   readonly #algorithm: Algorithm;
@@ -87,6 +85,11 @@ export class SharedLimit {
     this.#memoryOf(keys).forget();
   }
 
+  async resetAll(): Promise<void> {
+    await this.#store.delete({ all: true });
+    this.#memoryOf(this.#keysOf("")).forgetAllCallers();
+  }
+
   #keysOf(caller: string): string[] {
     return this.#algorithm.suffixes.map((suffix) => caller + suffix);
   }
@@ -95,10 +98,15 @@ export class SharedLimit {
     return new CallerMemory(this.#store, this.#algorithm, firstKey);
   }
 
-  #timed(options: CallOptions): TimedOptions {
-    const { defaults, scope } = this.#store;
-    const ofClient = scope.client.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
-    const usual = this.#onOutage === "throw" ? ofClient : OUTAGE_MILLISECONDS;
+  #timeoutOf({ timeoutMilliseconds }: CallOptions): number {
+    const { client } = this.#store.scope;
+    return timeoutMilliseconds ?? client.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
+  }
+
+  /** It doesn't fill in the client's default timeout, which an ordered client restarts while its queue moves. */
+  #timed(options: CallOptions): CallOptions {
+    const { defaults } = this.#store;
+    const usual = this.#onOutage === "throw" ? undefined : OUTAGE_MILLISECONDS;
     return {
       ...options,
       signal: options.signal ?? defaults.signal,
@@ -110,9 +118,10 @@ export class SharedLimit {
   async #admit(
     first: Request,
     memory: CallerMemory,
-    options: TimedOptions,
+    options: CallOptions,
   ): Promise<RateLimitResult> {
-    const { signal, timeoutMilliseconds } = options;
+    const { signal } = options;
+    const timeoutMilliseconds = this.#timeoutOf(options);
     const deadline = memory.now() + timeoutMilliseconds;
     // If no response may refuse the takes that wait, a long line of them would time out and throw.
     const mayWait = memory.isShared || this.#onOutage !== "throw";
@@ -127,8 +136,10 @@ export class SharedLimit {
       const refusal = known ?? memory.localRefusal(request);
       if (refusal !== undefined) return refusal;
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
-      if (hasTime && (memory.hasRoom(request) || !mayWait))
-        return this.#send(request, memory, { ...options, timeoutMilliseconds: left });
+      if (hasTime && (memory.hasRoom(request) || !mayWait)) {
+        const bounded = polls === 0 ? options : { ...options, timeoutMilliseconds: left };
+        return this.#send(request, memory, bounded);
+      }
       await pause(Math.min(left, doubledDelay(polls, POLL_MILLISECONDS)), signal, realTimer);
       throwIfAborted(signal);
       left = Math.ceil(deadline - memory.now());
@@ -140,10 +151,10 @@ export class SharedLimit {
   async #send(
     request: Request,
     memory: CallerMemory,
-    options: TimedOptions,
+    options: CallOptions,
   ): Promise<RateLimitResult> {
     // A Worker's request may end without releasing its reservation, and the next take still needs time for its call.
-    const lifetime = isWorkerd() ? options.timeoutMilliseconds / 2 : Infinity;
+    const lifetime = isWorkerd() ? this.#timeoutOf(options) / 2 : Infinity;
     const reservation = memory.reserve(
       request,
       Math.min(lifetime, this.#algorithm.windowMilliseconds),
@@ -215,8 +226,12 @@ export class SharedLimit {
         request = { ...request, isSkewed };
       }
       const current = this.#algorithm.evaluate(request, state);
-      const refusal = [current.result, result].find(({ allowed }) => !allowed);
-      if (refusal !== undefined) return { result: refusal, state, revision, isSkewed };
+      if (!current.result.allowed) return { result: current.result, state, revision, isSkewed };
+      // Later requests may have overtaken this one, whose own time then shows too little room. But a busy
+      // bucket shows a new token in every response, so a refused request tries once more, if it has the time.
+      const hasTime = 2 * (request.now - first.now) < (options.timeoutMilliseconds ?? Infinity);
+      if (!result.allowed && (attempt > 0 || !hasTime))
+        return { result, state, revision, isSkewed };
       const isUnchanged = keyIs(request.keys[0] ?? "").modRevision.equals(modRevision);
       const otherwise = [nested(this.#algorithm.spend(request))];
       transaction = { if: [isUnchanged], do: current.writes, else: otherwise };

@@ -116,3 +116,16 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
     expect(await burst(store, 1, { limit: 1, onOutage: "deny" })).toBe(1);
   });
 });
+
+test("a bucket allows a delayed take that a later one has overtaken", async () => {
+  const store = cases.connect();
+  const { client } = store.scope;
+  const call = client.call.bind(client);
+  vi.spyOn(client, "call").mockImplementationOnce((request, options) =>
+    sleep(1500).then(() => call(request, options)),
+  );
+  const options = { algorithm: "tokenBucket", limit: 10, windowMilliseconds: 1000 } as const;
+  const limiter = new RateLimiter(store, "api", options);
+  const takes = [limiter.take("ada"), sleep(1200).then(() => limiter.take("ada"))];
+  expect(await Promise.all(takes)).toMatchObject([{ allowed: true }, { allowed: true }]);
+});
