@@ -44,6 +44,8 @@ export interface WatchListener {
   response(response: LinkWatchResponse): void;
   /** Called once, after the last response. */
   end(error: RpcError): void;
+  /** @internal Whether a timeout runs until the watch opens. */
+  hasDeadline?(): boolean;
 }
 
 export interface WatchHandle {

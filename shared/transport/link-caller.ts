@@ -337,10 +337,11 @@ export class LinkCaller implements Caller {
     // Each watch retries on its own and a page has many, so they share one backoff for dialing.
     const state = this.#state;
     if (state.kind === "backoff" && this.#options.platform.now() < state.until) throw state.error;
+    const isUrgent = listener.hasDeadline?.() === true;
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined, { isUrgent: false }));
+      : this.#connect(this.timeoutMilliseconds, undefined, { isUrgent }));
     return connection.watch(
       create,
       {
@@ -416,7 +417,7 @@ export class LinkCaller implements Caller {
     for (const each of this.#draining) if (each.isDrained) this.#draining.delete(each);
   }
 
-  /** Watches and the renewals of long leases can wait for the backoff of a silent handshake, and other calls can't. */
+  /** Only watches without a deadline and calls with a distant one can wait for the backoff of a silent handshake. */
   #connect(
     milliseconds: number,
     signal: AbortSignal | undefined,

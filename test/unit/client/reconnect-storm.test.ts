@@ -158,3 +158,27 @@ test("a call gets past handshakes that hang for most of its time", async () => {
   await pass(3);
   await expect(written).resolves.toMatchObject({ revision: 2 });
 });
+
+test("a watch becomes ready after handshakes that hang for half of its timeout", async () => {
+  const { edge, store } = await cutOff("silent");
+  const ready = store.watch("other").ready.catch((error: unknown) => error);
+  await pass(5);
+  edge.state = "up";
+  await pass(6);
+  expect(await ready).toBe(2);
+});
+
+test("a watch outlasts handshakes that hang for half of its outageMillisecondsMax", async () => {
+  const { edge, store } = await cutOff("up");
+  const watch = store.watch("k", { outageMillisecondsMax: 10_000 });
+  const events = watch[Symbol.asyncIterator]();
+  const first = events.next().catch((error: unknown) => error);
+  await pass(1);
+  edge.state = "silent";
+  edge.cutAll();
+  await pass(5);
+  edge.state = "up";
+  await pass(20);
+  await store.put("k", "v");
+  expect(await first).toMatchObject({ value: { key: "k" } });
+});

@@ -155,7 +155,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   #wake: (() => void) | undefined;
   readonly #abort = (): void => this.close();
   #settleReady: (outcome: number | RpcError) => void = () => undefined;
-  /** Cancels the timeout of `ready`; undefined once a member has registered the watch. */
+  /** Cancels the timeout of `ready`; undefined once that has passed, or a member has registered the watch. */
   #cancelTimeout: (() => void) | undefined;
   /** Cancels the timer of `outageMillisecondsMax`; undefined while a member serves the watch. */
   #cancelOutage: (() => void) | undefined;
@@ -198,7 +198,10 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     }
     const milliseconds =
       options.timeoutMilliseconds ?? caller.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
-    this.#cancelTimeout = limit({ milliseconds }, () => this.#settleReady(this.#outageError()));
+    this.#cancelTimeout = limit({ milliseconds }, () => {
+      this.#cancelTimeout = undefined;
+      this.#settleReady(this.#outageError());
+    });
     signal?.addEventListener("abort", this.#abort, { once: true });
     void this.#open();
   }
@@ -305,6 +308,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     const listener: WatchListener = {
       response: (response) => this.#take(response),
       end: (error) => this.#lost(error),
+      hasDeadline: () => (this.#cancelTimeout ?? this.#cancelOutage) !== undefined,
     };
     while (this.#state === opening) {
       try {
