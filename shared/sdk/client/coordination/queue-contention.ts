@@ -11,12 +11,16 @@ const CANDIDATES_MAX = 16;
 /** The backoff counts round trips, the length of a race. It rises steeply, because all rivals but one lose. */
 const BACKOFF = { growth: 16, tripsMax: 256, tripMillisecondsMin: 2, millisecondsMax: 2000 };
 
+/** After this long without an item, the rivals may be gone, and a race that rare burdens no store. */
+const QUIET_MILLISECONDS = 10_000;
+
 export class Contention {
   /** It is false once the store has refused a transaction of many keys, as with a low `--max-txn-ops`. */
   mayBatch = true;
   #candidates = 1;
   #itemBytes = 1;
   #backoffMilliseconds = 0;
+  #activeAt = 0;
 
   /** How many of the oldest items the next transaction should name. */
   get candidates(): number {
@@ -26,11 +30,15 @@ export class Contention {
 
   /** Returns a random delay that lets rivals go first, and leaves most of the time that the caller has left. */
   delay(millisecondsLeft: number): number {
+    const now = Date.now();
+    if (now - this.#activeAt > QUIET_MILLISECONDS) this.#backoffMilliseconds = 0;
+    this.#activeAt = now;
     return Math.floor(Math.random() * Math.min(this.#backoffMilliseconds, millisecondsLeft / 4));
   }
 
   /** Records a race. `position` is that of the candidate that was taken, or -1. */
   raced(candidates: readonly Entry<unknown>[], position: number, tripMilliseconds: number): void {
+    this.#activeAt = Date.now();
     this.#itemBytes = Math.max(1, ...candidates.map(({ bytes }) => bytes.length));
     this.#candidates = position === 0 ? Math.max(1, this.#candidates - 1) : CANDIDATES_MAX;
     if (position >= 0) {

@@ -5,6 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
+import { Contention } from "../../../../shared/sdk/client/coordination/queue-contention.ts";
 import {
   PriorityQueue,
   Queue,
@@ -75,6 +76,15 @@ test.each([
   expect(taken.toSorted((a, b) => a - b)).toEqual(numbers(count));
   expect(meter.writes / count).toBeGreaterThanOrEqual(2);
   expect(meter.writes / count).toBeLessThanOrEqual(10);
+});
+
+test("a consumer that has lost races doesn't back off after a quiet time", async () => {
+  const contention = new Contention();
+  const longestDelay = () => Math.max(...numbers(50).map(() => contention.delay(Infinity)));
+  for (let race = 0; race < 3; race += 1) contention.raced([], -1, 20);
+  expect(longestDelay()).toBeGreaterThan(500);
+  await sleep(11_000);
+  expect(longestDelay()).toBe(0);
 });
 
 test("a backlog of 1100 items is drained in order with three scans", async () => {
