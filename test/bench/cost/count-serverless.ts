@@ -81,8 +81,10 @@ await playStory(async ({ faults, platform, world }) => {
     (response as { webSocket?: SimSocket }).webSocket?.attach(world, isolate);
     return response;
   };
+  // The client's code runs in that isolate and in the scenario's process, whose clocks have different origins.
+  const now = (): number => world.now;
   const open = (): Store<string> =>
-    connect({ fetcher: { fetch }, transport: "socket", token: SECRET });
+    connect({ fetcher: { fetch }, transport: "socket", token: SECRET, platform: { now } });
   const store = open();
   await countUses("link", clientUses(store, open));
   store.close();
