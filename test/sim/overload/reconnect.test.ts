@@ -1,4 +1,8 @@
-/** A crowd loses its sockets once, at servers whose handshakes take time. `OVERLOAD_SEEDS=40` runs that many seeds. */
+/**
+ * A crowd loses its sockets once, at servers whose handshakes take time. `OVERLOAD_SEEDS=40` runs that many seeds.
+ *
+ * @module-tag extended
+ */
 import { expect, test } from "vitest";
 import { disconnectCrowd, gatherCrowd, type CrowdFigures } from "../../support/crowd.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
