@@ -187,7 +187,7 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
   gauge(
     "quorate_storage_stalled_seconds",
     "The age of a disk write that has missed its deadline, or 0.",
-    ({ storage }) => (storage.kind === "stalled" ? storage.milliseconds / 1000 : 0),
+    ({ stalledMilliseconds }) => stalledMilliseconds / 1000,
   ),
   counter(
     "quorate_storage_repairs_total",

@@ -220,6 +220,8 @@ export interface PeerCounts {
   /** The age of the oldest write that the backup lacks; undefined if there is no backup. */
   readonly backupLagSeconds: number | undefined;
   readonly storage: StorageState;
+  /** The age of a disk write that has missed its deadline, and otherwise 0. */
+  readonly stalledMilliseconds: number;
   /** The repairs that have begun on this disk, also before this start. */
   readonly repairs: number;
 }

@@ -48,6 +48,7 @@ import type { Services } from "./services.ts";
 import { sleepTraits } from "./sleep-traits.ts";
 import { intercept } from "./interceptor.ts";
 import { Sleeper } from "./sleeper.ts";
+import { StallGuard } from "./stall/stall-guard.ts";
 import { StateMachine } from "./state/state-machine.ts";
 import { StorageGuard } from "./repair/storage-guard.ts";
 import { guardCalls, guarding } from "./repair/guarded-services.ts";
@@ -82,6 +83,7 @@ class RunningPeer implements Peer {
   #leaving: Promise<void> | undefined;
   readonly #admission: Admission;
   readonly #storage: StorageGuard;
+  readonly #stall: StallGuard;
   #stopping: Promise<void> | undefined;
   /** Undefined unless the host lets the member sleep. */
   readonly #sleeper: Sleeper | undefined;
@@ -114,6 +116,13 @@ class RunningPeer implements Peer {
       endStreams: (error) => this.#watches.endAll(error),
       fatal: (error) => unguarded.fatal(error),
     });
+    this.#stall = new StallGuard({
+      host,
+      config,
+      state,
+      consensus,
+      endStreams: (error) => this.#watches.endAll(error),
+    });
     const passwords = new Passwords(host, state, signIn);
     const context = new ServiceContext({
       host,
@@ -123,6 +132,7 @@ class RunningPeer implements Peer {
       access: new Access(state, { tokens, signed: signIn.signedTokens, passwords }),
       passwords,
       storage: this.#storage,
+      stall: this.#stall,
     });
     const upkeep = config.upkeep ?? DEFAULT_UPKEEP;
     const compactor = new Compactor(host, state, upkeep);
@@ -181,7 +191,7 @@ class RunningPeer implements Peer {
         isReadOnlyFunction: (name) => config.app?.functions?.isReadOnly(name) === true,
       },
     };
-    this.services = intercept(services, [metering, guarding(this.#storage)]);
+    this.services = intercept(services, [metering, guarding(this.#storage, this.#stall)]);
     this.#backup =
       config.backup &&
       new ContinuousBackup(context, config.backup, {
@@ -192,6 +202,7 @@ class RunningPeer implements Peer {
     this.#duties = [
       this.#admission,
       this.#storage,
+      this.#stall,
       {
         start: () => host.backend.startBackground?.(host),
         stop: () => host.backend.stopBackground?.(),
@@ -331,6 +342,7 @@ class RunningPeer implements Peer {
       promotionsRefused: this.#cluster.promotionsRefused,
       backupLagSeconds: this.#backup?.lagSeconds,
       storage: this.#storage.state,
+      stalledMilliseconds: this.#stall.milliseconds,
       repairs: this.#storage.repairCount,
       ...this.#consensus.counts,
     };
@@ -424,7 +436,9 @@ class RunningPeer implements Peer {
 
   /** A member that is stopping declines a leadership transfer, so that the leader asks another. */
   #accepted(messages: readonly Message[]): readonly Message[] {
-    const admitted = messages.filter((message) => this.#storage.admits(message));
+    const admitted = messages.filter(
+      (message) => this.#stall.admits(message) && this.#storage.admits(message),
+    );
     if (this.#leaving === undefined) return admitted;
     return admitted.filter(({ type }) => type !== "timeoutNow");
   }

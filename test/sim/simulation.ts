@@ -315,7 +315,8 @@ async function converged(world: World, members: readonly SimMember[]): Promise<b
   for (const { peer, name } of members) {
     if (peer === undefined || peer.raftStatus().membership.autoLeave) return false;
     const { maintenance } = peer.services;
-    const isHealthy = (): boolean => peer.counts().storage.kind === "healthy";
+    const isHealthy = (): boolean =>
+      peer.counts().storage.kind === "healthy" && peer.counts().stalledMilliseconds === 0;
     // The hash may meet damage that nothing has read yet.
     const hashed = await maintenance.hashKv(0, OWN_CALL).catch((error: unknown) => {
       if (isHealthy()) throw error;

@@ -173,7 +173,7 @@ export function memberHealth(services: Services): HealthSource {
     async status() {
       const { alarms, leader, isLearner } = await services.maintenance.status(CALL);
       const state = services.storage?.state ?? { kind: "healthy" };
-      const damage = state.kind === "stalled" ? undefined : describeStorage(state);
+      const damage = describeStorage(state);
       return {
         alarms: alarms.map(({ alarm }) => alarm),
         hasLeader: leader !== 0n,

@@ -4,23 +4,18 @@
  */
 import type { RpcError } from "../../api/errors.ts";
 import type { CallWrapper, Interceptor, StreamWrapper } from "../interceptor.ts";
+import type { StallGuard } from "../stall/stall-guard.ts";
 import type { StorageGuard } from "./storage-guard.ts";
 
-export function guarding(guard: StorageGuard): Interceptor {
-  const read = guardCalls(guard, "none");
+export function guarding(guard: StorageGuard, stall: StallGuard): Interceptor {
+  const read = guardCalls(guard, "none", stall);
   return {
-    every: { read, write: guardCalls(guard, "unknown"), stream: guardStreams(guard) },
-    lease: {
-      keepAlive(next) {
-        const guarded = read(next);
-        // A renewal needs no disk.
-        return (ids, call) =>
-          guard.state.kind === "stalled" ? next(ids, call) : guarded(ids, call);
-      },
-    },
+    every: { read, write: guardCalls(guard, "unknown", stall), stream: guardStreams(guard, stall) },
+    // A renewal needs no disk, so a stall doesn't concern it.
+    lease: { keepAlive: guardCalls(guard, "none") },
     watch: {
       open: (next) => (sink, call) => {
-        const refusal = guard.refusal();
+        const refusal = guard.refusal() ?? stall.refusal;
         if (refusal !== undefined) throw refusal;
         return next(sink, call);
       },
@@ -43,13 +38,17 @@ export function guarding(guard: StorageGuard): Interceptor {
 }
 
 /** Returns a wrapper for calls. `outcome` is that of a call that meets damage after it has begun. */
-export function guardCalls(guard: StorageGuard, outcome: RpcError["outcome"]): CallWrapper {
+export function guardCalls(
+  guard: StorageGuard,
+  outcome: RpcError["outcome"],
+  stall?: StallGuard,
+): CallWrapper {
   const failed = (error: unknown): never => {
     throw guard.explain(error, outcome);
   };
   return (call) =>
     (...args) => {
-      const refusal = guard.refusal();
+      const refusal = guard.refusal() ?? stall?.refusal;
       if (refusal !== undefined) return Promise.reject(refusal);
       try {
         return call(...args).catch(failed);
@@ -59,10 +58,10 @@ export function guardCalls(guard: StorageGuard, outcome: RpcError["outcome"]): C
     };
 }
 
-function guardStreams(guard: StorageGuard): StreamWrapper {
+function guardStreams(guard: StorageGuard, stall: StallGuard): StreamWrapper {
   return (open) =>
     async function* (...args) {
-      const refusal = guard.refusal();
+      const refusal = guard.refusal() ?? stall.refusal;
       if (refusal !== undefined) throw refusal;
       try {
         yield* open(...args);

@@ -16,7 +16,6 @@ import { Refill, type MemberParts } from "./refill.ts";
 import { condemn, RestartForRepair, withoutMajority } from "./repair-record.ts";
 import { remedyFor } from "./repair-start.ts";
 import { describeStorage, type StorageState } from "./storage-state.ts";
-import { WriteDeadlines } from "./write-deadlines.ts";
 
 /** Election timeouts without a leader after which a refilling member names the way to restore. */
 const LEADERLESS_ELECTIONS = 8;
@@ -34,7 +33,6 @@ export interface GuardParts extends MemberParts {
 
 export class StorageGuard implements Duty {
   readonly #parts: GuardParts;
-  readonly #deadlines: WriteDeadlines;
   /** Defined while the record holds a repair that this start carries out. */
   #refill: Refill | undefined;
   #state: StorageState = { kind: "healthy" };
@@ -45,7 +43,6 @@ export class StorageGuard implements Duty {
 
   constructor(parts: GuardParts) {
     this.#parts = parts;
-    this.#deadlines = new WriteDeadlines(parts);
     const { record, consensus } = parts;
     this.#forcedIndex = parts.config.forceNewCluster ? consensus.raft.lastIndex : 0;
     if (record.repair === undefined) return;
@@ -74,9 +71,6 @@ export class StorageGuard implements Duty {
   refusal(): RpcError | undefined {
     const { kind } = this.#state;
     if (kind === "healthy" || kind === "unrepairable") return undefined;
-    if (kind === "stalled" && !this.#deadlines.blocksRequests) return undefined;
-    // The clients of a sole member have nowhere to go, and its reads and watches need no disk write.
-    if (kind === "stalled" && this.#parts.state.members.members.length === 1) return undefined;
     return new AdvisedError("stopped", `${describeStorage(this.#state)}: use another member`);
   }
 
@@ -103,7 +97,6 @@ export class StorageGuard implements Duty {
 
   /** Returns whether Raft may see this message. */
   admits(message: Message): boolean {
-    if (message.type === "timeoutNow" && this.#deadlines.declinesLeadership) return false;
     return this.#refill?.admits(message) ?? true;
   }
 
@@ -125,9 +118,7 @@ export class StorageGuard implements Duty {
 
   ticked(now: number): void {
     if (this.#state.kind === "damaged") return;
-    this.#deadlines.ticked(now);
     if (this.#refill !== undefined) this.#advance(this.#refill, now);
-    else if (this.#state.kind !== "unrepairable") this.#reviewStall();
   }
 
   /** Only voters that can elect a leader without this member can refill it. */
@@ -156,7 +147,7 @@ export class StorageGuard implements Duty {
   #giveUp(damage: StorageDamage): Error {
     const { host, config } = this.#parts;
     const error = withoutMajority(damage.message, remedyFor(config));
-    if (this.#state.kind === "healthy" || this.#state.kind === "stalled") {
+    if (this.#state.kind === "healthy") {
       this.#state = { kind: "unrepairable", reason: error.message };
       host.report("error", error.message);
     }
@@ -190,24 +181,6 @@ export class StorageGuard implements Duty {
     this.#reportedAt = now;
     const remedy = `This member waits for the others. They may be lost for good. ${remedyFor(config)}`;
     host.report("error", withoutMajority(reason, remedy).message, { member });
-  }
-
-  #reviewStall(): void {
-    const { host } = this.#parts;
-    const milliseconds = this.#deadlines.stalledMilliseconds;
-    const before = this.#state;
-    if (milliseconds === 0) {
-      if (before.kind !== "stalled") return;
-      this.#state = { kind: "healthy" };
-      return host.report("info", "the disk works again", { milliseconds: before.milliseconds });
-    }
-    this.#state = { kind: "stalled", milliseconds };
-    if (before.kind !== "stalled") {
-      const fields = { member: this.#memberName, milliseconds };
-      host.report("warn", "the disk is stalled: a write has missed its deadline", fields);
-    }
-    const refusal = this.refusal();
-    if (refusal !== undefined) this.#parts.endStreams(refusal);
   }
 
   get #memberName(): string {

@@ -1,13 +1,10 @@
 /**
  * What a member thinks of its own storage. `storage-guard.ts` moves it between these states:
  *
- *                   a write misses its deadline
- *        +---------+ ------------------------> +---------+
- *        | healthy |                           | stalled |
- *        +---------+ <------------------------ +---------+
- *          ^     |       the write ends             |
- *   caught |     +------------------------------+   |  `StorageDamage`
- *       up |                                    v   v
+ *        +---------+      `StorageDamage`
+ *        | healthy | -------------------------------+
+ *        +---------+                                |
+ *          ^ caught up                              v
  *      +-----------+    the host restarts it   +---------+
  *      | refilling | <------------------------ | damaged |
  *      +-----------+ ------------------------> +---------+
@@ -18,8 +15,6 @@
 
 export type StorageState =
   | { readonly kind: "healthy" }
-  /** A write has been pending for `milliseconds`. The member's data are right, but it shouldn't lead. */
-  | { readonly kind: "stalled"; readonly milliseconds: number }
   /** The member has stopped. Its host sets the damaged data aside, and starts it again. */
   | { readonly kind: "damaged"; readonly reason: string }
   /** The member's data may be the last copy. It keeps them, and refuses the requests that meet damage. */
@@ -35,10 +30,6 @@ export const STORAGE_PROBLEM = "storage: ";
 /** Describes a state for an operator. Returns undefined for a healthy one. */
 export function describeStorage(state: StorageState): string | undefined {
   if (state.kind === "healthy") return undefined;
-  if (state.kind === "stalled") {
-    const seconds = (state.milliseconds / 1000).toFixed(1);
-    return `${STORAGE_PROBLEM}stalled: a disk write has been pending for ${seconds} s`;
-  }
   if (state.kind === "unrepairable") return `${STORAGE_PROBLEM}${state.reason}`;
   if (state.kind === "damaged") return `${STORAGE_PROBLEM}damaged: ${state.reason}`;
   return `${STORAGE_PROBLEM}refilling from the other members (${state.step}): ${state.reason}`;

@@ -22,6 +22,7 @@ import { freeLeaseId } from "./lease/lease-ids.ts";
 import { checkReadLeaseRequest } from "./lease/read-lease-requests.ts";
 import { SharedLeases } from "./lease/shared-leases.ts";
 import type { StorageGuard } from "../repair/storage-guard.ts";
+import type { StallGuard } from "../stall/stall-guard.ts";
 
 export interface Written {
   readonly header: Header;
@@ -41,6 +42,7 @@ export class ServiceContext {
   readonly access: Access;
   readonly passwords: Passwords;
   readonly storage: StorageGuard;
+  readonly stall: StallGuard;
   readonly budgets: Budgets;
   readonly callerLimits: CallerLimits;
   /** Schedules long reads, one step per event-loop iteration. */
@@ -55,8 +57,10 @@ export class ServiceContext {
     readonly access: Access;
     readonly passwords: Passwords;
     readonly storage: StorageGuard;
+    readonly stall: StallGuard;
   }) {
     this.storage = parts.storage;
+    this.stall = parts.stall;
     this.host = parts.host;
     this.config = parts.config;
     this.state = parts.state;

@@ -3,7 +3,8 @@ import type { Mutant } from "./mutants.ts";
 
 const GUARD = "shared/peer/repair/storage-guard.ts";
 const REFILL = "shared/peer/repair/refill.ts";
-const DEADLINES = "shared/peer/repair/write-deadlines.ts";
+const DEADLINES = "shared/peer/stall/write-deadlines.ts";
+const STALL = "shared/peer/stall/stall-guard.ts";
 const TAIL = "node-runner/storage/wal/tail.ts";
 const LOST_WRITE = /two entries committed at|not linearizable|conflicts with entry/;
 
@@ -71,7 +72,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     "refillingMemberServes",
     "a member serves its empty store",
     { race: "damagedFollower", failsWith: /expected a refusal/ },
-    [GUARD, 'kind === "healthy" || kind === "unrepairable"', 'kind !== "stalled"'],
+    [GUARD, 'kind === "healthy" || kind === "unrepairable"', "true"],
   ),
   mutant(
     "damageIsFatal",
@@ -99,7 +100,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     "stalledMemberServes",
     "a member whose disk hangs keeps its clients",
     { race: "hungLeader", failsWith: /expected a refusal/ },
-    [GUARD, "!this.#deadlines.blocksRequests", "true"],
+    [STALL, "!this.#deadlines.blocksRequests", "true"],
   ),
   mutant(
     "renewalsWaitForDisk",
@@ -117,6 +118,6 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     "leadershipCircles",
     "a member with a slow disk takes the leadership over",
     { race: "equallySlowDisks", failsWith: /expected the same term/ },
-    [GUARD, "this.#deadlines.declinesLeadership", "false"],
+    [STALL, "this.#deadlines.declinesLeadership", "false"],
   ),
 ];

@@ -71,7 +71,7 @@ export class MemberMaintenance implements MaintenanceService {
     for (const { member, alarm } of alarms) {
       errors.push(`memberID:${member} alarm:${alarm.toUpperCase()}`);
     }
-    const storageProblem = describeStorage(context.storage.state);
+    const storageProblem = describeStorage(context.storage.state) ?? context.stall.problem;
     if (storageProblem !== undefined) errors.push(storageProblem);
     return {
       header: context.header(),

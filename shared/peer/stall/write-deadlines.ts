@@ -10,7 +10,11 @@
 import type { NodeId } from "../../raft/types.ts";
 import { mayRespond } from "../consensus/shutdown-transfer.ts";
 import { electionMillisecondsOf } from "../peer.ts";
-import type { MemberParts } from "./refill.ts";
+import type { PeerConfig } from "../peer.ts";
+import type { RpcError } from "../../api/errors.ts";
+import type { Consensus } from "../consensus/consensus.ts";
+import type { Host } from "../host.ts";
+import type { StateMachine } from "../state/state-machine.ts";
 import { doubledDelay } from "../../base/time/backoff.ts";
 
 /** The deadlines in election timeouts. A commit of the database writes far more than one of the log. */
@@ -23,6 +27,15 @@ const SLOW_SHARE = 3 / 4;
 const DECLINE_ELECTIONS = 10;
 /** A transfer that fails holds writes back for an election timeout, so the pause after each doubles. */
 const RETRY_ELECTIONS = { first: 2, max: 32 } as const;
+
+export interface StallParts {
+  readonly host: Host;
+  readonly config: PeerConfig;
+  readonly state: StateMachine;
+  readonly consensus: Consensus;
+  /** Ends the clients' watch streams, so that they open them at another member. */
+  endStreams(error: RpcError): void;
+}
 
 /** Times the writes of one store. */
 class WriteTimer {
@@ -47,7 +60,7 @@ class WriteTimer {
 }
 
 export class WriteDeadlines {
-  readonly #parts: MemberParts;
+  readonly #parts: StallParts;
   readonly #electionMilliseconds: number;
   readonly #log: WriteTimer;
   readonly #backend: WriteTimer;
@@ -57,7 +70,7 @@ export class WriteDeadlines {
   /** The transfers that this member has tried as the leader of `term`. */
   #transfers = { term: 0, count: 0, nextAt: -Infinity };
 
-  constructor(parts: MemberParts) {
+  constructor(parts: StallParts) {
     this.#parts = parts;
     const election = Math.max(electionMillisecondsOf(parts.config), ELECTION_MILLISECONDS_MIN);
     this.#electionMilliseconds = election;
