@@ -54,6 +54,7 @@ import { openPeerListener } from "./listeners/peer-listener.ts";
 import { awaitsDataDir } from "./awaits-data-dir.ts";
 import { bindFirstPorts } from "./listeners/first-ports.ts";
 import { allListeners, closeListeners, type BoundPorts, type Listener } from "./listeners/port.ts";
+import { serveProbes } from "./listeners/probe-listeners.ts";
 import { secretsOf } from "../network/same-secret.ts";
 import { PasswordThreads } from "./auth/password-threads.ts";
 import { olderMemberCheck } from "./auth/compat/older-members.ts";
@@ -163,6 +164,7 @@ async function openMember(options: StartOptions, opened: CleanupStack): Promise<
     identity,
     onFault: (fault) => onStorageFault(fault),
     report: (level, message, fields) => logger.report(level, message, fields),
+    serveProbes: (reason) => serveProbes(setParts, reason),
     isAttended: options.isAttended,
     forcesCluster: isForceAsked && !wasForced(files, config.dataDir),
     onRemoval: (directory) => logger.report("error", REMOVED, { directory }),

@@ -10,6 +10,7 @@ import { DirectoryLock } from "../../storage/data-dir/lock.ts";
 import { recordFile, recordPath } from "../../storage/data-dir/record-file.ts";
 import { identityOf } from "../../storage/data-dir/storage.ts";
 import { NodeFiles } from "../../system/files/node-files.ts";
+import { serveProbes } from "../listeners/probe-listeners.ts";
 import { deleteRemovedData, holdsRemovedData, setDataAside } from "./removed-data.ts";
 import type { SetHost } from "./set-host.ts";
 import { askSet, membershipOf } from "./set-protocol.ts";
@@ -36,7 +37,7 @@ export function createSetHost(set: MemberSetConfig, parts: SetParts): SetHost {
       hasRun: () => existsSync(recordPath(dataDir)),
       membership: async () => ({
         isUnderRepair: isUnderRepair(recordFile(new NodeFiles(), dataDir)),
-        ...(await readMembership(dataDir)),
+        ...(await readMembership(parts)),
       }),
       noteForced: () => noteForced(new NodeFiles(), dataDir),
       holdsRemovedData: () => holdsRemovedData(dataDir),
@@ -55,14 +56,18 @@ export function createSetHost(set: MemberSetConfig, parts: SetParts): SetHost {
   };
 }
 
-async function readMembership(dataDir: string): Promise<Membership> {
+async function readMembership(parts: SetParts): Promise<Membership> {
+  const { dataDir } = parts.config;
   const directory = `${memberPath(dataDir)}/db`;
   if (!existsSync(directory)) return { members: [], removed: [] };
   const lock = DirectoryLock.take(memberPath(dataDir));
   const files = new NodeFiles();
   let noteCleanEnd: (() => void) | undefined;
   try {
-    noteCleanEnd = guardAgainstAborts(files, memberPath(dataDir));
+    noteCleanEnd = await guardAgainstAborts(files, memberPath(dataDir), {
+      report: (level, message, fields) => parts.logger.report(level, message, fields),
+      serveProbes: (reason) => serveProbes(parts, reason),
+    });
     const backend = openEngine({ files, directory });
     try {
       return membershipOf(new MemberTable(backend));

@@ -1,14 +1,12 @@
 /**
  * The listeners of a member that waits to start. The peer port tells the others what data it
- * has. The metrics port passes /livez, so that a supervisor lets it wait, and gives the reason
- * for waiting at every other path.
+ * has, and the metrics port serves health probes.
  */
-import { Hono } from "hono";
 import { secretsOf } from "../../network/same-secret.ts";
 import type { Config } from "../../config/config.ts";
-import type { ListenAddress } from "../../network/url.ts";
 import { serveFetch } from "../http/fetch-adapter.ts";
 import { allListeners, closeListeners, openPort } from "../listeners/port.ts";
+import { openProbeListener } from "../listeners/probe-listeners.ts";
 import type { Logger } from "../../system/logging/logger.ts";
 import type { TlsIdentity } from "../../network/tls/tls-identity.ts";
 import type { WaitingMember } from "./set-host.ts";
@@ -23,32 +21,32 @@ export interface SetParts {
 
 /** Resolves to a function that closes them. */
 export async function openWaitingListeners(
-  { config, logger, clientTls, peerTls }: SetParts,
+  parts: SetParts,
   waiting: WaitingMember,
 ): Promise<() => Promise<void>> {
-  const open = (address: ListenAddress, endpoint: "client" | "peer", app: Hono) => {
-    const handler = serveFetch(
-      (request) => app.fetch(request),
-      (error) => logger.report("error", "an HTTP request failed", { error }),
-    );
-    return openPort({
-      address,
-      endpoint,
-      http: handler,
-      tls: endpoint === "peer" ? peerTls : clientTls,
-      logger,
-      isShared: config.sharesPorts,
-    });
-  };
-  const unready = (): Response => new Response(`${waiting.reason()}\n`, { status: 503 });
+  const { config, logger, peerTls } = parts;
   const secrets = secretsOf(config.peerSecret, config.peerSecretAlso);
   const peer = setRoutes(waiting, secrets).notFound(
     () => new Response("this member waits to join\n", { status: 503 }),
   );
-  const probes = new Hono().get("/livez", (context) => context.text("ok\n")).notFound(unready);
+  const http = serveFetch(
+    (request) => peer.fetch(request),
+    (error) => logger.report("error", "an HTTP request failed", { error }),
+  );
   const listeners = await allListeners([
-    ...config.listenPeerUrls.map((address) => open(address, "peer", peer)),
-    ...config.listenMetricsUrls.map((address) => open(address, "client", probes)),
+    ...config.listenPeerUrls.map((address) =>
+      openPort({
+        address,
+        endpoint: "peer",
+        http,
+        tls: peerTls,
+        logger,
+        isShared: config.sharesPorts,
+      }),
+    ),
+    ...config.listenMetricsUrls.map((address) =>
+      openProbeListener(address, parts, () => waiting.reason()),
+    ),
   ]);
   return () => closeListeners(listeners, 0);
 }

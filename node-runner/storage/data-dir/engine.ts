@@ -43,11 +43,20 @@ export function engineQuotaMax(): number {
  * Returns false without a check if they are larger than `bytesMax`.
  */
 export function checkEngineFiles(files: Files, directory: string, bytesMax: number): boolean {
-  const path = `${EnvironmentFolders.open(files, directory).currentPath}/data.mdb`;
+  const path = databasePath(files, directory);
   const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
   if (size > bytesMax) return false;
-  if (size > 0) checkPages(path);
+  if (size > 0) Array.from(checkPages(path));
   return true;
+}
+
+/** Makes the same check of an existing database in short steps. Each yields the share that is done. */
+export function engineCheckSteps(files: Files, directory: string): Iterable<number> {
+  return checkPages(databasePath(files, directory));
+}
+
+function databasePath(files: Files, directory: string): string {
+  return `${EnvironmentFolders.open(files, directory).currentPath}/data.mdb`;
 }
 
 /** Throws `BackendError` if the directory's database can't be opened. */

@@ -52,12 +52,12 @@ import { readReceipt, type Receipt } from "../wal/receipt.ts";
 import { LostTailError, type DroppedTail } from "../wal/recovery.ts";
 import { WalDamageError } from "../wal/replay.ts";
 import { keepTail, setDatabaseAside, setLogAside, type LogPlace } from "./damaged-files.ts";
-import { guardAgainstAborts } from "./abort-guard.ts";
+import { type CheckOptions, guardAgainstAborts, type NoteCleanEnd } from "./abort-guard.ts";
 
 const DROPPED_TAIL = "dropped an incomplete record at the end of the write-ahead log";
 const LOST_TAIL_REMEDY = `${REMEDIES.members}. To go on without the last writes instead, start this member once with --force-new-cluster`;
 
-export interface StorageOptions {
+export interface StorageOptions extends Pick<CheckOptions, "serveProbes"> {
   readonly dataDir: string;
   /** A separate directory for the log, usually on its own disk. */
   readonly walDir?: string | undefined;
@@ -133,10 +133,11 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
   const files = options.files ?? new NodeFiles();
   const locks: DirectoryLock[] = [];
   const parts: { close(): Promise<void> }[] = [];
-  let noteCleanEnd: (() => void) | undefined;
+  let noteCleanEnd: NoteCleanEnd | undefined;
+  let hasRun = false;
   const close = async (): Promise<void> => {
     for (const part of parts) await part.close();
-    noteCleanEnd?.();
+    noteCleanEnd?.({ hasRun });
     for (const lock of locks) lock.release();
   };
   // Check before creating anything: the directory may be etcd's.
@@ -158,7 +159,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
     const isLogNew = !hasSegments(files, logDirectory(options));
     log = openLog(files, options);
     parts.push(log);
-    noteCleanEnd = guardAgainstAborts(files, memberPath(options.dataDir));
+    noteCleanEnd = await guardAgainstAborts(files, memberPath(options.dataDir), options);
     const backend = openBackend(files, options, log);
     parts.push(backend);
     join(log, backend, { ...options, isLogNew, isRefilling: isUnderRepair(record) });
@@ -169,6 +170,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
         throw explainDamage(cause, { record, log, receipt }, options);
       }
     };
+    hasRun = true;
     return { log, backend, record, checked, created, close };
   } catch (cause) {
     try {

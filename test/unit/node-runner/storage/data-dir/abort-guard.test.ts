@@ -1,0 +1,67 @@
+/** When a start checks the pages of a large database, and how many reads that takes. */
+import { hash } from "node:crypto";
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { guardAgainstAborts } from "../../../../../node-runner/storage/data-dir/abort-guard.ts";
+import {
+  checkEngineFiles,
+  openEngine,
+} from "../../../../../node-runner/storage/data-dir/engine.ts";
+import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
+import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
+
+const files = new NodeFiles();
+const member = makeTempDir("aborts");
+const directory = `${member}/db`;
+
+beforeAll(async () => {
+  for (let index = 1; index <= 3; index += 1) {
+    const backend = openEngine({ files, directory });
+    backend.apply(index, (writer) => {
+      for (let row = 0; row < 3000; row += 1) {
+        const value = new Uint8Array(row % 10 === 0 ? 5000 : 900);
+        writer.put("key", hash("sha1", `${index}/${row}`, "buffer"), value);
+      }
+    });
+    await backend.close();
+  }
+});
+
+afterAll(() => removeTempDir(member));
+
+test.for([
+  ["early", 0],
+  ["early early", 1],
+  ["early early early", 1],
+  ["early stop early", 0],
+  ["early look early", 1],
+  ["late late late late late", 0],
+  ["late late late late late late", 1],
+] as const)("runs that end as '%s' cause %i checks", async ([ends, expected]) => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const closeProbes = vi.fn<() => Promise<void>>();
+  for (const end of [...ends.split(" "), "stop"]) {
+    const noteCleanEnd = await guardAgainstAborts(files, member, {
+      serveProbes: async () => closeProbes,
+    });
+    if (end === "late") vi.advanceTimersByTime(3_600_000);
+    if (end === "stop" || end === "look") noteCleanEnd({ hasRun: end === "stop" });
+    vi.clearAllTimers();
+  }
+  expect(closeProbes).toHaveBeenCalledTimes(expected);
+});
+
+test("a check takes at most three reads for each MiB", () => {
+  const read = vi.spyOn(fs, "readSync");
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    read.mockRestore();
+    syncBuiltinESMExports();
+  });
+  checkEngineFiles(files, directory, Infinity);
+  const mebibytes = fs.statSync(`${directory}/1/data.mdb`).size / 2 ** 20;
+  expect(read.mock.calls.length).toBeGreaterThan(mebibytes / 4);
+  expect(read.mock.calls.length).toBeLessThan(3 * mebibytes);
+});
