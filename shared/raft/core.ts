@@ -40,6 +40,8 @@ export class Core {
   heartbeatElapsed = 0;
   /** Drawn again for each term from [electionTicks, 2 * electionTicks). */
   electionTimeout = 0;
+  /** The ticks for which this node has waited for the flush of its vote in this election. */
+  voteFlushTicks = 0;
 
   /** Leader: reads that wait for a confirmation. */
   readonly reads = new ReadRounds(READS_PENDING_MAX);
@@ -138,6 +140,7 @@ export class Core {
     this.awaitsEveryPreVote = false;
     assert(this.role !== "leader", "a leader doesn't campaign");
     this.role = "preCandidate";
+    this.voteFlushTicks = 0;
     this.leader = undefined;
     this.tracker.resetVotes();
   }
@@ -178,6 +181,7 @@ export class Core {
     this.role = role;
     this.leader = undefined;
     this.electionElapsed = 0;
+    this.voteFlushTicks = 0;
     this.#drawTimeout();
     this.transferee = undefined;
     this.lease.reset();

@@ -17,6 +17,18 @@ export type VoteReply = Extract<Message, { type: "voteReply" | "preVoteReply" }>
 /** Why a node campaigns. A pre-vote comes first, except in a leadership transfer. */
 export type CampaignReason = "timeout" | "transfer";
 
+/** The election timeouts by which a slow flush may prolong an election. A longer one was a hang that is over. */
+const SLOW_VOTE_ELECTIONS_MAX = 8;
+
+/** The voters' disks may be as slow as the candidate's, and a vote may have to wait for another flush there. */
+export function awaitsSlowVoters(core: Core): boolean {
+  const extra = Math.min(
+    2 * core.voteFlushTicks,
+    SLOW_VOTE_ELECTIONS_MAX * core.config.electionTicks,
+  );
+  return core.role === "candidate" && core.electionElapsed < core.electionTimeout + extra;
+}
+
 /** Starts an election, unless this node can't lead now. */
 export function startElection(core: Core, reason: CampaignReason): void {
   if (core.role === "leader" || !core.promotable) return;

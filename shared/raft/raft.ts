@@ -5,6 +5,7 @@
 import { assert } from "../base/assert.ts";
 import { Core } from "./core.ts";
 import {
+  awaitsSlowVoters,
   respondToVoteRequest,
   learnCommit,
   ownVoteDurable,
@@ -86,6 +87,8 @@ class Raft implements RaftNode {
   #sequence = 0;
   /** The last batch whose commit index covers a membership change; 0 once it is durable. */
   #changeSequence = 0;
+  /** The last batch that holds a new vote; 0 once it is durable. */
+  #voteSequence = 0;
   /** The states as they were last handed out. */
   #hardState: HardState;
   #softState: SoftState;
@@ -234,6 +237,7 @@ class Raft implements RaftNode {
     if (core.replicationDue) replicate(core);
     this.#sequence += 1;
     const termOrVoteChanged = this.#termOrVoteChanged;
+    if (termOrVoteChanged && core.vote !== undefined) this.#voteSequence = this.#sequence;
     const commitBefore = this.#hardState.commit;
     const hardState = this.#takeHardState();
     const entries = core.log.takeEntries();
@@ -272,6 +276,7 @@ class Raft implements RaftNode {
   persisted(sequence: number): void {
     assert(sequence <= this.#sequence, "persisted {}, handed out {}", sequence, this.#sequence);
     if (sequence >= this.#changeSequence) this.#changeSequence = 0;
+    if (sequence >= this.#voteSequence) this.#voteSequence = 0;
     const claim = this.#core.log.persisted(sequence);
     if (claim === undefined) return;
     ownVoteDurable(this.#core, claim);
@@ -340,11 +345,17 @@ class Raft implements RaftNode {
 
   #tickFollower(): void {
     const core = this.#core;
+    // Nobody hears of a vote until it is durable, so a timeout before that would only waste the term.
+    if (this.#voteSequence > 0 && core.leader === undefined) {
+      core.voteFlushTicks += 1;
+      return;
+    }
     core.electionElapsed += 1;
     probeSilentLeader(core);
     // Other voters forget a silent leader when they campaign.
     if (core.isAbstaining && core.electionElapsed >= core.electionTimeout) core.leader = undefined;
     if (core.electionElapsed < core.electionTimeout || !core.promotable) return;
+    if (awaitsSlowVoters(core)) return;
     core.electionElapsed = 0;
     startElection(core, "timeout");
   }
