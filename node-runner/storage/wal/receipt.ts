@@ -66,9 +66,10 @@ export class ReceiptWriter {
     this.#file.writeDurable(VOTE_SLOT, encodeSlot(this.#receipt), done);
   }
 
-  noteDurable(ordinal: number): void {
+  /** Even a write without a flush blocks on a frozen file system, so this one leaves the main thread too. */
+  noteDurable(ordinal: number, done: (fault: Error | undefined) => void): void {
     this.#receipt = { ...this.#receipt, ordinal };
-    this.#file.write(PROGRESS_SLOT, encodeSlot(this.#receipt, this.#progress));
+    this.#file.writeBuffered(PROGRESS_SLOT, encodeSlot(this.#receipt, this.#progress), done);
   }
 
   close(): void {

@@ -298,7 +298,7 @@ export class WriteAheadLog implements LogStore {
     this.#writing = true;
     const position = this.#position;
     this.#position += sealed.length;
-    let done: WriteDone = (fault) => this.#endGroup(fault);
+    let done: WriteDone = (fault) => this.#writeReceipt(fault);
     if (this.#hardState !== undefined && this.#receipt?.holdsVote(this.#hardState) === false) {
       done = afterBoth(done);
       this.#receipt.storeVote(this.#hardState, done);
@@ -306,12 +306,17 @@ export class WriteAheadLog implements LogStore {
     file.writeDurable(position, sealed, done);
   }
 
+  /** The group stays in flight until the receipt covers it, so that no acknowledged record can vanish unnoticed. */
+  #writeReceipt(fault: Error | undefined): void {
+    if (fault !== undefined || this.#receipt === undefined) return this.#endGroup(fault);
+    this.#receipt.noteDurable(this.#ordinal, (receiptFault) => this.#endGroup(receiptFault));
+  }
+
   #endGroup(fault: Error | undefined): void {
     assert(this.#writing, "a group was in flight");
     this.#writing = false;
     this.#closed.clear();
     if (fault !== undefined) return this.#fail(fault);
-    this.#guard(() => this.#receipt?.noteDurable(this.#ordinal));
     if (this.#faulted) return this.#finish();
     this.#durableIndex = this.#inFlightIndex;
     this.#report(this.#inFlight);

@@ -1,6 +1,6 @@
 /**
  * The file system interface of the write-ahead log and the data directory: synchronous calls for
- * startup, shutdown and segment changes, and one asynchronous durable write for the hot path.
+ * startup, shutdown and segment changes, and asynchronous writes for the hot path.
  * `node-files.ts` is the real implementation; `memory-files.ts` simulates crashes.
  *
  * An implementation guarantees:
@@ -8,6 +8,8 @@
  *   metadata would survive a power loss, or with the fault. Until then the caller leaves the bytes
  *   unchanged, and has no other such write in flight on the file. After a fault the file's content
  *   is unknown, and it must not be written again.
+ * - `writeBuffered` is `write` without blocking the caller. It calls `done` exactly once, and may do so
+ *   at once if it has no disk to wait for. Until then the caller leaves the bytes unchanged.
  * - `write` and `truncate` are durable once `sync` has returned. Changes of names (create, rename,
  *   remove, makeDirectory) are durable once `syncDirectory` of their directory has returned, and
  *   become durable in order.
@@ -21,6 +23,7 @@ export interface OpenFile {
   /** The bytes of [position, position + length), fewer at the end of the file. */
   read(position: number, length: number): Bytes;
   write(position: number, bytes: Bytes): void;
+  writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void;
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void;
   /** Shrinks the file, or extends it with zeros without allocating blocks. */
   truncate(size: number): void;

@@ -78,6 +78,14 @@ class NodeFile implements OpenFile {
     this.#zerosToAppend(position, position + written, 0);
   }
 
+  writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
+    this.#zerosToAppend(position, position + bytes.length, 0);
+    fs.write(this.#descriptor, bytes, 0, bytes.length, position, (fault, count) => {
+      if (fault || count === bytes.length) done(fault ?? undefined);
+      else this.writeBuffered(position + count, bytes.subarray(count), done);
+    });
+  }
+
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
     this.#durableDescriptor ??= fs.openSync(this.path, fs.constants.O_RDWR | DSYNC);
     const descriptor = this.#durableDescriptor;

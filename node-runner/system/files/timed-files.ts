@@ -40,6 +40,10 @@ class TimedFile implements OpenFile {
     this.#file.write(position, bytes);
   }
 
+  writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
+    this.#file.writeBuffered(position, bytes, done);
+  }
+
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
     const began = performance.now();
     this.#file.writeDurable(position, bytes, (fault) => {

@@ -102,6 +102,15 @@ class HookedFile implements OpenFile {
     this.#around({ call: "write", position, bytes }, () => this.#inner.write(position, bytes));
   }
 
+  writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
+    try {
+      this.write(position, bytes);
+    } catch (fault) {
+      return done(fault as Error);
+    }
+    done(undefined);
+  }
+
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
     const point = { call: "writeDurable", path: this.path, position, bytes } as const;
     let refused: Error | undefined;

@@ -207,6 +207,15 @@ class UnsyncedFile implements OpenFile {
     this.#inode.change({ kind: "write", position, bytes: bytes.slice() });
   }
 
+  writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
+    try {
+      this.write(position, bytes);
+    } catch (fault) {
+      return done(fault as Error);
+    }
+    done(undefined);
+  }
+
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void {
     this.write(position, bytes);
     setImmediate(() => {

@@ -1,11 +1,12 @@
 /** A damaged last record is told from a torn write. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { readReceipt } from "../../../../../node-runner/storage/wal/receipt.ts";
 import {
   LostTailError,
   type DroppedTail,
 } from "../../../../../node-runner/storage/wal/recovery.ts";
 import { WriteAheadLog } from "../../../../../node-runner/storage/wal/write-ahead-log.ts";
+import type { OpenFile } from "../../../../../node-runner/system/files/files.ts";
 import { Prng } from "../../../../../shared/base/prng.ts";
 import { MemoryFiles } from "../../../../support/disks/memory-files.ts";
 
@@ -44,7 +45,7 @@ function writing() {
   flush();
   const last = log.end;
   append(2);
-  return { files, open, flush, dropped, last };
+  return { files, log, open, flush, dropped, last };
 }
 
 test("a power cut during a write is no damage, and what it leaves is reported", () => {
@@ -66,6 +67,18 @@ test("the receipt shows that an acknowledged record has vanished, and keeps its 
   files.open(last.path, { create: false }).truncate(last.offset);
   expect(open).toThrow(LostTailError);
   expect(readReceipt(files, "receipt")).toMatchObject({ term: 2, vote: "7" });
+});
+
+test("a receipt that waits for the disk holds up the acknowledgement, and not the thread", () => {
+  const { files, log, flush } = writing();
+  const prototype = Object.getPrototypeOf(files.open("receipt", { create: false })) as OpenFile;
+  const writeBuffered = vi.spyOn(prototype, "writeBuffered").mockImplementation(() => {});
+  onTestFinished(() => writeBuffered.mockRestore());
+  flush();
+  expect(log.durableIndex).toBe(1);
+  expect(log.writeInFlight).toBeDefined();
+  writeBuffered.mock.lastCall?.[2](undefined);
+  expect(log.durableIndex).toBe(2);
 });
 
 test("a flipped bit anywhere in the last record is damage, also without a receipt", () => {
