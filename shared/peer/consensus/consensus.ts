@@ -8,7 +8,7 @@
  * as after a snapshot. `shared/backend/backend.ts` has the storage contract.
  */
 import { rpcError } from "../../api/errors.ts";
-import type { Message, NodeId, RaftNode, Ready, Refusal } from "../../raft/types.ts";
+import type { Message, NodeId, RaftNode, Ready } from "../../raft/types.ts";
 import { encodeCommand, versionNeeded, versionOfOptions } from "../../wire/command-codec.ts";
 import type { Author, Command, MemberCommand } from "../../wire/command.ts";
 import { PEER_VERSION } from "../../wire/versions.ts";
@@ -19,7 +19,7 @@ import type { PeerConfig, PeerCounts } from "../peer.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import { Applier } from "./applier.ts";
 import { ReadIndexRounds } from "./read-index.ts";
-import type { ConfirmationOwner } from "./read-index.ts";
+import type { ConfirmationOwner, ReadIndex } from "./read-index.ts";
 import { DurableQueue } from "./durable-queue.ts";
 import { ForwardedProposals } from "./forwarded-proposals.ts";
 import { LeaderPlacement } from "./leader-placement.ts";
@@ -128,7 +128,7 @@ export class Consensus {
   readonly #placement = new LeaderPlacement();
   readonly #durable = new DurableQueue();
   readonly #postponed = new PostponedReads();
-  readonly #readIndex = (context: number, isExempt: boolean): Refusal | undefined => {
+  readonly #readIndex: ReadIndex = (context, isExempt) => {
     const ask = () => this.#raft.readIndex(context, this.#leaseNow());
     if (isExempt) return ask();
     return this.#holds() ? "noLeader" : this.#afterLateExpiries(ask);
@@ -397,11 +397,11 @@ export class Consensus {
   }
 
   /** Requests a read point now, or once the late expiries are committed. */
-  #afterLateExpiries<Result>(ask: () => Result): Result | undefined {
+  #afterLateExpiries<Result>(ask: () => Result): Result | "postponed" {
     const index = this.#options.listener.expireLate();
     if (index <= this.#raft.commit) return ask();
     this.#postponed.add(index, ask);
-    return undefined;
+    return "postponed";
   }
 
   /** Reports lost messages to a member. Proposals that were never sent are proposed again. */
@@ -581,6 +581,10 @@ export class Consensus {
       if (!this.#holds()) this.#offerRequests();
       if (this.#changes.hasWaiting) this.#changes.flush(this.#raft, this.#host.now());
       this.#confirmations.flush(this.#readIndex, this.#host.now());
+      const holdsForDisk = this.#held !== undefined && this.#host.log.writeInFlight !== undefined;
+      if (holdsForDisk || this.#confirmations.hasPostponed) {
+        this.#confirmations.exemptEarly(this.#readIndex, this.#host.now());
+      }
       let batches = 0;
       while (this.#raft.hasReady() && batches < READIES_PER_TURN_MAX) {
         batches += 1;

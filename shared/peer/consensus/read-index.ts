@@ -35,7 +35,9 @@ interface Round {
   readonly begunAt: number;
   /** True once Raft has accepted the request. */
   asked: boolean;
-  /** True if it may begin while the leader holds requests back. */
+  /** True if the leader has postponed it until late expiries are committed. */
+  isPostponed: boolean;
+  /** True if it may begin while the leader holds requests back, or postpones them. */
   readonly isExempt: boolean;
 }
 
@@ -61,6 +63,8 @@ export class ReadIndexRounds {
   /** The rounds that are confirmed, but whose index isn't applied yet. */
   #confirmed: Confirmed[] = [];
   #context = 0;
+  /** True if a round was postponed since the last `exemptEarly`. */
+  hasPostponed = false;
   #freshAt: number | undefined;
   /** The number of rounds that timed out, and that a leader change aborted. */
   slowCount = 0;
@@ -103,12 +107,14 @@ export class ReadIndexRounds {
   }
 
   /**
-   * Begins a round for those waiters of refused rounds that need no apply. A leader that holds
-   * requests back may have to finish a large entry before it releases them.
+   * Begins a round for the lease renewals in refused or postponed rounds. Those rounds wait for expiries,
+   * which a large entry or a hung disk may delay until the renewed leases have expired too.
    */
   exemptEarly(readIndex: ReadIndex, now: number): void {
     const isEarly = ({ owner }: Waiter): boolean => owner.confirmedEarly !== undefined;
-    const refused = [...this.#rounds.values()].filter((each) => !each.asked && !each.isExempt);
+    this.hasPostponed = false;
+    const isWaiting = (round: Round): boolean => !round.asked || round.isPostponed;
+    const refused = [...this.#rounds.values()].filter((each) => isWaiting(each) && !each.isExempt);
     const waiters = refused.flatMap((round) => round.waiters.filter(isEarly));
     if (waiters.length === 0) return;
     for (const round of refused) {
@@ -119,7 +125,15 @@ export class ReadIndexRounds {
   }
 
   #begin(waiters: readonly Waiter[], readIndex: ReadIndex, now: number, isExempt: boolean): void {
-    const round = { waiters, contexts: [], askedAt: now, begunAt: now, asked: false, isExempt };
+    const round = {
+      waiters,
+      contexts: [],
+      askedAt: now,
+      begunAt: now,
+      asked: false,
+      isPostponed: false,
+      isExempt,
+    };
     this.#rounds.add(this.#context + 1, round);
     this.#ask(round, readIndex, now);
   }
@@ -221,7 +235,13 @@ export class ReadIndexRounds {
     round.contexts.push(this.#context);
     this.#byContext.add(this.#context, round);
     round.askedAt = now;
-    if (readIndex(this.#context, round.isExempt) === undefined) round.asked = true;
+    const outcome = readIndex(this.#context, round.isExempt);
+    if (outcome === undefined) round.asked = true;
+    else if (outcome === "postponed") {
+      round.asked = true;
+      round.isPostponed = true;
+      this.hasPostponed = true;
+    }
   }
 
   #forget(round: Round): void {
@@ -231,7 +251,7 @@ export class ReadIndexRounds {
 }
 
 /** Raft's `readIndex`. */
-type ReadIndex = (context: number, isExempt: boolean) => Refusal | undefined;
+export type ReadIndex = (context: number, isExempt: boolean) => Refusal | "postponed" | undefined;
 
 /** Fails the overdue waiters, and returns the others. Their patience counts from `patientSince`. */
 function failOverdue(
