@@ -30,6 +30,8 @@ export interface MemberReport {
   readonly release?: string | undefined;
   /** Absent if there is no other voter to compare with. */
   readonly hash?: ReplyOf<"hashKv"> | { readonly problem: string };
+  /** It has applied nothing from its status until after its hash, so both describe one applied index. */
+  readonly isAtRest?: boolean;
 }
 
 export interface ClusterReport {
@@ -80,6 +82,8 @@ export function findingsOf(cluster: ClusterReport): Finding[] {
     leadership,
     membership,
     hashes,
+    comparisons,
+    checksums,
     versions,
     clocks,
     diskLatency,
@@ -312,7 +316,7 @@ function storage({ reports }: ClusterReport): Finding[] {
 interface MemberHash {
   readonly endpoint: string;
   readonly id: bigint;
-  readonly hash: number;
+  readonly hash: number | string;
 }
 
 function differentData(cluster: ClusterReport, group: readonly MemberHash[]): Finding {
@@ -324,6 +328,30 @@ function differentData(cluster: ClusterReport, group: readonly MemberHash[]): Fi
   const odd = group.filter(({ id }) => verdict.odd.includes(id)).map(({ endpoint }) => endpoint);
   const advice = `The majority outvotes ${odd.join(", ")}, which refills at its next background check. If that can't wait: ${replaceAdvice(cluster)}`;
   return { level: "problem", text, advice };
+}
+
+/** Returns the members at one applied index, if their revisions or compacted revisions differ there. */
+function divergedAtOneIndex({ reports }: ClusterReport): readonly MemberHash[] | undefined {
+  const resting = reports.flatMap(({ endpoint, status, hash, isAtRest }) => {
+    if (isAtRest !== true || status?.header === undefined) return [];
+    if (hash === undefined || "problem" in hash) return [];
+    const { revision, member_id: id } = status.header;
+    const compacted =
+      hash.compact_revision > 0n ? `compacted at ${hash.compact_revision}` : "not compacted";
+    const position = `revision ${revision}, ${compacted}`;
+    return [
+      {
+        endpoint,
+        id,
+        index: status.raftAppliedIndex,
+        position,
+        hash: `${hash.hash} (${position})`,
+      },
+    ];
+  });
+  return resting
+    .map(({ index }) => resting.filter((each) => each.index === index))
+    .find((group) => new Set(group.map(({ position }) => position)).size > 1);
 }
 
 /** Two hashes are comparable if they cover the same revisions. */
@@ -347,9 +375,9 @@ function hashes(cluster: ClusterReport): Finding[] {
     const id = status?.header?.member_id ?? 0n;
     groups.set(span, [...(groups.get(span) ?? []), { endpoint, id, hash: hash.hash }]);
   }
-  const differing = [...groups.values()].find(
-    (group) => new Set(group.map(({ hash }) => hash)).size > 1,
-  );
+  const differing =
+    divergedAtOneIndex(cluster) ??
+    [...groups.values()].find((group) => new Set(group.map(({ hash }) => hash)).size > 1);
   if (differing !== undefined) return [differentData(cluster, differing), ...findings];
   if (groups.size > 1) {
     const text = "the members' data wasn't compared: they have compacted different revisions";
@@ -361,6 +389,46 @@ function hashes(cluster: ClusterReport): Finding[] {
   return same.length > 1
     ? [ok(`${same.length} members hold the same data`), ...findings]
     : findings;
+}
+
+/** A restart or a compaction spoils one background comparison, but hardly this many in a row. */
+const INCOMPLETE_COMPARISONS_MIN = 3;
+
+function comparisons(cluster: ClusterReport): Finding[] {
+  const all = responding(cluster).map(({ endpoint, metrics }) => ({
+    endpoint,
+    age: 1000 * Math.ceil(metrics?.sum("quorate_hash_comparison_age_seconds") ?? 0),
+    complete: metrics?.sum("quorate_hash_comparisons_total") ?? 0,
+    incomplete: metrics?.sum("quorate_hash_comparisons_incomplete") ?? 0,
+  }));
+  const blind = all.filter(({ incomplete }) => incomplete >= INCOMPLETE_COMPARISONS_MIN);
+  const haveCompared = all.length > 1 && all.every(({ complete }) => complete > 0);
+  if (blind.length === 0 && !haveCompared) return [];
+  const oldest = durationText(Math.max(...all.map(({ age }) => age)));
+  return orOk(
+    blind,
+    ({ endpoint, age }) => ({
+      level: "warning",
+      text: `${endpoint} hasn't compared its data with all other members for ${durationText(age)}`,
+      advice:
+        "Start or remove the members that are down. If all keep up, compact less often, so that a hash fits between two compactions.",
+    }),
+    `each member has compared its data with all others within the last ${oldest}`,
+  );
+}
+
+function checksums(cluster: ClusterReport): Finding[] {
+  const advice =
+    cluster.mode === "serverless"
+      ? "Set QUORATE_CHECKSUMS=on once you no longer need to roll back to 0.4.0."
+      : `It adds them once the upgrade from 0.4.0 is final, if its disk and the quota have room. See its log, and ${DISASTERS}.`;
+  return responding(cluster)
+    .filter(({ metrics }) => metrics?.sum("quorate_storage_checksums") === 0)
+    .map(({ endpoint }) => ({
+      level: "warning",
+      text: `${endpoint} stores rows without checksums, so it may serve a damaged value`,
+      advice,
+    }));
 }
 
 function replaceAdvice({ mode }: ClusterReport): string {

@@ -156,7 +156,15 @@ async function withHashes(all: readonly Examined[]): Promise<MemberReport[]> {
       const hash = await withClientAt(each.address, hashOf).catch(problemOf);
       // The hash reads every row, so it may be what makes the member find its damage.
       const { report } = "problem" in hash ? await examine(each.address) : each;
-      return { ...report, hash };
+      const statusAfter = await withClientAt(each.address, (client) =>
+        client.call("status", {}),
+      ).catch(problemOf);
+      const before = each.report.status;
+      const isAtRest =
+        !("problem" in statusAfter) &&
+        statusAfter.raftAppliedIndex === before?.raftAppliedIndex &&
+        statusAfter.header?.revision === before.header?.revision;
+      return { ...report, hash, isAtRest };
     }),
   );
 }

@@ -59,6 +59,38 @@ test("nothing is wrong with three members that agree", () => {
   expect(found({})).toEqual([]);
 });
 
+test.each([
+  { revision: 6n, compacted: -1n, index: 9n, isAtRest: true, problems: 1 },
+  { revision: 5n, compacted: 4n, index: 9n, isAtRest: true, problems: 1 },
+  { revision: 6n, compacted: 4n, index: 11n, isAtRest: true, problems: 0 },
+  { revision: 5n, compacted: 4n, index: 9n, isAtRest: false, problems: 0 },
+])("revisions must be equal at one applied index (%#)", ({ problems, ...other }) => {
+  const usual = { revision: 5n, compacted: -1n, index: 9n, isAtRest: true };
+  const reports = [usual, usual, other].map(({ revision, compacted, index, isAtRest }, id) => {
+    const header = { cluster_id: 1n, member_id: BigInt(id), revision, raft_term: 1n };
+    const hash = { header, hash: 7, hash_revision: 5n, compact_revision: compacted };
+    return {
+      endpoint: `m${id}`,
+      status: { ...status, header, raftAppliedIndex: index },
+      hash,
+      isAtRest,
+    };
+  });
+  const lines = found({ reports }).filter((line) =>
+    line.startsWith("problem: the members hold different data"),
+  );
+  expect(lines).toHaveLength(problems);
+});
+
+test("a member without checksums is named, and one whose comparisons stay incomplete", () => {
+  const text =
+    "quorate_storage_checksums 0\nquorate_hash_comparisons_incomplete 3\nquorate_hash_comparison_age_seconds 200\n";
+  expect(found(one({ metrics: metrics({ text }) }))).toEqual([
+    "warning: b hasn't compared its data with all other members for 3m20s",
+    "warning: b stores rows without checksums, so it may serve a damaged value",
+  ]);
+});
+
 test("a member that refills is named with its step, and its refused hash is no finding", () => {
   const errors = ["storage: refilling from the other members (catching up): a wrong checksum"];
   expect(found(one({ status: { ...status, errors }, hash: { problem: "unavailable" } }))).toEqual([
