@@ -22,6 +22,7 @@ jobs:
           - --seeds 500 --sleep 1
           - --seeds 500 --elections 1
           - --seeds 500 --shrink 1
+          - --seeds 500 --slowDisks 1
           - --seeds 500 --readLeases 1
           - --seeds 300 --serverless rosters
           - --seeds 300 --serverless controller

@@ -189,6 +189,26 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
     "The age of a disk write that has missed its deadline, or 0.",
     ({ stalledMilliseconds }) => stalledMilliseconds / 1000,
   ),
+  gauge(
+    "quorate_storage_checksums",
+    "1 if all rows of this member have checksums.",
+    ({ hasChecksums }) => Number(hasChecksums),
+  ),
+  gauge(
+    "quorate_hash_comparison_age_seconds",
+    "The time since this member compared its data with all others, or else since its start. 0 for a sole member.",
+    ({ comparisons }) => comparisons.ageMilliseconds / 1000,
+  ),
+  counter(
+    "quorate_hash_comparisons_total",
+    "Comparisons of this member's data with all others.",
+    ({ comparisons }) => comparisons.complete,
+  ),
+  gauge(
+    "quorate_hash_comparisons_incomplete",
+    "Comparisons in a row that lacked another member's hash.",
+    ({ comparisons }) => comparisons.incompleteInRow,
+  ),
   counter(
     "quorate_storage_repairs_total",
     "Repairs that have begun on this member's disk, across restarts.",

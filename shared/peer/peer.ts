@@ -222,6 +222,14 @@ export interface PeerCounts {
   readonly storage: StorageState;
   /** The age of a disk write that has missed its deadline, and otherwise 0. */
   readonly stalledMilliseconds: number;
+  readonly hasChecksums: boolean;
+  /** The comparisons of hashes since this member's start. One is complete if every member had a say. */
+  readonly comparisons: {
+    readonly complete: number;
+    readonly incompleteInRow: number;
+    /** The time since the last complete one, or else since the start. It is 0 for a sole member. */
+    readonly ageMilliseconds: number;
+  };
   /** The repairs that have begun on this disk, also before this start. */
   readonly repairs: number;
 }

@@ -343,6 +343,8 @@ class RunningPeer implements Peer {
       backupLagSeconds: this.#backup?.lagSeconds,
       storage: this.#storage.state,
       stalledMilliseconds: this.#stall.milliseconds,
+      hasChecksums: this.#state.backend.lacksChecksums !== true,
+      comparisons: this.#corruption.counts,
       repairs: this.#storage.repairCount,
       ...this.#consensus.counts,
     };
@@ -415,7 +417,10 @@ class RunningPeer implements Peer {
     if (call.kind === "members") {
       return Promise.resolve({ kind: "members", members: this.#state.members.members });
     }
-    if (call.kind !== "hashKv") return this.#leases.respond(call);
+    if (call.kind === "diskReport") {
+      return guardCalls(this.#storage, "none")(async () => this.#stall.respond())();
+    }
+    if (call.kind !== "hashKv" && call.kind !== "position") return this.#leases.respond(call);
     return guardCalls(this.#storage, "none")(() => this.#corruption.respond(call))();
   }
 

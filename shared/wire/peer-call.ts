@@ -31,6 +31,14 @@ export interface LeaseDeadlinesCall {
   readonly leases: readonly { readonly id: bigint; readonly milliseconds: number }[];
 }
 
+/** The store's revisions after the log entry at `index`. They are the same on all healthy members. */
+export interface StorePosition {
+  readonly index: number;
+  readonly revision: number;
+  /** It is -1 without a compaction. */
+  readonly compactRevision: number;
+}
+
 export type PeerCall =
   /**
    * Renewals that a follower forwards in a batch. The response waits for a leadership confirmation
@@ -47,6 +55,10 @@ export type PeerCall =
   | { readonly kind: "raiseVersion"; readonly version: number }
   /** Asks for the receiver's HashKV at this revision; a lagging receiver waits a moment. */
   | { readonly kind: "hashKv"; readonly revision: number }
+  /** Gives the sender's position, and asks for the receiver's at the same index. */
+  | { readonly kind: "position"; readonly position: StorePosition }
+  /** A member whose disk is slow asks whether the receiver's is better. */
+  | { readonly kind: "diskReport" }
   /**
    * Asks how many chunks of an interrupted snapshot the receiver has: the state at `index`, from
    * the leader of `term`. It doesn't respond while it can't tell.
@@ -97,6 +109,9 @@ export type PeerReply =
           }
         | undefined;
     }
+  /** The position is undefined if the receiver lags, or no longer knows that index. */
+  | { readonly kind: "position"; readonly position: StorePosition | undefined }
+  | { readonly kind: "diskReport"; readonly keepsUp: boolean; readonly declinesLeadership: boolean }
   | { readonly kind: "members"; readonly members: readonly ToldMember[] }
   | { readonly kind: "snapshotStaged"; readonly chunks: number }
   | (DiskIntroduction & {

@@ -14,11 +14,14 @@
  *         [6, members] learnersReady  [8, version] raiseVersion
  *         [7, ...disk, wants promise] introduce
  *         [6, [0, term, applied index, id, milliseconds, id, ...]] leaseDeadlines
+ *         [6, [1, 1, ...position]] position      [3, 2^53 - 1] diskReport
  *  reply: [0, ttlSeconds] leaseRenew   [1, milliseconds | null] leaseRemaining   [2, 0 notLeader | 1 noConfirmation]
  *         [3, refusal] memberPromote  [4, hash, revision (0: none), compacted revision + 1] hashKv
  *         [5, [[id, name, [peer URL...]]...]] members      [6, chunks] snapshotStaged
  *         [7, refusal] learnersReady  [9, is refused] raiseVersion   [10] leaseDeadlines
  *         [8, ...disk, known disk, known as: 0 not | 1 met | 2 early | 3 took, members as in 5] introduce
+ *         [11, [...position] | []] position      [12, keeps up, declines leadership] diskReport
+ *  position: index, revision, compacted revision + 1
  *  disk:  disk, takes part, has leader, [[member, disk]...]
  *
  * Versions: a hello names the range that its sender speaks, the listener picks the highest that both do, or closes. A
@@ -37,12 +40,21 @@ import type {
   LeaseDeadlinesCall,
   PeerCall,
   PeerReply,
+  StorePosition,
   ToldMember,
 } from "./peer-call.ts";
 import { membershipToCbor, messageFromCbor, messageToCbor, readMembership } from "./raft-codec.ts";
 
 /** The values in the order of their numbers on the wire. */
 const ACQUAINTANCES: readonly ("not" | Acquaintance)[] = ["not", "met", "early", "took"];
+
+/**
+ * Members of 0.5.0 close the link at an unknown call, so two later calls travel as ones that they know.
+ * `position` is `learnersReady` that names member 1 twice, which they refuse. `diskReport` is `hashKv`
+ * for a revision that no store reaches: they respond without a hash, or refuse if they refuse clients too.
+ */
+const POSITION_PREFIX: readonly bigint[] = [1n, 1n];
+const DISK_REPORT_REVISION = Number.MAX_SAFE_INTEGER;
 
 export interface PeerHello {
   readonly version: number;
@@ -219,6 +231,10 @@ function callToCbor(call: PeerCall): unknown {
       return [2, call.member];
     case "hashKv":
       return [3, call.revision];
+    case "position":
+      return [6, [...POSITION_PREFIX, ...positionToIds(call.position)]];
+    case "diskReport":
+      return [3, DISK_REPORT_REVISION];
     case "members":
       return [4];
     case "snapshotStaged":
@@ -249,6 +265,15 @@ function deadlinesOfIds(ids: readonly bigint[]): LeaseDeadlinesCall {
     leases.push({ id: BigInt.asIntN(64, ids[at] as bigint), milliseconds: countAt(at + 1) });
   }
   return { kind: "leaseDeadlines", term: countAt(1), appliedIndex: countAt(2), leases };
+}
+
+function positionToIds({ index, revision, compactRevision }: StorePosition): readonly bigint[] {
+  return [index, revision, compactRevision + 1].map(BigInt);
+}
+
+function positionOfIds(ids: readonly bigint[]): StorePosition {
+  const countAt = (place: number): number => countOf(Number(ids[place]), "position");
+  return { index: countAt(0), revision: countAt(1), compactRevision: countAt(2) - 1 };
 }
 
 function introductionToCbor(said: DiskIntroduction): readonly unknown[] {
@@ -285,14 +310,21 @@ function readCallOf(tag: number, fields: FieldReader): PeerCall {
       return { kind: "leaseRemaining", id: fields.int64() };
     case 2:
       return { kind: "memberPromote", member: fields.id() };
-    case 3:
-      return { kind: "hashKv", revision: fields.count() };
+    case 3: {
+      const revision = fields.count();
+      return revision === DISK_REPORT_REVISION
+        ? { kind: "diskReport" }
+        : { kind: "hashKv", revision };
+    }
     case 4:
       return { kind: "members" };
     case 5:
       return { kind: "snapshotStaged", term: fields.count(), index: fields.count() };
     case 6: {
       const members = fields.list((id) => uint64Of(id, "member"));
+      if (POSITION_PREFIX.every((id, place) => members[place] === id)) {
+        return { kind: "position", position: positionOfIds(members.slice(POSITION_PREFIX.length)) };
+      }
       return members[0] === 0n ? deadlinesOfIds(members) : { kind: "learnersReady", members };
     }
     case 7:
@@ -312,6 +344,10 @@ function replyToCbor(reply: PeerReply): unknown {
       return [1, reply.remainingMilliseconds ?? null];
     case "leaseDeadlines":
       return [10];
+    case "position":
+      return [11, reply.position === undefined ? [] : positionToIds(reply.position)];
+    case "diskReport":
+      return [12, reply.keepsUp, reply.declinesLeadership];
     case "refused":
       return [2, reply.reason === "notLeader" ? 0 : 1];
     case "memberPromote":
@@ -391,6 +427,12 @@ function readReplyOf(tag: number, fields: FieldReader): PeerReply {
       return { kind: "raiseVersion", isRefused: fields.flag() };
     case 10:
       return { kind: "leaseDeadlines" };
+    case 11: {
+      const ids = fields.list((id) => uint64Of(id, "position"));
+      return { kind: "position", position: ids.length === 0 ? undefined : positionOfIds(ids) };
+    }
+    case 12:
+      return { kind: "diskReport", keepsUp: fields.flag(), declinesLeadership: fields.flag() };
     default:
       throw new WireError(`unknown reply ${tag}`);
   }

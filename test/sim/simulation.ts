@@ -16,7 +16,8 @@ import { LockClients } from "./workloads/lock-clients.ts";
 import { runMemberSet } from "./member-set/scenarios.ts";
 import { Nemesis } from "./world/nemesis.ts";
 import type { Strike } from "./world/nemesis.ts";
-import { RACES, Stage } from "./world/races.ts";
+import { RACES, Stage, type Race } from "./world/races.ts";
+import { runSlowDisks } from "./world/slow-disks.ts";
 import { EventHistory } from "./checkers/observers.ts";
 import { Operators } from "./workloads/operators.ts";
 import { runShrink } from "./workloads/shrink.ts";
@@ -66,6 +67,8 @@ export interface SimulationOptions {
   readonly race?: RaceName;
   /** 1: runs a shrink to one voter instead (`shrink.ts`). */
   readonly shrink?: number;
+  /** 1: slow and hung disks, beside doing nothing about them. */
+  readonly slowDisks?: number;
   /** Runs this scenario of continuous backup instead (`backup/scenarios.ts`). */
   readonly backup?: number;
   /** Runs this scenario of a member set's start instead (`member-set/scenarios.ts`). */
@@ -100,6 +103,7 @@ const LOST_DISK_SEEDS: ReadonlySet<number> = new Set([3, 6]);
 const USER_SEED = 2;
 /** Seeds modulo 8 of the runs with TTL keys. */
 const TTL_SEEDS: ReadonlySet<number> = new Set([0, 7]);
+const SLOW_DISKS_MILLISECONDS = 60_000;
 const CHECK_MILLISECONDS = 20;
 const CLIENTS = 5;
 const LEASE_CLIENTS = 2;
@@ -118,6 +122,10 @@ export async function simulate(
   if (options.shrink === 1) return runShrink(options.seed, print);
   if (options.memberSet)
     return runMemberSet({ seed: options.seed, scenario: options.memberSet }, print);
+  if (options.slowDisks === 1) {
+    const staged = { ...RACE_DEFAULTS, ttl: 1, time: SLOW_DISKS_MILLISECONDS, ...options };
+    return runSlowDisks(options.seed, (race) => runCluster(staged, print, race));
+  }
   if (options.sleep === 1) return runSleepingStore(options.seed, print);
   if (options.serverless !== undefined) {
     // The other runs don't pay for loading the Worker.
@@ -130,8 +138,8 @@ export async function simulate(
 async function runCluster(
   options: SimulationOptions,
   print?: (line: string) => void,
+  race: Race | undefined = options.race && RACES[options.race],
 ): Promise<SimulationResult> {
-  const race = options.race && RACES[options.race];
   const world = new World(options.seed, print);
   const { prng } = world;
   // Derived from the seed, not drawn, so that the run's random numbers don't depend on these

@@ -40,6 +40,7 @@ import { POOL } from "./dedup-shares.ts";
 import { DedupTable } from "./dedup-table.ts";
 import type { DedupTableBounds, ScopedIdentity } from "./dedup-table.ts";
 import type { ResultSize } from "./results.ts";
+import { RevisionTrail } from "./revision-trail.ts";
 import { type SteppedParts, SteppedWrite } from "./stepped-write.ts";
 import {
   readProgress,
@@ -118,6 +119,7 @@ export class StateMachine {
   readonly readLeases: ReadLeases;
   readonly quotas: PrefixQuotas;
   readonly backup: BackupRow;
+  readonly trail: RevisionTrail;
   readonly #authChanged: (change: AuthChange, index: number) => void;
   readonly #onChanged: StateParts["changed"];
   readonly #observed: Observed | undefined;
@@ -147,6 +149,7 @@ export class StateMachine {
     this.readLeases = new ReadLeases(parts, this.members);
     this.backup = new BackupRow(parts.backend);
     this.quotas = new PrefixQuotas(parts.backend, parts.store, this.members);
+    this.trail = new RevisionTrail(parts.store, parts.backend.visibleIndex);
     parts.store.observer = this.quotas;
     this.#onChanged = parts.changed;
     this.#observed = parts.observed;
@@ -204,6 +207,7 @@ export class StateMachine {
     this.users.load(this.backend);
     this.writes.load(this.backend);
     this.store.reload();
+    this.trail.restart(this.appliedIndex);
     this.lessor.reload(now);
     this.readLeases.load();
     this.quotas.load();
@@ -250,6 +254,7 @@ export class StateMachine {
           command === undefined ? this.#done() : this.#applyObserved(command, entry, batch);
         if (result === undefined) break;
         results.push(result);
+        this.trail.applied(expected);
       }
       const last = entries[results.length - 1];
       if (last !== undefined) this.members.setTerm(last.term, writer);

@@ -100,6 +100,10 @@ function* seedsOf(mutant: Mutant): Generator<SimulationOptions> {
       yield { seed, serverless: mutant.serverless };
       continue;
     }
+    if (mutant.slowDisks === true) {
+      yield { seed, slowDisks: 1 };
+      continue;
+    }
     if (mutant.race !== undefined) {
       yield { seed, race: mutant.race };
       continue;

@@ -6,6 +6,7 @@ import { READ_LEASE_MUTANTS } from "./read-lease-mutants.ts";
 import { SERVERLESS_MUTANTS } from "../serverless/protocol-mutants.ts";
 import { SHRINK_MUTANTS } from "./shrink-mutants.ts";
 import { SLEEP_MUTANTS } from "../sleep/mutants.ts";
+import { STALL_MUTANTS } from "./stall-mutants.ts";
 import { STEP_MUTANTS } from "./step-mutants.ts";
 import { WATCH_AND_LEASE_MUTANTS } from "./watch-and-lease-mutants.ts";
 import { DIVERGENCE, STALE_READ, TWO_LEADERS, UNEXPLAINED_WRITE } from "./violations.ts";
@@ -534,6 +535,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SERVERLESS_MUTANTS,
   ...MEMBER_SET_MUTANTS,
   ...SLEEP_MUTANTS,
+  ...STALL_MUTANTS,
   ...STEP_MUTANTS,
   ...BACKUP_MUTANTS,
 ];

@@ -27,6 +27,8 @@ export interface Bug {
 
 /** A bug, and the runs that can catch it. */
 export interface Mutant extends Bug {
+  /** Needs the runs of `world/slow-disks.ts`. */
+  readonly slowDisks?: true;
   /** Needs runs with reads under the leader lease. */
   readonly leaderLease?: true;
   /** Needs runs with joint consensus. */

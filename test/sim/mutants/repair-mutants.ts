@@ -1,10 +1,8 @@
-/** One mutant for each rule about damaged and hung disks. */
+/** One mutant for each rule about damaged disks. */
 import type { Mutant } from "./mutants.ts";
 
 const GUARD = "shared/peer/repair/storage-guard.ts";
 const REFILL = "shared/peer/repair/refill.ts";
-const DEADLINES = "shared/peer/stall/write-deadlines.ts";
-const STALL = "shared/peer/stall/stall-guard.ts";
 const TAIL = "node-runner/storage/wal/tail.ts";
 const LOST_WRITE = /two entries committed at|not linearizable|conflicts with entry/;
 
@@ -89,35 +87,5 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
       "if (verdict.odd.includes(config.memberId)) {",
       "if (false) {",
     ],
-  ),
-  mutant(
-    "stalledLeaderStays",
-    "a leader whose disk hangs keeps leading",
-    { race: "hungLeader", failsWith: /expected another leader/ },
-    [DEADLINES, "this.#handOver(now);", "return;"],
-  ),
-  mutant(
-    "stalledMemberServes",
-    "a member whose disk hangs keeps its clients",
-    { race: "hungLeader", failsWith: /expected a refusal/ },
-    [STALL, "!this.#deadlines.blocksRequests", "true"],
-  ),
-  mutant(
-    "renewalsWaitForDisk",
-    "leases expire while their renewals wait for the disk",
-    { race: "renewalsDuringStall", failsWith: /expected a renewal/ },
-    ["shared/peer/consensus/consensus.ts", "isMidEntry || this.#applier.congested", "isMidEntry"],
-  ),
-  mutant(
-    "handOverWithoutMajority",
-    "a stalled leader hands over although its own vote is needed",
-    { race: "renewalsDuringStall", failsWith: /expected the same leader/ },
-    [DEADLINES, "able.length > membership.voters.length / 2", "true"],
-  ),
-  mutant(
-    "leadershipCircles",
-    "a member with a slow disk takes the leadership over",
-    { race: "equallySlowDisks", failsWith: /expected the same term/ },
-    [STALL, "this.#deadlines.declinesLeadership", "false"],
   ),
 ];

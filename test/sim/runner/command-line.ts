@@ -74,6 +74,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
       steps: text,
       elections: text,
       shrink: text,
+      slowDisks: text,
       backup: text,
       memberSet: text,
       serverless: text,
@@ -107,6 +108,7 @@ export function readCommandLine(args: readonly string[], fresh: number): Command
     ...(values.merges !== undefined && { merges: count(values.merges) }),
     ...(values.steps !== undefined && { steps: count(values.steps) }),
     ...(values.elections !== undefined && { elections: count(values.elections) }),
+    ...(values.slowDisks !== undefined && { slowDisks: count(values.slowDisks) }),
     ...(values.shrink !== undefined && { shrink: count(values.shrink) }),
     ...(values.serverless !== undefined && {
       serverless: choice("serverless", PROTOCOLS, values.serverless),

@@ -75,12 +75,16 @@ export class SimDisk {
   };
   /** The maximum duration of a flush; higher on a slow disk. */
   flushMillisecondsMax: number;
+  /** Every flush takes this much longer. */
+  addedMilliseconds = 0;
   /** Whether a flush has failed since the process was started. */
   hasFailed = false;
   readonly #options: SimDiskOptions;
   readonly #files = new MemoryFiles((run) => this.#complete(run));
   #process: SimProcess | undefined;
   #listener: DiskListener | undefined;
+  /** The log and the backend of the running process. */
+  #stores: readonly object[] = [];
   #backend = new MemoryBackend({ durability: "flush" });
   #installedIndex = 0;
   #fault: Error | undefined;
@@ -124,6 +128,12 @@ export class SimDisk {
     const term =
       durableIndex === visibleIndex ? appliedTermOf(this.#backend) : log?.termOf(durableIndex);
     return (term ?? 0) > this.#repairTerm;
+  }
+
+  /** The running member can no longer time its writes, so it does nothing about a stall. */
+  hideWritesInFlight(): void {
+    for (const store of this.#stores)
+      Object.defineProperty(store, "writeInFlight", { value: undefined });
   }
 
   /** No write ends for this long, or until the process crashes. */
@@ -205,6 +215,7 @@ export class SimDisk {
       },
     });
     this.#join(log);
+    this.#stores = [log, backend];
     return { log, backend };
   }
 
@@ -248,6 +259,7 @@ export class SimDisk {
   /** Removes all faults, including corruption. */
   repair(): void {
     this.flushMillisecondsMax = 2;
+    this.addedMilliseconds = 0;
     this.#hung = undefined;
     this.setFull(false);
     if (this.#rot === undefined) return;
@@ -258,7 +270,8 @@ export class SimDisk {
 
   #delay(): number {
     const prng = this.#process?.prng;
-    return prng === undefined ? 0 : prng.between(100, this.flushMillisecondsMax * 1000) / 1000;
+    if (prng === undefined) return 0;
+    return this.addedMilliseconds + prng.between(100, this.flushMillisecondsMax * 1000) / 1000;
   }
 
   #complete(run: () => void): void {

@@ -9,7 +9,7 @@ import { Prng } from "../../../shared/base/prng.ts";
 import type { RecordStore } from "../../../shared/peer/admission/disk-record.ts";
 import type { Host, LogLevel, PeerTransport } from "../../../shared/peer/host.ts";
 import { DEFAULT_PEER_CONFIG } from "../../../shared/peer/peer.ts";
-import type { Peer, PeerConfig } from "../../../shared/peer/peer.ts";
+import type { Peer, PeerConfig, StartPeer } from "../../../shared/peer/peer.ts";
 import { startPeer } from "../../../shared/peer/start-peer.ts";
 import { MemoryLogStore } from "../../../shared/raft/memory-log-store.ts";
 import { memoryRecord } from "../../../shared/sdk/testing/memory-host.ts";
@@ -29,6 +29,8 @@ export interface InProcessOptions {
   readonly explicitFlush?: boolean;
   /** Members that tick only while they have work, and checkpoint leases. No alarm wakes them. */
   readonly sleeps?: boolean;
+  /** Returns the core of another release, for a member that runs one. */
+  readonly startPeerOf?: (id: bigint) => StartPeer | undefined;
 }
 
 class MemoryHost implements Host {
@@ -252,7 +254,7 @@ export function startInProcessCluster(options: InProcessOptions = {}): InProcess
     const detach = (): void => network.detach(member.nodeId);
     const host = new MemoryHost(member, { clock, prng: prng.fork(), transport, detach });
     if (options.sleeps === true) host.sleep = { setAlarm() {}, failures: 0, fellAsleep() {} };
-    const peer = startPeer(host, {
+    const peer = (options.startPeerOf?.(member.id) ?? startPeer)(host, {
       ...DEFAULT_PEER_CONFIG,
       clusterId: 0xc1n,
       memberId: member.id,

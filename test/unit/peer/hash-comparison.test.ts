@@ -9,6 +9,7 @@ import type { ServiceContext } from "../../../shared/peer/service/context.ts";
 import { ReadScheduler } from "../../../shared/peer/service/kv/read-scheduler.ts";
 import { Corruption } from "../../../shared/peer/service/maintenance/corruption.ts";
 import { HashComparison } from "../../../shared/peer/service/maintenance/hash-comparison.ts";
+import { RevisionTrail } from "../../../shared/peer/state/revision-trail.ts";
 
 /** A member of two, on which each step of a long read takes ten seconds. */
 function slowMember() {
@@ -31,7 +32,13 @@ function slowMember() {
     schedule: vi.fn((_milliseconds: number, _callback: () => void) => () => {}),
     transport: { call: vi.fn(async () => ({ kind: "hashKv" })) },
   };
-  const state = { backend, store, members: { members: [{ id: 1n }, { id: 2n }] } };
+  const state = {
+    backend,
+    store,
+    appliedIndex: 1,
+    trail: new RevisionTrail(store, 1),
+    members: { members: [{ id: 1n }, { id: 2n }] },
+  };
   const context = { config: { memberId: 1n }, host, state, turns: new ReadScheduler(host) };
   return { backend, store, host, context: context as unknown as ServiceContext };
 }

@@ -15,14 +15,17 @@ import { openScrub } from "../../../mvcc/scrub.ts";
 import type { PeerCall, PeerReply } from "../../../wire/peer-call.ts";
 import { SINCE } from "../../../wire/versions.ts";
 import type { Duty } from "../../duty.ts";
-import type { UpkeepConfig } from "../../peer.ts";
+import type { PeerCounts, UpkeepConfig } from "../../peer.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
-import { type Comparison, HashComparison, type Question } from "./hash-comparison.ts";
-import { verdictOf } from "./hash-verdict.ts";
+import {
+  type Comparison,
+  HashComparison,
+  isSamePosition,
+  type Question,
+} from "./hash-comparison.ts";
 
-type HashCall = Extract<PeerCall, { kind: "hashKv" }>;
-type HashReply = Extract<PeerReply, { kind: "hashKv" }>;
+type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" }>;
 
 /** The least time for another member's hash, as in etcd. */
 const HASH_MILLISECONDS = 30_000;
@@ -49,6 +52,11 @@ export class Corruption implements Duty {
   #compared = -1;
   /** The revision at which a member that may sleep checks next. */
   #dueRevision = Infinity;
+  /** When a member that may sleep began its last check. */
+  #checkedAt = -Infinity;
+  #completeCount = 0;
+  #incompleteInRow = 0;
+  #completeAt: number;
   #isStopped = false;
 
   constructor(context: ServiceContext, config: UpkeepConfig) {
@@ -56,6 +64,17 @@ export class Corruption implements Duty {
     this.#config = config;
     this.#comparison = new HashComparison(context);
     this.#checksByRevision = !sleepTraits(context.host).worksWhenIdle;
+    this.#completeAt = context.host.now();
+  }
+
+  get counts(): PeerCounts["comparisons"] {
+    const { host, state } = this.#context;
+    const isAlone = state.members.members.length === 1;
+    return {
+      complete: this.#completeCount,
+      incompleteInRow: isAlone ? 0 : this.#incompleteInRow,
+      ageMilliseconds: isAlone ? 0 : host.now() - this.#completeAt,
+    };
   }
 
   start(): void {
@@ -74,7 +93,11 @@ export class Corruption implements Duty {
 
   applied(): void {
     this.#comparison.applied();
-    if (this.#context.state.store.revision < this.#dueRevision) return;
+    if (this.#context.state.store.revision >= this.#dueRevision) this.#checkWhileAwake();
+  }
+
+  #checkWhileAwake(): void {
+    this.#checkedAt = this.#context.host.now();
     this.#dueRevision = Infinity;
     // A sole voter would pay for reading all its rows, and has nobody to refill from.
     if (this.#context.state.members.members.length === 1) return this.#planByRevision();
@@ -90,9 +113,24 @@ export class Corruption implements Duty {
     this.#timers.clear();
   }
 
-  /** Serves another member's request for a hash. */
-  async respond(call: HashCall): Promise<HashReply> {
-    return { kind: "hashKv", result: await this.#comparison.respond(call.revision) };
+  /** Serves another member's request for a hash or a position. */
+  async respond(call: ComparisonCall): Promise<PeerReply> {
+    if (call.kind === "hashKv") {
+      return { kind: "hashKv", result: await this.#comparison.respond(call.revision) };
+    }
+    const position = await this.#comparison.positionAt(call.position.index);
+    if (position !== undefined && !isSamePosition(position, call.position)) this.#checkEarly();
+    return { kind: "position", position };
+  }
+
+  /**
+   * A member whose revision has fallen behind may never reach the one at which its check is due. The pause
+   * keeps two members that differ from starting each other's checks without end.
+   */
+  #checkEarly(): void {
+    const isPlanned = this.#dueRevision < Infinity;
+    const pause = this.#context.host.now() - this.#checkedAt;
+    if (isPlanned && pause >= this.#config.storageCheckMilliseconds) this.#checkWhileAwake();
   }
 
   /**
@@ -122,7 +160,7 @@ export class Corruption implements Duty {
   async #require(question: Question): Promise<void> {
     try {
       const comparison = await this.#comparison.compare(question);
-      if (comparison === undefined || this.#evaluate(comparison, question.without)) return;
+      if (comparison === undefined || this.#evaluate(comparison)) return;
       throw new Error(
         `${this.#inconsistency(comparison)}, and no hash has a majority: start all members, or see docs/operate/disasters.md`,
       );
@@ -142,7 +180,10 @@ export class Corruption implements Duty {
     const members = state.members.members.length;
     const question = { revision: 0, patienceMilliseconds: HASH_MILLISECONDS };
     const comparison = members > 1 ? await this.#comparison.compare(question) : undefined;
-    if (comparison !== undefined) this.#evaluate(comparison);
+    if (comparison !== undefined) {
+      this.#count(comparison);
+      this.#evaluate(comparison);
+    }
     // This member also computes a hash for the check of each other one.
     return PAUSE_FACTOR * (scrubMilliseconds + members * (comparison?.milliseconds ?? 0));
   }
@@ -153,23 +194,34 @@ export class Corruption implements Duty {
     const question = { revision, patienceMilliseconds: HASH_MILLISECONDS };
     const comparison = await this.#comparison.compare(question);
     if (comparison === undefined) return false;
+    if (revision === 0) this.#count(comparison);
     this.#evaluate(comparison);
     if (consensus.leadership.leads) {
-      const verdict = verdictOf(comparison.hashes, this.#voters);
+      const { verdict } = comparison;
       if (verdict.kind === "open") this.#alarm(0n, comparison);
       for (const member of verdict.kind === "majority" ? verdict.odd : []) {
         const version = host.transport.versionOf(String(member)) ?? Infinity;
         if (version < SINCE.checksums) this.#alarm(member, comparison);
       }
     }
-    return comparison.hashes.size === state.members.members.length;
+    return comparison.fingerprints.size === state.members.members.length;
+  }
+
+  #count({ fingerprints }: Comparison): void {
+    const { host, state } = this.#context;
+    if (fingerprints.size < state.members.members.length) {
+      this.#incompleteInRow += 1;
+      return;
+    }
+    this.#incompleteInRow = 0;
+    this.#completeCount += 1;
+    this.#completeAt = host.now();
   }
 
   /** Returns whether this member's state is to be trusted. Throws `StorageDamage` if it is outvoted. */
-  #evaluate(comparison: Comparison, without?: bigint): boolean {
+  #evaluate(comparison: Comparison): boolean {
     const { host, config } = this.#context;
-    const verdict = verdictOf(comparison.hashes, this.#voters, without);
-    const { revision } = comparison;
+    const { verdict, revision } = comparison;
     if (verdict.kind === "equal") return true;
     if (verdict.kind === "majority") {
       if (verdict.odd.includes(config.memberId)) {
@@ -189,14 +241,9 @@ export class Corruption implements Duty {
     return false;
   }
 
-  get #voters(): bigint[] {
-    const { members } = this.#context.state.members;
-    return members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
-  }
-
-  #inconsistency({ hashes, revision }: Comparison): string {
+  #inconsistency({ fingerprints, revision }: Comparison): string {
     const { memberId } = this.#context.config;
-    const different = [...hashes].filter(([, hash]) => hash !== hashes.get(memberId));
+    const different = [...fingerprints].filter(([, each]) => each !== fingerprints.get(memberId));
     const members = different.map(([member]) => member.toString(16)).join(", ");
     return `member ${memberId.toString(16)} found data inconsistency with peers: at revision ${revision} its hash differs from that of ${members}`;
   }

@@ -1,19 +1,26 @@
 /**
- * Compares this member's key-value hash (HashKV) with the others' at one revision. Only hashes with the
- * same compacted revision are comparable, so a member that lags, has compacted further or is
- * unreachable has no say. `corruption.ts` decides when to compare, and what follows.
+ * Compares this member's data with the others' at one applied index. There, all healthy members have the
+ * same position (revision and compacted revision), and the same key-value hash (HashKV). Together these
+ * are a member's fingerprint. `corruption.ts` decides when to compare, and what follows.
+ *
+ * Each member is asked for its position at this member's index, and for its hash at this member's revision.
+ * One with another position is then asked for the hash at its own. **A member gets another fingerprint than
+ * this one only if no lag can explain the difference.** So one that lags, has compacted since or is
+ * unreachable has no say.
  */
 import { RpcError } from "../../../api/errors.ts";
 import { HashWork } from "../../../mvcc/hash-work.ts";
 import { PinningReader } from "../../../mvcc/pinned-work.ts";
 import type { Cursor, HashResult } from "../../../mvcc/store.ts";
+import type { PeerCall, PeerReply, StorePosition } from "../../../wire/peer-call.ts";
 import { pauseOn } from "../../host.ts";
 import type { ServiceContext } from "../context.ts";
 import { runCursor } from "../kv/range-reader.ts";
+import { type Verdict, verdictOf } from "./hash-verdict.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
-/** How long a lagging member waits to reach the requested revision. */
+/** How long a lagging member waits to reach the requested revision or index. */
 const BEHIND_MILLISECONDS = 1000;
 const POLL_MILLISECONDS = 50;
 
@@ -30,10 +37,30 @@ export interface Question {
 
 export interface Comparison {
   readonly revision: number;
-  /** The comparable hashes by member, with this member's own. */
-  readonly hashes: ReadonlyMap<bigint, number>;
+  /** The fingerprints of the members that have a say, with this member's own. */
+  readonly fingerprints: ReadonlyMap<bigint, string>;
+  readonly verdict: Verdict;
   /** The time that this member's own hash took. */
   readonly milliseconds: number;
+}
+
+/** What another member has responded. */
+interface Testimony {
+  readonly id: bigint;
+  /** Its hash at this member's revision and compacted revision. */
+  readonly hash: HashResult | undefined;
+  /** Its position at this member's index. */
+  readonly position: StorePosition | undefined;
+  /** It runs release 0.5.0 or an earlier one, which tells no position. */
+  readonly isOlder: boolean;
+}
+
+export function isSamePosition(one: StorePosition, other: StorePosition): boolean {
+  return one.revision === other.revision && one.compactRevision === other.compactRevision;
+}
+
+function fingerprintOf({ hashRevision, compactRevision, hash }: HashResult): string {
+  return `${hashRevision} ${compactRevision} ${hash}`;
 }
 
 export class HashComparison {
@@ -63,12 +90,23 @@ export class HashComparison {
 
   /** Serves another member's request for a hash. */
   async respond(revision: number): Promise<HashResult | undefined> {
-    const { host, state } = this.#context;
-    for (let waited = 0; waited < BEHIND_MILLISECONDS; waited += POLL_MILLISECONDS) {
-      if (revision <= state.store.revision) break;
-      await pauseOn(host, POLL_MILLISECONDS);
-    }
+    const { store } = this.#context.state;
+    if (revision > store.revision) await this.#catchUp(() => revision <= store.revision);
     return this.#ownHash(revision);
+  }
+
+  /** Serves another member's request for a position. */
+  async positionAt(index: number): Promise<StorePosition | undefined> {
+    const { state } = this.#context;
+    await this.#catchUp(() => index <= state.appliedIndex);
+    return state.trail.at(index);
+  }
+
+  async #catchUp(isReached: () => boolean): Promise<void> {
+    for (let waited = 0; waited < BEHIND_MILLISECONDS; waited += POLL_MILLISECONDS) {
+      if (isReached()) return;
+      await pauseOn(this.#context.host, POLL_MILLISECONDS);
+    }
   }
 
   /** Returns undefined if this member has no hash at the revision. Rejects with `StorageDamage`. */
@@ -76,6 +114,14 @@ export class HashComparison {
     const { state, host, config } = this.#context;
     const { replacements } = state;
     const began = host.now();
+    const position = question.revision === 0 ? state.trail.at(state.appliedIndex) : undefined;
+    // A hash may take minutes, and the others soon forget an index, so they are asked for positions first.
+    const others = state.members.members
+      .filter(({ id }) => id !== config.memberId && id !== question.without)
+      .map(({ id }) => ({
+        id,
+        told: position && this.#call(id, { kind: "position", position }, question),
+      }));
     const own = await this.#ownHash(question.revision);
     if (own === undefined) return undefined;
     const milliseconds = host.now() - began;
@@ -84,17 +130,94 @@ export class HashComparison {
       question.patienceMilliseconds,
       HASH_PATIENCE * milliseconds,
     );
-    const hashes = new Map<bigint, number>([[config.memberId, own.hash]]);
-    const asked = state.members.members.map(async ({ id }) => {
-      if (id === config.memberId || id === question.without) return;
-      const other = await this.#ask(id, { ...question, revision, patienceMilliseconds });
-      const isComparable =
-        other?.hashRevision === revision && other.compactRevision === own.compactRevision;
-      if (isComparable) hashes.set(id, other.hash);
+    const patient = { ...question, patienceMilliseconds };
+    const asked = others.map(async ({ id, told }): Promise<Testimony> => {
+      const hash = await this.#hashAt(
+        id,
+        { revision, compactRevision: own.compactRevision },
+        patient,
+      );
+      const reply = await told;
+      if (reply?.kind === "position") return { id, hash, position: reply.position, isOlder: false };
+      const isOlder =
+        reply?.kind === "refused" ? reply.reason === "notLeader" : reply !== undefined;
+      return { id, hash, position: undefined, isOlder };
+    });
+    const result = await this.#weigh({ hash: own, position }, await Promise.all(asked), patient);
+    if (this.#isStopped || state.replacements !== replacements) return undefined;
+    return { ...result, revision, milliseconds };
+  }
+
+  async #weigh(
+    own: { readonly hash: HashResult; readonly position: StorePosition | undefined },
+    others: readonly Testimony[],
+    question: Question,
+  ): Promise<Pick<Comparison, "fingerprints" | "verdict">> {
+    const { config, state } = this.#context;
+    const voters = state.members.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+    const fingerprints = new Map([[config.memberId, fingerprintOf(own.hash)]]);
+    for (const { id, hash } of others) {
+      if (hash !== undefined) fingerprints.set(id, fingerprintOf(hash));
+    }
+    const byRevision = verdictOf(fingerprints, voters, question.without);
+    const isOutvoted = byRevision.kind === "majority" && byRevision.odd.includes(config.memberId);
+    if (isOutvoted || own.position === undefined) return { fingerprints, verdict: byRevision };
+    const diverged = await this.#divergedFrom(own.position, others, question);
+    if (diverged.size === 0) return { fingerprints, verdict: byRevision };
+    for (const [id, hash] of diverged) {
+      if (hash === undefined) fingerprints.delete(id);
+      else fingerprints.set(id, fingerprintOf(hash));
+    }
+    const verdict = verdictOf(fingerprints, voters, question.without);
+    // Two healthy members have different fingerprints at different indexes, which must raise no alarm.
+    const isAtOneIndex = others.every(
+      ({ id, position }) => position !== undefined || !fingerprints.has(id),
+    );
+    return {
+      fingerprints,
+      verdict: verdict.kind === "split" && !isAtOneIndex ? { kind: "open" } : verdict,
+    };
+  }
+
+  /** Returns the members whose history differs from this one's, each with its hash if it still has that. */
+  async #divergedFrom(
+    own: StorePosition,
+    others: readonly Testimony[],
+    question: Question,
+  ): Promise<ReadonlyMap<bigint, HashResult | undefined>> {
+    const diverged = new Map<bigint, HashResult | undefined>();
+    const isDisputed = others.some(({ position }) => !isSamePosition(position ?? own, own));
+    const asked = others.map(async ({ id, hash, position, isOlder }) => {
+      if (position !== undefined && !isSamePosition(position, own)) {
+        diverged.set(id, await this.#hashAt(id, position, question));
+      } else if (isOlder && (hash === undefined || isDisputed)) {
+        const current = await this.#askHash(id, 0, question);
+        if (current !== undefined && (await this.#contradicts(current))) diverged.set(id, current);
+      }
     });
     await Promise.all(asked);
-    if (this.#isStopped || state.replacements !== replacements) return undefined;
-    return { revision, hashes, milliseconds };
+    return diverged;
+  }
+
+  /** Returns true if this member can't have had that hash at any index. It needs no position. */
+  async #contradicts(other: HashResult): Promise<boolean> {
+    const { consensus, state } = this.#context;
+    const isAhead = (): boolean =>
+      other.hashRevision > state.store.revision ||
+      other.compactRevision > state.store.compactRevision;
+    if (isAhead()) {
+      // After a linearizable read point, this member has applied every entry that the other one had.
+      const isCurrent = await new Promise<boolean>((resolve) => {
+        consensus.confirm(
+          { confirmed: () => resolve(true), failed: () => resolve(false) },
+          BEHIND_MILLISECONDS,
+        );
+      });
+      return isCurrent && isAhead();
+    }
+    if (other.compactRevision !== state.store.compactRevision) return false;
+    const own = await this.#ownHash(other.hashRevision);
+    return own !== undefined && own.hash !== other.hash;
   }
 
   /** Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state. */
@@ -136,15 +259,35 @@ export class HashComparison {
     });
   }
 
-  async #ask(member: bigint, question: Question): Promise<HashResult | undefined> {
+  /** Returns undefined unless the member's hash covers exactly these revisions. */
+  async #hashAt(
+    member: bigint,
+    { revision, compactRevision }: Omit<StorePosition, "index">,
+    question: Question,
+  ): Promise<HashResult | undefined> {
+    const hash = await this.#askHash(member, revision, question);
+    return hash?.hashRevision === revision && hash.compactRevision === compactRevision
+      ? hash
+      : undefined;
+  }
+
+  async #askHash(
+    member: bigint,
+    revision: number,
+    question: Question,
+  ): Promise<HashResult | undefined> {
+    const reply = await this.#call(member, { kind: "hashKv", revision }, question);
+    return reply?.kind === "hashKv" ? reply.result : undefined;
+  }
+
+  /** Resolves to undefined without a response. */
+  async #call(member: bigint, call: PeerCall, question: Question): Promise<PeerReply | undefined> {
     const { host } = this.#context;
-    const { revision, patienceMilliseconds, connectMilliseconds = 0 } = question;
+    const { patienceMilliseconds, connectMilliseconds = 0 } = question;
     const connectUntil = host.now() + connectMilliseconds;
     for (;;) {
       try {
-        const call = { kind: "hashKv", revision } as const;
-        const reply = await host.transport.call(String(member), call, patienceMilliseconds);
-        return reply.kind === "hashKv" ? reply.result : undefined;
+        return await host.transport.call(String(member), call, patienceMilliseconds);
       } catch {
         if (host.now() >= connectUntil) return undefined;
         await pauseOn(host, POLL_MILLISECONDS);

@@ -11,13 +11,13 @@ export type Verdict =
   | { readonly kind: "split" };
 
 /** The voter `without` can't have a hash, so it can't complete a majority. */
-export function verdictOf(
-  hashes: ReadonlyMap<bigint, number>,
+export function verdictOf<Hash extends number | string>(
+  hashes: ReadonlyMap<bigint, Hash>,
   voters: readonly bigint[],
   without?: bigint,
 ): Verdict {
   if (new Set(hashes.values()).size <= 1) return { kind: "equal" };
-  const votes = new Map<number, number>();
+  const votes = new Map<Hash, number>();
   let missing = 0;
   for (const voter of voters) {
     const hash = hashes.get(voter);

@@ -1,0 +1,88 @@
+/**
+ * Decides what a member does about its slow or hung disk. Every step has a price: a transfer holds writes
+ * back, an election may fail, and a refusal ends watches. So **a member steps aside only for others that
+ * are known to do better**, and otherwise carries on. `stall-guard.ts` gathers the facts.
+ */
+import type { NodeId } from "../../raft/types.ts";
+
+/**
+ * A candidate flushes its vote, and then the voters flush theirs. Members of 0.5.0 give up unless both
+ * flushes fit into one election timeout, so each may take this share of it.
+ */
+const PROMPT_ELECTIONS = 1 / 2;
+/**
+ * A leader of 0.5.0 doesn't check that, so its successor does. This bound is wider, because it also
+ * applies to an operator's transfer: with slower flushes, most such elections fail.
+ */
+const HOPELESS_ELECTIONS = 0.7;
+/** Disks that share a fault don't fail or recover at the same instant, so one good report isn't enough. */
+const GOOD_REPORTS_MIN = 2;
+
+export interface OwnDisk {
+  /** A write to the log has missed its deadline. */
+  readonly isLogStalled: boolean;
+  /** A commit of the database has missed its deadline. */
+  readonly isDatabaseStalled: boolean;
+  /** The disk has held requests up for longer than they wait. */
+  readonly blocksRequests: boolean;
+  /** A recent write has come close to its deadline. */
+  readonly wasSlow: boolean;
+  /** The duration of the log's current or latest flush. */
+  readonly flushMilliseconds: number;
+}
+
+export interface OtherVoter {
+  readonly id: NodeId;
+  /** How long it takes to acknowledge an entry. Infinite unless this member leads and reaches it. */
+  readonly acknowledgeMilliseconds: number;
+  /** It has reported that it would not take the leadership. */
+  readonly declines: boolean;
+  /** How often in a row it has reported that it serves, and that its disk works. */
+  readonly goodReports: number;
+}
+
+export interface StallFacts {
+  readonly electionMilliseconds: number;
+  readonly isVoter: boolean;
+  readonly own: OwnDisk;
+  readonly others: readonly OtherVoter[];
+}
+
+export interface StallReaction {
+  /** The members to which a leader may hand over. With none, it keeps leading. */
+  readonly successors: readonly NodeId[];
+  /** The member refuses requests and ends its watches, so that its clients use another. */
+  readonly shedsClients: boolean;
+  readonly declinesLeadership: boolean;
+}
+
+export function reactToStall(facts: StallFacts): StallReaction {
+  const { own, electionMilliseconds } = facts;
+  const cannotWin = own.flushMilliseconds >= HOPELESS_ELECTIONS * electionMilliseconds;
+  return {
+    successors: successorsOf(facts),
+    shedsClients: own.blocksRequests && othersCanServe(facts),
+    declinesLeadership: own.wasSlow || cannotWin,
+  };
+}
+
+function successorsOf(facts: StallFacts): readonly NodeId[] {
+  const { own, others, electionMilliseconds } = facts;
+  if (!own.isLogStalled && !own.isDatabaseStalled) return [];
+  const limit = PROMPT_ELECTIONS * electionMilliseconds;
+  const prompt = others.filter((other) => other.acknowledgeMilliseconds < limit);
+  // This member may be unable to store a vote, so the others must win without it.
+  if (!isMajority(prompt.length, facts)) return [];
+  return prompt.filter((other) => !other.declines).map(({ id }) => id);
+}
+
+/** Another member is better for a client only if writes can commit there. */
+function othersCanServe(facts: StallFacts): boolean {
+  const working = facts.others.filter((other) => other.goodReports >= GOOD_REPORTS_MIN).length;
+  const ownLog = facts.isVoter && !facts.own.isLogStalled ? 1 : 0;
+  return working > 0 && isMajority(working + ownLog, facts);
+}
+
+function isMajority(count: number, { others, isVoter }: StallFacts): boolean {
+  return count > (others.length + Number(isVoter)) / 2;
+}

@@ -1,0 +1,3 @@
+/** What `released-peer.ts` bundles from a release's sources. */
+export { startPeer } from "../../../shared/peer/start-peer.ts";
+export { decodePeerFrame, encodePeerFrame } from "../../../shared/wire/peer-codec.ts";
