@@ -3,6 +3,9 @@
  * measures memory, database size, and the time from a process start after kill -9 to its first
  * linearizable read.
  */
+import { execFileSync } from "node:child_process";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import type { Member } from "../support/processes/cluster.ts";
 import { EtcdClient } from "../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../support/clients/rpc-channel.ts";
@@ -27,7 +30,9 @@ export interface BigStoreResult {
   readonly restarted: Usage;
   /** The time from process start to the first response. */
   readonly firstReadMilliseconds: number;
-  /** The CPU time that the process used until then. */
+  /** The same after a second crash, which makes Quorate check all pages, and with a cold page cache. */
+  readonly coldReadMilliseconds: number;
+  /** The CPU time that the process used until the first of these. */
   readonly startCpuSeconds: number;
 }
 
@@ -138,12 +143,29 @@ async function readOnce(address: string, message: Buffer): Promise<boolean> {
   }
 }
 
+/** Drops a directory's files from the page cache, as a reboot would. It needs GNU dd. */
+function evict(directory: string): void {
+  for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
+    if (!entry.isFile()) continue;
+    const path = join(entry.parentPath, entry.name);
+    execFileSync("dd", [
+      `of=${path}`,
+      "oflag=nocache",
+      "conv=notrunc,fdatasync",
+      "count=0",
+      "status=none",
+    ]);
+  }
+}
+
 /** Kills the member, and times its restart until the first linearizable read. */
 export async function restart(
   member: Member,
   seed: number,
+  cache: "warm" | "cold" = "warm",
 ): Promise<{ milliseconds: number; cpu: number }> {
   await member.kill();
+  if (cache === "cold") evict(member.dataDir);
   const message = rangeTemplate({});
   writeKey(message, KEY_OFFSET, seed, 1);
   const began = performance.now();
@@ -182,12 +204,15 @@ export async function measureBigStore(
     });
     client.close();
     if (Number(count) !== keys) throw new Error(`${count} of ${keys} keys are there`);
+    const restarted = usageOfAll([member.child.pid]);
+    const cold = await restart(member, seed, "cold");
     return {
       keys,
       putsPerSecond: keys / seconds,
       databaseBytes: Number(dbSize),
       loaded,
-      restarted: usageOfAll([member.child.pid]),
+      restarted,
+      coldReadMilliseconds: cold.milliseconds,
       firstReadMilliseconds: milliseconds,
       startCpuSeconds: cpu,
     };

@@ -116,6 +116,7 @@ export function bigStoreTable(rows: readonly BigStoreRow[]): string {
     "anonymous MiB, restarted",
     "first read after kill -9, ms",
     "CPU until then, ms",
+    "after a second kill, cold cache, ms",
   ];
   const lines = [row(heads), row(heads.map(() => "---"))];
   const mib = (bytes: number) => (bytes / MIB).toFixed(0);
@@ -131,6 +132,7 @@ export function bigStoreTable(rows: readonly BigStoreRow[]): string {
         mib(result.restarted.anonymousBytes),
         result.firstReadMilliseconds.toFixed(0),
         (1000 * result.startCpuSeconds).toFixed(0),
+        result.coldReadMilliseconds.toFixed(0),
       ]),
     );
   }
