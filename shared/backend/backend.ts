@@ -168,9 +168,29 @@ export interface BackendSizes {
   readonly inUseBytes: number;
 }
 
+/** What a read that passes over damage finds. */
+export type Remnant =
+  /**
+   * A "stray" row is intact, but no tree leads to it, so it may have been deleted. Strays follow all
+   * other remnants.
+   */
+  | {
+      readonly kind: "row" | "stray";
+      readonly table: Table;
+      readonly key: Bytes;
+      readonly value: Bytes;
+    }
+  /** Rows of this range may be missing. */
+  | ({ readonly kind: "gap"; readonly table: Table } & KeyRange);
+
 /** A stable view: the state at the time of `pin`, whatever is applied later. Must be released. */
 export interface PinnedReader extends BackendReader {
   readonly index: number;
+  /**
+   * Provided by an engine with a disk. It reads all that is intact, in bounded steps and in any order. It
+   * must be called in the same turn as `pin`.
+   */
+  remnants?(): Iterable<readonly Remnant[]>;
   release(): void;
 }
 

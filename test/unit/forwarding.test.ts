@@ -22,8 +22,10 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   // These describe the live engine, and are read only from the backend itself.
   "shared/mvcc/pinned-work.ts": ENGINE_FIELDS,
   "shared/mvcc/step-meter.ts": ENGINE_FIELDS,
-  "shared/peer/service/maintenance/bounded-pin.ts": ENGINE_FIELDS,
   "worker/sql/sql-backend.ts": "touchedBytes, sizeOf",
+  // These views are only exported as snapshots.
+  "shared/peer/service/maintenance/bounded-pin.ts": `remnants, ${ENGINE_FIELDS}`,
+  "node-runner/storage/salvage/salvage.ts": `remnants, ${ENGINE_FIELDS}`,
   // Only a voter hibernates with open watches.
   "shared/replica/replica.ts": "save, restore",
   "shared/replica/window-replica.ts": "save, restore",

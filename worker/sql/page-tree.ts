@@ -17,6 +17,7 @@ import { ByteReader } from "../../shared/base/byte-reader.ts";
 import { ByteWriter } from "../../shared/base/byte-writer.ts";
 import { type Bytes, compareBytes, EMPTY } from "../../shared/base/bytes.ts";
 import { sharedBytes } from "../../shared/base/key-run.ts";
+import { findDamage } from "../../shared/base/storage-damage.ts";
 import type { KeyRange, Row, ScanOptions } from "../../shared/backend/backend.ts";
 import { DELETED, type Visit } from "../../shared/backend/overlay.ts";
 import type { StoredPage } from "./page-cache.ts";
@@ -140,6 +141,32 @@ export class PageTree {
         return true;
       },
     });
+  }
+
+  /** Like `scan` from `start` on, but passes the range of each damaged page to `skip`. */
+  scanIntact(start: Bytes, visit: Visit, skip: (range: KeyRange) => void): boolean {
+    const descend = (id: number, height: number, range: KeyRange): boolean => {
+      let page: Page;
+      try {
+        ({ page } = this.#pages.read(id));
+      } catch (error) {
+        if (findDamage(error) === undefined) throw error;
+        skip(range);
+        return true;
+      }
+      const from = height === 0 ? page.countBefore(start) : positionFor(page, start);
+      for (let position = from; position < page.count; position += 1) {
+        const key = page.key(position);
+        const end = position + 1 < page.count ? page.key(position + 1) : range.end;
+        const isWanted =
+          height === 0
+            ? visit(key, page.value(position))
+            : descend(childAt(page, position).id, height - 1, { start: key, end });
+        if (!isWanted) return false;
+      }
+      return true;
+    };
+    return this.root.id === 0 || descend(this.root.id, this.root.height, {});
   }
 
   /** Visits the leaves of a range in order. Returns false if the walker ended the walk. */

@@ -20,11 +20,11 @@
 import { assert } from "../../shared/base/assert.ts";
 import { ByteReader } from "../../shared/base/byte-reader.ts";
 import { ByteWriter } from "../../shared/base/byte-writer.ts";
-import { type Bytes, EMPTY, textOf, utf8 } from "../../shared/base/bytes.ts";
+import { type Bytes, EMPTY, keyAfter, textOf, utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
-import { checkStored } from "../../shared/base/storage-damage.ts";
+import { checkStored, findDamage } from "../../shared/base/storage-damage.ts";
 import { byTable, TABLES } from "../../shared/backend/backend.ts";
-import type { ScanOptions, Table, TableSize } from "../../shared/backend/backend.ts";
+import type { KeyRange, ScanOptions, Table, TableSize } from "../../shared/backend/backend.ts";
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
 import { ROW_HEAD_BYTES } from "../../shared/backend/row-blocks.ts";
@@ -250,6 +250,24 @@ export class PagedTables implements TableSet {
       (each) => this.#trees[table].scan(options, each),
       (key, cell) => {
         isWanted = visit(lent ? key : key.slice(), keysOnly ? EMPTY : this.#valueOf(cell, lent));
+        return isWanted;
+      },
+    );
+    return isWanted;
+  }
+
+  scanIntact(table: Table, start: Bytes, visit: Visit, skip: (range: KeyRange) => void): boolean {
+    let isWanted = true;
+    mergedScan(
+      new OverlayCursor([this.#overlay], table, { start }),
+      (each) => this.#trees[table].scanIntact(start, each, skip),
+      (key, cell) => {
+        try {
+          isWanted = visit(key.slice(), this.#valueOf(cell, false));
+        } catch (error) {
+          if (findDamage(error) === undefined) throw error;
+          skip({ start: key.slice(), end: keyAfter(key) });
+        }
         return isWanted;
       },
     );

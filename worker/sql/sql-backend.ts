@@ -28,6 +28,7 @@ import {
   type BatchWriter,
   type KeyIndex,
   type PinnedReader,
+  type Remnant,
   type ScanOptions,
   type ShadowBackend,
   type Table,
@@ -35,6 +36,7 @@ import {
 } from "../../shared/backend/backend.ts";
 import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
+import { scannedRemnants } from "../../shared/backend/scanned-remnants.ts";
 import type { RecordStore } from "../../shared/peer/admission/disk-record.ts";
 import { type MigrationOptions, ROW_LAYOUT, RowLayout } from "./compat/row-layout.ts";
 import { dropTableSets, type TableSet, tableNames, tableOf, type TurnBudget } from "./table-set.ts";
@@ -469,6 +471,18 @@ class SqlPin implements PinnedReader {
     // The overlay may hide the table's first row.
     const whole = { ...options, firstOnly: false };
     mergedScan(overlay, (each) => this.#tables.scan(table, whole, each), visit);
+  }
+
+  remnants(): Iterable<readonly Remnant[]> {
+    const tables = this.#tables;
+    return scannedRemnants((table, start, visit, skip) =>
+      mergedScan(
+        new OverlayCursor([this.#overlay()], table, { start }),
+        (each) =>
+          tables.scanIntact?.(table, start, each, skip) ?? tables.scan(table, { start }, each),
+        visit,
+      ),
+    );
   }
 
   release(): void {

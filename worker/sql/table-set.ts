@@ -3,6 +3,7 @@ import type { Bytes } from "../../shared/base/bytes.ts";
 import type {
   BatchWriter,
   KeyIndex,
+  KeyRange,
   ScanOptions,
   Table,
   TableSize,
@@ -35,6 +36,8 @@ export interface TableSet extends BatchWriter {
   get(table: Table, key: Bytes): Bytes | undefined;
   /** Returns false if the visitor ended the scan. */
   scan(table: Table, options: ScanOptions, visit: Visit): boolean;
+  /** Like `scan` from `start` on, but passes damaged ranges to `skip`. A layout that detects no damage lacks it. */
+  scanIntact?(table: Table, start: Bytes, visit: Visit, skip: (range: KeyRange) => void): boolean;
   sizeOf(table: Table): TableSize;
   /**
    * Stores the writes so far with their index, and spends the budget on a writeback if one is due.

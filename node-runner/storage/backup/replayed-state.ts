@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TABLES } from "../../../shared/backend/backend.ts";
-import type { Backend, Row, Table } from "../../../shared/backend/backend.ts";
+import type { Backend, BackendReader, Row, Table } from "../../../shared/backend/backend.ts";
 import { keyAfter, textOf } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -38,7 +38,11 @@ export function replayedSource(state: StateMachine): RowSource {
   };
 }
 
-function* stepsOfRows(backend: Backend, table: Table): Generator<readonly Row[], void, undefined> {
+/** Yields a table's rows in bounded steps. The table may be written between them. */
+export function* stepsOfRows(
+  backend: BackendReader,
+  table: Table,
+): Generator<readonly Row[], void, undefined> {
   for (let start: Bytes | undefined; ;) {
     const rows: Row[] = [];
     let bytes = 0;
@@ -56,7 +60,7 @@ function* stepsOfRows(backend: Backend, table: Table): Generator<readonly Row[],
 }
 
 /** Yields the state as Maintenance.Snapshot streams it: etcd's database, then its SHA-256. */
-export async function* etcdFile(backend: Backend): SaveOptions["stream"] {
+export async function* etcdFile(backend: Pick<Backend, "pin">): SaveOptions["stream"] {
   const view = backend.pin();
   try {
     const sizing = etcdDatabaseOf(view);

@@ -1,8 +1,9 @@
-/** The temporary database that a backup is replayed into. It is on disk, so memory doesn't grow with the data. */
+/** The temporary database for a backup's replay or a salvage. It is on disk, so memory doesn't grow with the data. */
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import type { Backend } from "../../../shared/backend/backend.ts";
 import { Archive } from "../../../shared/peer/backup/archive.ts";
 import type { Bucket } from "../../../shared/peer/backup/bucket.ts";
 import type { Cipher } from "../../../shared/peer/backup/cipher.ts";
@@ -21,10 +22,20 @@ export interface ScratchOptions extends Pick<ReplayParts, "progress"> {
 const CONGESTION_MILLISECONDS = 5;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
-/** Runs `body`, and removes the database afterwards. It holds decrypted data, so a signal removes it too. */
-export async function withScratch<Result>(
+/** Runs `body` with what a replay needs. */
+export function withScratch<Result>(
   { bucket, cipher, directory, progress }: ScratchOptions,
   body: (parts: ReplayParts) => Promise<Result>,
+): Promise<Result> {
+  const sha256 = () => createHash("sha256");
+  const archive = new Archive({ bucket: readingAhead(bucket), cipher, sha256 });
+  return withScratchBackend(directory, (backend) => body({ archive, backend, pace, progress }));
+}
+
+/** Runs `body`, and removes the database afterwards. It holds decrypted data, so a signal removes it too. */
+export async function withScratchBackend<Result>(
+  directory: string,
+  body: (backend: Backend) => Promise<Result>,
 ): Promise<Result> {
   const folder = fs.mkdtempSync(join(directory, "quorate-backup-"));
   const remove = (): void => fs.rmSync(folder, { recursive: true, force: true });
@@ -37,10 +48,8 @@ export async function withScratch<Result>(
   for (const signal of SIGNALS) process.on(signal, interrupt);
   try {
     const backend = openEngine({ files: new NodeFiles(), directory: join(folder, "db") });
-    const sha256 = () => createHash("sha256");
-    const archive = new Archive({ bucket: readingAhead(bucket), cipher, sha256 });
     try {
-      return await body({ archive, backend, pace, progress });
+      return await body(backend);
     } finally {
       await backend.close();
     }
@@ -50,7 +59,8 @@ export async function withScratch<Result>(
   }
 }
 
-async function pace(store: { readonly congested: boolean }): Promise<void> {
+/** Lets other work run, and waits while the store is congested. */
+export async function pace(store: { readonly congested: boolean }): Promise<void> {
   await nextTurn();
   while (store.congested) await sleep(CONGESTION_MILLISECONDS);
 }

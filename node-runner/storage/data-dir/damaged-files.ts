@@ -4,7 +4,7 @@
  *     <number>-db/, <number>-<segment>.wal     the files that the repair with this number has set aside
  *     tail-<time>                              the remains of a torn write that a start has dropped
  *
- * Nothing reads them again. They are for the operator, who may delete them once the member is healthy.
+ * Only a salvage reads them again. The operator may delete them once the member is healthy.
  */
 import { rmSync } from "node:fs";
 import { dirname } from "node:path";
@@ -56,6 +56,15 @@ export function keepTail(files: Files, folder: string, remains: Bytes): string {
   const path = `${folder}/tail-${Date.now()}`;
   replaceFile(files, path, remains);
   return path;
+}
+
+/** Returns the prefix `<number>-` of each repair that has left files with this ending, the oldest first. */
+export function setAsidePrefixes(files: Files, folder: string, ending: "-db" | ".wal"): string[] {
+  const names = files.exists(folder) ? files.list(folder) : [];
+  const numbers = names
+    .filter((name) => name.endsWith(ending))
+    .map((name) => Number.parseInt(name, 10));
+  return [...new Set(numbers)].toSorted((a, b) => a - b).map((number) => `${number}-`);
 }
 
 function superseded(files: Files, folder: string, { keptNumbers }: SetAside): readonly string[] {

@@ -10,6 +10,7 @@ import { addressSpace } from "../lmdb/address-space.ts";
 import { LmdbBackend } from "../lmdb/lmdb-backend.ts";
 import { EnvironmentFolders } from "../lmdb/environment-folders.ts";
 import { checkPages } from "../lmdb/page-check.ts";
+import { storedRemnants, type StoredRemnants } from "../lmdb/remnants.ts";
 
 export interface Engine extends Backend {
   /**
@@ -53,6 +54,11 @@ export function checkEngineFiles(files: Files, directory: string, bytesMax: numb
 /** Makes the same check of an existing database in short steps. Each yields the share that is done. */
 export function engineCheckSteps(files: Files, directory: string): Iterable<number> {
   return checkPages(databasePath(files, directory));
+}
+
+/** Reads what is intact of a closed engine, and changes nothing. Throws `StorageDamage` if nothing can be read. */
+export function engineRemnants(files: Files, directory: string): StoredRemnants {
+  return storedRemnants(EnvironmentFolders.currentPathIn(files, directory));
 }
 
 function databasePath(files: Files, directory: string): string {

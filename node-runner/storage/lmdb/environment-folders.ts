@@ -29,6 +29,11 @@ export class EnvironmentFolders {
     return folders;
   }
 
+  /** Returns the path of the environment in use, and changes nothing. */
+  static currentPathIn(files: Files, directory: string): string {
+    return new EnvironmentFolders(files, directory).currentPath;
+  }
+
   private constructor(files: Files, directory: string) {
     this.#files = files;
     this.#directory = directory;

@@ -35,7 +35,7 @@ import { addressSpace, checkGrowth, mapBytesFor } from "./address-space.ts";
 import { checkDatabaseFile } from "./file-check.ts";
 import { fullDisk } from "./full-disk.ts";
 import { CHUNK_BYTES, longKeys } from "./long-keys.ts";
-import { CHECKED_FORMAT, FORMAT_KEY, openTrees, type Trees } from "./formats.ts";
+import { CHECKED_FORMAT, FORMAT_KEY, INDEX_KEY, openTrees, type Trees } from "./formats.ts";
 import { damageOf, TREE_OPTIONS } from "./tree.ts";
 import type { Database, Tree, TreeRange, TreeScan } from "./tree.ts";
 import { DELETED } from "../../../shared/backend/overlay.ts";
@@ -45,7 +45,6 @@ import { VIEWS_MAX } from "./limits.ts";
 const PAGE_BYTES = 4096;
 const TREES_MAX = 16;
 const SMALLEST_KEY = Uint8Array.of(0);
-const INDEX_KEY = Buffer.from("index");
 const INSTALLED_KEY = Buffer.from("installed");
 
 type Visit = (key: Bytes, value: Bytes) => boolean;

@@ -16,10 +16,11 @@ import type { Database, Root, Tree } from "./tree.ts";
 export const PLAIN_FORMAT = 1;
 export const CHECKED_FORMAT = 3;
 export const FORMAT_KEY: Bytes = Buffer.from("format");
+export const INDEX_KEY: Bytes = Buffer.from("index");
 
 const NUMBER_BYTES = 8;
 /** The number of the tree "long" among the large values. A table has its position in `TABLES`. */
-const LONG_TREE = 255;
+export const LONG_TREE = 255;
 
 export interface Trees {
   /** The format between two batches. */

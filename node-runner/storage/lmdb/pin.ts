@@ -1,9 +1,10 @@
 /** A stable view: clones of the overlays, and an LMDB read transaction from the same moment. */
 import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import type { PinnedReader, ScanOptions, Table } from "../../../shared/backend/backend.ts";
+import type { PinnedReader, Remnant, ScanOptions, Table } from "../../../shared/backend/backend.ts";
 import type { ReadTransaction } from "./environment.ts";
 import { layeredGet, layeredScan } from "./layers.ts";
+import { pinnedRemnants } from "./remnants.ts";
 import type { HeldEnvironment } from "./held-environment.ts";
 import type { Overlay } from "../../../shared/backend/overlay.ts";
 
@@ -32,6 +33,11 @@ export class LmdbPin implements PinnedReader {
     assert(!this.#released, "a released pin is not read");
     const transaction = this.#transaction;
     layeredScan(this.#layers, this.#base.environment, { table, options, visit, transaction });
+  }
+
+  remnants(): Iterable<readonly Remnant[]> {
+    assert(!this.#released, "a released pin is not read");
+    return pinnedRemnants(this.#base.environment.directory, this.#layers);
   }
 
   release(): void {

@@ -92,6 +92,16 @@ export class RowChecksums {
     return block.subarray(start, blockUsed);
   }
 
+  /** Verifies a row that was read without lmdb-js. Returns its value, `STUB`, or undefined for damage. */
+  intactValue(key: Bytes, stored: Bytes): Bytes | undefined {
+    const end = stored.length - CHECKSUM_BYTES;
+    if (end < 0 || key.length > keyCopy.length) return undefined;
+    const view = new DataView(stored.buffer, stored.byteOffset);
+    const checksum = this.#hashOf(key) ^ xxhash32(view, 0, end, 0);
+    if (view.getInt32(end) === checksum) return stored.subarray(0, end);
+    return view.getInt32(end) === ~checksum && end === 0 ? STUB : undefined;
+  }
+
   #hashOf(key: Bytes): number {
     keyCopy.set(key);
     return xxhash32(keyCopyView, 0, key.length, this.#seed);

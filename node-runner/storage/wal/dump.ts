@@ -46,12 +46,20 @@ export type Finding =
       readonly damage: boolean;
     };
 
-/** Throws only I/O errors; bad content becomes a finding. */
-export function* dumpLog(files: Files, directory: string): Generator<Finding, void, undefined> {
+/** Throws only I/O errors; bad content becomes a finding. Segments that were set aside have a `prefix`. */
+export function* dumpLog(
+  files: Files,
+  directory: string,
+  prefix = "",
+): Generator<Finding, void, undefined> {
   const walk = new Walk();
-  const names = files.list(directory).filter((name) => sequenceOfName(name) !== undefined);
+  const names = files
+    .list(directory)
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => name.slice(prefix.length))
+    .filter((name) => sequenceOfName(name) !== undefined);
   for (const [place, name] of names.entries()) {
-    const path = `${directory}/${name}`;
+    const path = `${directory}/${prefix}${name}`;
     const expected = (sequenceOfName(names[0] as string) as number) + place;
     if (sequenceOfName(name) !== expected) {
       yield stop(path, 0, {

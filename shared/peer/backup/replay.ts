@@ -295,7 +295,8 @@ function deletesKeys(lessor: Lessor, id: bigint, decidedAt: number | undefined):
   }
 }
 
-function readCommand({ index, data }: Entry): Command | undefined {
+/** Returns undefined for an empty entry. Throws `BackupError` for one that this release can't apply. */
+export function readCommand({ index, data }: Entry): Command | undefined {
   if (data.length === 0) return undefined;
   try {
     const command = commandOf(data);
