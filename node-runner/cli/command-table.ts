@@ -522,16 +522,22 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
     client(
       "downgrade validate",
       "VERSION",
-      "checks whether an etcd cluster can be downgraded",
+      "checks whether the release before can still read the data",
       async () => (await downgrade()).validate,
     ),
     client(
       "downgrade enable",
       "VERSION",
-      "starts the downgrade of an etcd cluster; Quorate refuses it",
+      "starts the downgrade of an etcd cluster; Quorate only validates it",
       async () => (await downgrade()).enable,
     ),
     client("downgrade cancel", "", "cancels a downgrade", async () => (await downgrade()).cancel),
+    client(
+      "upgrade finalize",
+      "",
+      "turns on all features of this release, which can end the rollback",
+      async () => (await downgrade()).finalize,
+    ),
   ],
   "Voters of a serverless store": [
     client(
@@ -706,6 +712,11 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
       async () => {
         return (await snapshot()).snapshotSave;
       },
+      [
+        flag("salvage", "boolean", "skips what is damaged, and lists it"),
+        flag("data-dir", "text", "with --salvage: reads this directory of a stopped member"),
+        flag("wal-dir", "text", "with --data-dir: the member's log, if it is elsewhere"),
+      ],
     ),
     {
       name: "snapshot status",

@@ -67,7 +67,7 @@ import { askPeer } from "./peer-transport/peer-request.ts";
 import { WsPeerTransport } from "./peer-transport/ws-peer-transport.ts";
 import { TlsIdentity } from "../network/tls/tls-identity.ts";
 import type { TlsSettings } from "../network/tls/tls-settings.ts";
-import { PEER_VERSION } from "../../shared/wire/versions.ts";
+import { PEER_VERSION, PREVIOUS_RELEASE } from "../../shared/wire/versions.ts";
 import { findDamage } from "../../shared/base/storage-damage.ts";
 import { isUnderRepair } from "../../shared/peer/repair/repair-record.ts";
 import {
@@ -146,7 +146,8 @@ async function openMember(options: StartOptions, opened: CleanupStack): Promise<
   let bound = bindsFirst ? await bind() : undefined;
   const { clientTls, peerTls } = await loadTls(config, logger, opened);
   const setParts = { config, logger, clientTls, peerTls };
-  const setOrigin = memberSet && new SetOrigin(memberSet, createSetHost(memberSet, setParts));
+  const setOrigin =
+    memberSet && new SetOrigin(memberSet, createSetHost(memberSet, setParts), options.peerVersion);
   const origin = setOrigin ?? new Origin(config, { logger, tls: () => peerTls.dialOptions() });
   const identity = await origin.identity();
   bound ??= await bind();
@@ -504,6 +505,7 @@ function peerConfig(
     memberId: identity.memberId,
     name: config.name,
     clientUrls: config.advertiseClientUrls,
+    baseVersion: PREVIOUS_RELEASE.version,
     bootstrapMembers: [],
     joinThrough: [],
     strictReconfigCheck: config.strictReconfigCheck,

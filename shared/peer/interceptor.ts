@@ -47,6 +47,8 @@ const KINDS = {
     hash: "read",
     defragment: "read",
     snapshot: "stream",
+    salvage: "stream",
+    finalizeUpgrade: "write",
     downgrade: "read",
     moveLeader: "write",
   },

@@ -95,6 +95,11 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
     ({ authRevision }) => authRevision,
   ),
   gauge(
+    "quorate_cluster_version",
+    "The protocol version that a release must speak to read the data.",
+    ({ clusterVersion }) => clusterVersion,
+  ),
+  gauge(
     "etcd_debugging_mvcc_watch_stream_total",
     "Open watch streams.",
     ({ watchStreams }) => watchStreams,

@@ -197,6 +197,7 @@ export interface PeerCounts {
   readonly laggingWatchers: number;
   /** Grows with each change of users and roles. */
   readonly authRevision: number;
+  readonly clusterVersion: number;
   /** Open watch streams, and events sent on all of them. */
   readonly watchStreams: number;
   readonly eventsSent: number;

@@ -2,19 +2,20 @@
  * The table of protocol versions: what each added to the log and to the frames between members.
  *
  * Two numbers follow it. A member *speaks* a range of versions, and a connection uses the newest
- * that both ends speak. The *cluster version* is replicated: the leader raises it once every member
+ * that both ends speak. The *cluster version* is replicated: the leader can raise it once every member
  * speaks a newer one (`peer/consensus/version-keeper.ts`), and it decides what the log may hold and
  * how entries are applied. Code asks `state.members.supports(feature)`.
  *
  * A member talks only to those of its own release and of the one before. But it opens the data of
  * every release, so it may find any cluster version there until the leader has raised it.
  *
- * A serverless store rolls back with its app. So it goes beyond `SERVERLESS_BASE_VERSION` only for a
- * command that needs more (`versionOfOptions` in `command-codec.ts`). A change that no command needs, such as
- * another way to apply entries, reaches it one release later.
+ * An upgrade can be rolled back. So a cluster goes beyond its *base version* only for a command that needs
+ * more (`versionOfOptions` in `command-codec.ts`), or when the operator finalizes the upgrade. A change that no
+ * command needs, such as another way to apply entries, otherwise reaches it one release later.
  *
  * To add a feature, give it the version after the last release's. All features of one release share
- * that number. At a release, set `PEER_VERSION_MIN` and `SERVERLESS_BASE_VERSION` to its `PEER_VERSION`.
+ * that number. After a release, make it the `PREVIOUS_RELEASE`. `PEER_VERSION_MIN` and
+ * `SERVERLESS_BASE_VERSION` may then rise to its version too.
  */
 
 /** The cluster version that each feature needs. */
@@ -72,7 +73,13 @@ export const PEER_VERSION: number = Math.max(...Object.values(SINCE));
 /** The oldest version that another member may speak: that of release 0.1.2. */
 export const PEER_VERSION_MIN = 7;
 
-/** The version of a serverless store that has used nothing new: the newest that release 0.2.0 speaks. */
+/** The release that an upgrade rolls back to, and the newest version that it speaks: the base version on Node. */
+export const PREVIOUS_RELEASE: { readonly name: string; readonly version: number } = {
+  name: "0.5.0",
+  version: 9,
+};
+
+/** The base version of a serverless store. It is lower, because adding checksums is billed, and so is opt-in. */
 export const SERVERLESS_BASE_VERSION = 8;
 
 /**

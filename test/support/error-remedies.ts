@@ -421,7 +421,7 @@ export const REMEDIES: Readonly<Record<string, readonly Remedy[]>> = {
         "downgradeInProcess",
         "noInflightDowngrade",
       ],
-      "Only etcd sends this error about a downgrade. To take Quorate back to an older release, restore a snapshot.",
+      "A rollback goes only to the release before, and only until the upgrade is final. Otherwise restore a snapshot with the older release.",
     ],
   ],
 };

@@ -9,6 +9,7 @@
  *                    nothing more of the leader does, until up/
  *   restart/<object> the object restarts, and is called again
  *   tables/<object>  responds with the names of the object's tables
+ *   zero/<text>      the first voter's pages and large values with this text are zeroed, and it restarts
  *   calls/           responds with the number of control calls so far
  *   fetches/         responds with the number of calls of `fetch` so far
  *   older/           removes the method `link`, which earlier releases lack, until the next deploy
@@ -59,6 +60,17 @@ export class PeerObject extends Peer {
     partition = "at the next change";
     resigning = this.ctx.id.name;
     await super.control({ kind: "change", change: { kind: "remove", seat }, expected });
+  }
+
+  async zero(text: string): Promise<void> {
+    await this.ctx.blockConcurrencyWhile(async () => {
+      for (const name of this.tables().filter((each) => /^g\d+_(pages|values)$/.test(each))) {
+        const query = `UPDATE ${name} SET v = zeroblob(length(v)) WHERE instr(v, CAST(? AS BLOB))`;
+        this.ctx.storage.sql.exec(query, text);
+      }
+      await this.ctx.storage.sync();
+      this.ctx.abort("damaged by the test");
+    });
   }
 
   tables(): string[] {
@@ -152,6 +164,8 @@ export default {
     if (action === "down") down.add(argument);
     // Both calls fail, since the object dies in the middle of them.
     if (action === "down") await Promise.allSettled([objects.getByName(argument).restart()]);
+    if (action === "zero")
+      await Promise.allSettled([objects.getByName("quorate/0").zero(argument)]);
     if (action === "wipe") await Promise.allSettled([objects.getByName(argument).wipe()]);
     return Response.json(controlCalls);
   },

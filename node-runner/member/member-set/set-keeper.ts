@@ -21,7 +21,7 @@ import { throttle } from "../../system/logging/throttle.ts";
 import { checkNoRival, hasData, isRemoved } from "./restart-rules.ts";
 import type { SetHost } from "./set-host.ts";
 import { membershipOf } from "./set-protocol.ts";
-import type { Running, SetHandlers } from "./set-protocol.ts";
+import type { Joiner, Running, SetHandlers } from "./set-protocol.ts";
 
 const REVIEW_MILLISECONDS = 500;
 
@@ -88,8 +88,8 @@ export class SetKeeper implements SetHandlers {
     return { ...standing, isCurrent: confirmed !== undefined, isUnderRepair: this.#isRefilling };
   }
 
-  join(ordinal: number): Promise<Running> {
-    return this.#change((members) => this.#add(ordinal, members));
+  join(joiner: Joiner): Promise<Running> {
+    return this.#change((members) => this.#add(joiner, members));
   }
 
   leave(id: bigint): Promise<Running> {
@@ -204,8 +204,14 @@ export class SetKeeper implements SetHandlers {
     }
   }
 
-  async #add(ordinal: number, members: readonly Member[]): Promise<Running> {
-    const { peer, host } = this.#parts;
+  async #add({ ordinal, version }: Joiner, members: readonly Member[]): Promise<Running> {
+    const { peer, host, backend } = this.#parts;
+    const needed = new MemberTable(backend).version;
+    if (version < needed) {
+      throw new Error(
+        `the cluster's version is ${needed}, and this member speaks ${version}: start it with the release that the others run`,
+      );
+    }
     const former = members.find((member) => this.#ordinal(member) === ordinal);
     if (former !== undefined) {
       if (!this.#isAbsent(former.id)) {

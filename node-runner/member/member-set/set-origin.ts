@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { doubledDelay } from "../../../shared/base/time/backoff.ts";
 import type { PeerConfig, PeerMember } from "../../../shared/peer/peer.ts";
+import { PEER_VERSION } from "../../../shared/wire/versions.ts";
 import { SET_SIZE_MAX, memberUrl } from "../../config/member-set-config.ts";
 import type { MemberSetConfig } from "../../config/member-set-config.ts";
 import { DataDirectoryError } from "../../storage/data-dir/identity.ts";
@@ -50,6 +51,8 @@ export class SetOrigin {
   readonly #set: MemberSetConfig;
   readonly #host: SetHost;
   readonly #url: string;
+  /** The newest protocol version that this member speaks. */
+  readonly #version: number;
   /** The members that the leader listed when it added this one. */
   #joinThrough: readonly PeerMember[] | undefined;
   #standing: Waiting | Starting;
@@ -64,7 +67,8 @@ export class SetOrigin {
     | { readonly error: unknown; readonly count: number; readonly until: number }
     | undefined;
 
-  constructor(set: MemberSetConfig, host: SetHost) {
+  constructor(set: MemberSetConfig, host: SetHost, version: number = PEER_VERSION) {
+    this.#version = version;
     this.#set = set;
     this.#host = host;
     this.#url = memberUrl(set, set.ordinal);
@@ -226,7 +230,7 @@ export class SetOrigin {
         `${host.volume.path} has data of another cluster than ${leader.url}: save or delete it, and restart`,
       );
     }
-    const joined = await host.ask(leader.url, `join?ordinal=${ordinal}`);
+    const joined = await host.ask(leader.url, `join?ordinal=${ordinal}&version=${this.#version}`);
     if (joined.state !== "running")
       throw new Error(`the leader refuses for now: ${describeReply(joined)}`);
     host.volume.setDataAside();

@@ -2,9 +2,9 @@
  * The requests between the members of a set, on the peer port and under the peer secret. Ids are
  * hexadecimal. Only the leader accepts a POST; any refusal is a 503 with the reason as text.
  *
- *   GET  /quorate/set                 -> Standing
- *   POST /quorate/set/join?ordinal=N  -> Running, whose `member` is the caller's new id
- *   POST /quorate/set/leave?member=ID -> Running
+ *   GET  /quorate/set                          -> Standing
+ *   POST /quorate/set/join?ordinal=N&version=V -> Running, whose `member` is the caller's new id
+ *   POST /quorate/set/leave?member=ID          -> Running
  */
 import { Hono } from "hono";
 import { messageOf } from "../../../shared/base/message-of.ts";
@@ -16,7 +16,12 @@ import type { PeerRequestOptions } from "../peer-transport/peer-request.ts";
 
 export const SET_PATH = "/quorate/set";
 
-export type Change = `join?ordinal=${number}` | `leave?member=${string}`;
+/** Releases up to 0.5.0 join without naming their protocol version. This is the newest that they speak. */
+const UNNAMED_VERSION = "9";
+
+export type Change =
+  | `join?ordinal=${number}${"" | `&version=${number}`}`
+  | `leave?member=${string}`;
 
 export interface Membership {
   readonly members: readonly {
@@ -107,9 +112,15 @@ export async function askSet(
   }
 }
 
+export interface Joiner {
+  readonly ordinal: number;
+  /** The newest protocol version that it speaks. */
+  readonly version: number;
+}
+
 export interface SetHandlers {
   standing(): Promise<Standing> | Standing;
-  join?(ordinal: number): Promise<Running>;
+  join?(joiner: Joiner): Promise<Running>;
   leave?(member: bigint): Promise<Running>;
 }
 
@@ -128,13 +139,16 @@ export function setRoutes(handlers: SetHandlers, secrets: readonly string[]): Ho
   app.get(SET_PATH, async (context) => context.json(await handlers.standing()));
   app.post(`${SET_PATH}/:change{join|leave}`, async (context) => {
     if (handlers.join === undefined || handlers.leave === undefined) throw new Error("not running");
-    const { ordinal = "", member = "" } = context.req.query();
+    const { ordinal = "", member = "", version = UNNAMED_VERSION } = context.req.query();
     const isJoin = context.req.param("change") === "join";
-    if (isJoin && /^\d$/.test(ordinal)) return context.json(await handlers.join(Number(ordinal)));
+    if (isJoin && /^\d$/.test(ordinal) && /^\d{1,9}$/.test(version)) {
+      const joiner = { ordinal: Number(ordinal), version: Number(version) };
+      return context.json(await handlers.join(joiner));
+    }
     if (!isJoin && /^[\da-f]{1,16}$/.test(member)) {
       return context.json(await handlers.leave(BigInt(`0x${member}`)));
     }
-    return context.text("join needs ordinal=N, and leave needs member=ID", 400);
+    return context.text("join needs ordinal=N&version=V, and leave needs member=ID", 400);
   });
   return app;
 }

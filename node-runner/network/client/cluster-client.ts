@@ -15,6 +15,8 @@ export interface ClusterClient {
   transport(): Promise<Transport>;
   /** Streams a snapshot in etcd's format. */
   snapshot(): AsyncIterable<SnapshotReply>;
+  /** Streams what is intact of a member's storage (`shared/peer/backup/salvage-stream.ts`). */
+  salvage(): AsyncIterable<SnapshotReply>;
   /** Requests an HTTP route, such as `/metrics`. An error status throws. */
   request(request: HttpRequest): Promise<HttpResult>;
   /** Returns the link to the same servers. Its calls fail if they have none. */

@@ -61,6 +61,10 @@ export class EdgeClient implements ClusterClient {
     return this.#gateway.snapshot();
   }
 
+  salvage(): AsyncIterable<SnapshotReply> {
+    return this.#gateway.salvage();
+  }
+
   request(request: HttpRequest): Promise<HttpResult> {
     return this.#gateway.request(request);
   }

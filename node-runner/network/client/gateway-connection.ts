@@ -7,6 +7,7 @@ import { fromBinary, fromJson, toBinary, toJson } from "@bufbuild/protobuf";
 import type { DescMethod, JsonValue } from "@bufbuild/protobuf";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { file_etcdserverpb_rpc } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { file_quoratepb_cluster } from "../../../shared/api/gen/quoratepb/cluster_pb.js";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { GATEWAY_PATHS } from "../../../shared/peer/proto/gateway-paths.ts";
 import { splitLines } from "../../system/split-lines.ts";
@@ -71,7 +72,7 @@ export class GatewayStream implements MessageStream {
 
   constructor(endpoint: Endpoint, rpc: string, options: HttpOptions) {
     const [path] = [...GATEWAY_PATHS].find(([, each]) => each === rpc) ?? [];
-    const method = file_etcdserverpb_rpc.services
+    const method = [...file_etcdserverpb_rpc.services, ...file_quoratepb_cluster.services]
       .flatMap(({ methods }) => methods)
       .find(({ parent, name }) => `${parent.typeName}/${name}` === rpc);
     if (path === undefined || method === undefined) {

@@ -185,12 +185,20 @@ export class MemberClient implements ClusterClient {
     }
   }
 
-  async *snapshot(): AsyncGenerator<SnapshotReply, void, undefined> {
+  snapshot(): AsyncGenerator<SnapshotReply, void, undefined> {
+    return this.#download("etcdserverpb.Maintenance/Snapshot");
+  }
+
+  salvage(): AsyncGenerator<SnapshotReply, void, undefined> {
+    return this.#download("quoratepb.Maintenance/Salvage");
+  }
+
+  async *#download(path: string): AsyncGenerator<SnapshotReply, void, undefined> {
     const policy = { isRepeatable: true, needsToken: true };
     const messages = await this.#retry(policy, ({ connection, token }) => {
       // A member that pauses for some seconds must not cost a backup that is half done.
       const options = { metadata: tokenMetadata(token), isRepeatable: false };
-      const stream = connection.open("etcdserverpb.Maintenance/Snapshot", options);
+      const stream = connection.open(path, options);
       stream.send(EMPTY, true);
       return started(withTimeout(stream, SNAPSHOT_SILENCE_MILLISECONDS));
     });

@@ -288,6 +288,11 @@ export const SNAPSHOT_REPLY = {
   version: [4, "string"],
 } as const satisfies Message;
 
+export const FINALIZE_REPLY = {
+  header: [1, HEADER],
+  version: [2, "uint32"],
+} as const satisfies Message;
+
 const PERMISSION = {
   permType: [1, "uint32"],
   key: [2, "bytes"],
@@ -402,6 +407,12 @@ export const METHODS = {
     path: "etcdserverpb.Maintenance/Downgrade",
     request: { action: [1, "uint32"], version: [2, "string"] },
     reply: DOWNGRADE_REPLY,
+  },
+  finalizeUpgrade: {
+    path: "quoratepb.Maintenance/FinalizeUpgrade",
+    request: NOTHING,
+    reply: FINALIZE_REPLY,
+    isIdempotent: true,
   },
   authenticate: {
     path: "etcdserverpb.Auth/Authenticate",

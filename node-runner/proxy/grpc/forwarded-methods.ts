@@ -17,7 +17,13 @@ import { etcdErrorOf } from "./link-errors.ts";
 import type { ProxyUpstream } from "./upstream.ts";
 
 /** These read the whole store, so only their caller's deadline applies. */
-const LONG_METHODS: ReadonlySet<string> = new Set(["Snapshot", "Hash", "HashKV", "Defragment"]);
+const LONG_METHODS: ReadonlySet<string> = new Set([
+  "Snapshot",
+  "Salvage",
+  "Hash",
+  "HashKV",
+  "Defragment",
+]);
 
 export function forwardedMethods(
   service: DescService,

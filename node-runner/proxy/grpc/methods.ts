@@ -1,5 +1,6 @@
 /** The proxy's table of etcd's methods: a member's own, over the link, and the forwarded rest. */
 import { Auth, Cluster, Maintenance } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
+import { Maintenance as OwnMaintenance } from "../../../shared/api/gen/quoratepb/cluster_pb.js";
 import { membersMessage } from "../../../shared/peer/proto/cluster-methods.ts";
 import { healthMethods } from "../../../shared/peer/proto/health-methods.ts";
 import { unary, type MethodTable, type ProtoMethod } from "../../../shared/peer/proto/method.ts";
@@ -35,6 +36,7 @@ export function proxyMethods(upstream: ProxyUpstream, options: MethodOptions): M
       ...forwardedMethods(Maintenance, upstream),
       Status: status(upstream),
     },
+    "quoratepb.Maintenance": forwardedMethods(OwnMaintenance, upstream),
     "etcdserverpb.Auth": {
       ...forwardedMethods(Auth, upstream),
       Authenticate: forwardedSignIn(upstream),

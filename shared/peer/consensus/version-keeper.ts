@@ -5,7 +5,8 @@
  * decreases.
  *
  * With a `baseVersion`, the leader stops there, so that the release before can still open the data.
- * The first command that needs more waits while its member has the leader raise the version.
+ * The first command that needs more waits while its member has the leader raise the version, and so
+ * does the operator's `upgrade finalize`.
  */
 import type { Consensus } from "./consensus.ts";
 import type { Duty } from "../duty.ts";

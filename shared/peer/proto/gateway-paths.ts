@@ -1,6 +1,6 @@
 /**
  * Maps the paths of etcd's JSON gateway to their methods, by the grpc-gateway annotations in etcd's
- * rpc.proto. All use POST. RangeStream has no path.
+ * rpc.proto. All use POST. RangeStream has no path. The paths below `quorate/` are Quorate's own.
  */
 
 const KV = "etcdserverpb.KV";
@@ -40,6 +40,8 @@ export const GATEWAY_PATHS: ReadonlyMap<string, string> = new Map([
   ["maintenance/snapshot", `${MAINTENANCE}/Snapshot`],
   ["maintenance/transfer-leadership", `${MAINTENANCE}/MoveLeader`],
   ["maintenance/downgrade", `${MAINTENANCE}/Downgrade`],
+  ["quorate/finalize", "quoratepb.Maintenance/FinalizeUpgrade"],
+  ["quorate/salvage", "quoratepb.Maintenance/Salvage"],
   ["auth/enable", `${AUTH}/AuthEnable`],
   ["auth/disable", `${AUTH}/AuthDisable`],
   ["auth/status", `${AUTH}/AuthStatus`],

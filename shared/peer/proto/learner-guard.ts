@@ -11,6 +11,7 @@ import type { MethodTable, ProtoMethod, StreamHandler } from "./method.ts";
 const ALWAYS_ALLOWED: ReadonlySet<string> = new Set([
   "etcdserverpb.Maintenance/Status",
   "etcdserverpb.Maintenance/Snapshot",
+  "quoratepb.Maintenance/Salvage",
 ]);
 
 export function guardLearner(methods: MethodTable, services: Services): MethodTable {

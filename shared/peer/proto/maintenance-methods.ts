@@ -1,8 +1,10 @@
-/** The methods of etcdserverpb.Maintenance. */
+/** The methods of etcdserverpb.Maintenance, and of quoratepb.Maintenance. */
 import {
   DowngradeRequest_DowngradeAction,
   Maintenance,
 } from "../../api/gen/etcdserverpb/rpc_pb.js";
+import { Maintenance as OwnMaintenance } from "../../api/gen/quoratepb/cluster_pb.js";
+import type { Bytes } from "../../base/bytes.ts";
 import { type MaintenanceService, type SnapshotPart } from "../services.ts";
 import { ETCD_STORAGE_VERSION } from "../../api/versions.ts";
 import { streaming, unary, type ResponseSink, type ProtoMethod } from "./method.ts";
@@ -70,6 +72,27 @@ export function maintenanceMethods(
       ({ action, version }, call) =>
         maintenance.downgrade({ action: DOWNGRADE_ACTIONS[action], version }, call),
       { message: ({ header, version }) => ({ header: headerMessage(header), version }) },
+    ),
+  };
+}
+
+export function ownMaintenanceMethods(
+  maintenance: MaintenanceService,
+): Readonly<Record<string, ProtoMethod>> {
+  const { method } = OwnMaintenance;
+  return {
+    FinalizeUpgrade: unary(
+      method.finalizeUpgrade,
+      (_request, call) => maintenance.finalizeUpgrade(call),
+      {
+        message: ({ header, version }) => ({ header: headerMessage(header), version }),
+      },
+    ),
+    Salvage: streaming(
+      "serverStream",
+      method.salvage,
+      (sink: ResponseSink<Bytes>, call) => pullStream(sink, () => maintenance.salvage(call)),
+      { message: (blob) => ({ blob }) },
     ),
   };
 }

@@ -11,7 +11,7 @@ import { ALWAYS_SERVING, healthMethods } from "./health-methods.ts";
 import { kvMethods } from "./kv-methods.ts";
 import { leaseMethods } from "./lease-methods.ts";
 import { guardLearner } from "./learner-guard.ts";
-import { maintenanceMethods } from "./maintenance-methods.ts";
+import { maintenanceMethods, ownMaintenanceMethods } from "./maintenance-methods.ts";
 import { streaming, type ResponseSink, type MethodTable, type StreamHandler } from "./method.ts";
 import { watchMessage } from "./replies.ts";
 import { guardRequests } from "./request-guard.ts";
@@ -27,6 +27,7 @@ export function protoServices(services: Services): ProtoServices {
     "etcdserverpb.Cluster": clusterMethods(services.cluster),
     "quoratepb.Cluster": ownClusterMethods(services.cluster),
     "etcdserverpb.Maintenance": maintenanceMethods(services.maintenance),
+    "quoratepb.Maintenance": ownMaintenanceMethods(services.maintenance),
     "etcdserverpb.Auth": authMethods(services.auth),
     "grpc.health.v1.Health": healthMethods(ALWAYS_SERVING),
   };

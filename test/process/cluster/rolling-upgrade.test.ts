@@ -13,13 +13,13 @@ import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { RecordedClients, watchedHistory } from "../../support/clients/recorded-clients.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
 import { CRASHABLE, crashEnv } from "../crashes/crash-plan.ts";
-import { PEER_VERSION, PEER_VERSION_MIN } from "../../../shared/wire/versions.ts";
+import { PEER_VERSION_MIN, PREVIOUS_RELEASE } from "../../../shared/wire/versions.ts";
 
 const CLIENTS = 4;
 const PROGRESS_MILLISECONDS = 90_000;
 
-/** A release that adds no feature has the version of the one before, and would raise nothing. */
-const NEW_VERSION = Math.max(PEER_VERSION, PEER_VERSION_MIN + 1);
+/** The leader raises the version this far unasked. `rollback.test.ts` goes beyond it. */
+const NEW_VERSION = PREVIOUS_RELEASE.version;
 const NEW = crashEnv({ disk: "real", seed: 1, peerVersion: NEW_VERSION });
 const OLD = crashEnv({ disk: "real", seed: 1, peerVersion: PEER_VERSION_MIN });
 

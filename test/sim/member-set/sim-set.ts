@@ -291,5 +291,9 @@ export class SimSet {
 async function respond(handlers: SetHandlers, change: Change | undefined): Promise<Standing> {
   if (change === undefined) return handlers.standing();
   if (handlers.join === undefined) throw new Error("not running");
-  return handlers.join(Number(change.split("=")[1]));
+  const query = new URLSearchParams(change.split("?")[1]);
+  return handlers.join({
+    ordinal: Number(query.get("ordinal")),
+    version: Number(query.get("version")),
+  });
 }

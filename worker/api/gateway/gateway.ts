@@ -23,7 +23,8 @@ const READS =
   /^\/v3\/(kv\/range|watch|lease\/(keepalive|timetolive|leases)|kv\/lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/status|quorate\/(activity|space)|auth\/(status|authenticate))$/;
 
 /** Calls that read the whole store: the edge sets no deadline for them. */
-const LONG_CALLS = /^\/v3\/(maintenance\/(snapshot|hash|hashkv|defragment)|quorate\/space)$/;
+const LONG_CALLS =
+  /^\/v3\/(maintenance\/(snapshot|hash|hashkv|defragment)|quorate\/(space|salvage))$/;
 
 /**
  * A compressor buffers its input, so an event would wait for later ones. An explicit encoding and

@@ -85,8 +85,18 @@ async function withSnapshot<Result>(
 }
 
 export const snapshotSave = fileCommand(async (path, parsed, output) => {
-  if ((await targetOf(parsed)).endpoints.length > 1) {
+  const isOffline = parsed.isFlag("data-dir");
+  if (isOffline ? !parsed.boolean("salvage") : parsed.isFlag("wal-dir")) {
+    throw new CommandFailure(
+      "to read a stopped member's files, pass both --salvage and --data-dir",
+    );
+  }
+  if (!isOffline && (await targetOf(parsed)).endpoints.length > 1) {
     throw new CommandFailure("a snapshot is taken from one member: name a single endpoint");
+  }
+  if (parsed.boolean("salvage")) {
+    const { salvageSnapshot } = await import("./snapshot-salvage.ts");
+    return salvageSnapshot(path, parsed, output);
   }
   const progress = new ProgressLine(output);
   const onProgress = (bytes: number): void => progress.show(() => `${sizeText(bytes)} saved`);

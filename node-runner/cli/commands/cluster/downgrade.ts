@@ -1,5 +1,5 @@
-/** `downgrade validate|enable|cancel` runs etcd's steps that precede a downgrade of its members. */
-import { DOWNGRADE_REPLY } from "../../../network/client/messages.ts";
+/** `downgrade validate|enable|cancel` are etcd's steps before a rollback. `upgrade finalize` gives the rollback up. */
+import { DOWNGRADE_REPLY, FINALIZE_REPLY } from "../../../network/client/messages.ts";
 import { withClient } from "../../target/target.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";
@@ -31,3 +31,14 @@ function onlyVersion({ positionals, command }: ParsedArgs): string {
 export const validate = actionOf("validate");
 export const enable = actionOf("enable");
 export const cancel = actionOf("cancel");
+
+export const finalize: Action = async (parsed, output) => {
+  if (parsed.positionals.length > 0)
+    throw new CommandFailure("upgrade finalize takes no arguments");
+  const reply = await withClient(parsed, (client) => client.call("finalizeUpgrade", {}));
+  show(parsed, output, {
+    ...messageViews(FINALIZE_REPLY, reply),
+    simple: () => `Upgrade finalized, cluster version ${reply.version}\n`,
+  });
+  return EXIT.done;
+};

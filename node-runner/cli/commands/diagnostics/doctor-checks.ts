@@ -9,6 +9,7 @@ import { durationText, quote } from "../../output/go-text.ts";
 import { sizeText } from "../../output/show.ts";
 import { STORAGE_PROBLEM } from "../../../../shared/peer/repair/storage-state.ts";
 import { verdictOf } from "../../../../shared/peer/service/maintenance/hash-verdict.ts";
+import { PREVIOUS_RELEASE, SINCE } from "../../../../shared/wire/versions.ts";
 
 export interface Finding {
   readonly level: "ok" | "warning" | "problem";
@@ -70,6 +71,7 @@ const LAG_ENTRIES_MAX = 5000n;
 const BACKUP_LAG_SECONDS_MAX = 30;
 const SLOW_RESPONSE_MILLISECONDS = 500;
 
+const PREVIOUS = `Quorate ${PREVIOUS_RELEASE.name}`;
 const DISASTERS = "docs/operate/disasters.md";
 const NO_MAJORITY_ADVICE = `No hash has a majority, so delete nothing. Start the members that are down, or see ${DISASTERS}.`;
 
@@ -85,6 +87,7 @@ export function findingsOf(cluster: ClusterReport): Finding[] {
     comparisons,
     checksums,
     versions,
+    rollback,
     clocks,
     diskLatency,
     diskSpace,
@@ -147,7 +150,7 @@ function unreachableAdvice(cluster: ClusterReport, problem = ""): string {
   }
   return /certificate/i.test(problem)
     ? "Renew or correct the member's --cert-file, which it reloads without a restart, or this command's --cacert, --cert and --key."
-    : "Start the member if it is down. If it runs, check its --advertise-client-urls and the network.";
+    : `Start the member if it is down. If it runs, check its --advertise-client-urls and the network.${releaseAdvice(cluster)}`;
 }
 
 /** Each of the edge's sentences includes its remedy. */
@@ -466,6 +469,36 @@ function versions(cluster: ClusterReport): Finding[] {
       advice: "Finish the upgrade: new features wait for the last member.",
     },
   ];
+}
+
+/** Says whether the release before can still read the data. */
+function rollback(cluster: ClusterReport): Finding[] {
+  const version = clusterVersionOf(cluster);
+  if (version === 0) return [];
+  if (version > PREVIOUS_RELEASE.version) {
+    const text = `the upgrade is final: ${PREVIOUS} can't read the data (cluster version ${version})`;
+    return [{ level: "ok", text }];
+  }
+  const text = `a rollback is possible: ${PREVIOUS} can read the data (cluster version ${version})`;
+  const canRise = cluster.reports.every(
+    ({ metrics }) => (metrics?.sum("quorate_protocol_version") ?? 0) > version,
+  );
+  if (!canRise) return [{ level: "ok", text }];
+  const advice =
+    "Once you no longer need it, `quorate upgrade finalize` turns on all new features.";
+  return [{ level: "ok", text, advice }];
+}
+
+/** Returns a sentence to append to the advice for a member that is down, perhaps because its release is too old. */
+function releaseAdvice(cluster: ClusterReport): string {
+  const version = clusterVersionOf(cluster);
+  if (version > PREVIOUS_RELEASE.version) return ` It needs a release after ${PREVIOUS}.`;
+  return version >= SINCE.checksums ? " It needs Quorate 0.5.0 or later." : "";
+}
+
+/** Returns 0 if no member reports it, as those up to 0.5.0 don't. */
+function clusterVersionOf({ reports }: ClusterReport): number {
+  return Math.max(0, ...reports.map(({ metrics }) => metrics?.sum("quorate_cluster_version") ?? 0));
 }
 
 function clocks(cluster: ClusterReport): Finding[] {

@@ -6,12 +6,45 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
-import type { Member, MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, ResponseHeader } from "../etcdserverpb/rpc_pb.js";
+import type { Member, MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, ResponseHeader, SnapshotRequestSchema, SnapshotResponseSchema } from "../etcdserverpb/rpc_pb.js";
 
 /**
  * Describes the file quoratepb/cluster.proto.
  */
 export declare const file_quoratepb_cluster: GenFile;
+
+/**
+ * @generated from message quoratepb.FinalizeUpgradeRequest
+ */
+export declare type FinalizeUpgradeRequest = Message<"quoratepb.FinalizeUpgradeRequest"> & {
+};
+
+/**
+ * Describes the message quoratepb.FinalizeUpgradeRequest.
+ * Use `create(FinalizeUpgradeRequestSchema)` to create a new message.
+ */
+export declare const FinalizeUpgradeRequestSchema: GenMessage<FinalizeUpgradeRequest>;
+
+/**
+ * @generated from message quoratepb.FinalizeUpgradeResponse
+ */
+export declare type FinalizeUpgradeResponse = Message<"quoratepb.FinalizeUpgradeResponse"> & {
+  /**
+   * @generated from field: etcdserverpb.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader | undefined;
+
+  /**
+   * @generated from field: uint32 version = 2;
+   */
+  version: number;
+};
+
+/**
+ * Describes the message quoratepb.FinalizeUpgradeResponse.
+ * Use `create(FinalizeUpgradeResponseSchema)` to create a new message.
+ */
+export declare const FinalizeUpgradeResponseSchema: GenMessage<FinalizeUpgradeResponse>;
 
 /**
  * @generated from message quoratepb.MemberChangeRequest
@@ -78,6 +111,32 @@ export declare const Cluster: GenService<{
     methodKind: "unary";
     input: typeof MemberChangeRequestSchema;
     output: typeof MemberChangeResponseSchema;
+  },
+}>;
+
+/**
+ * @generated from service quoratepb.Maintenance
+ */
+export declare const Maintenance: GenService<{
+  /**
+   * Raises the cluster version to the newest, after which the release before may not read the data.
+   *
+   * @generated from rpc quoratepb.Maintenance.FinalizeUpgrade
+   */
+  finalizeUpgrade: {
+    methodKind: "unary";
+    input: typeof FinalizeUpgradeRequestSchema;
+    output: typeof FinalizeUpgradeResponseSchema;
+  },
+  /**
+   * Streams what is intact of a member's storage. Only `blob` is set (shared/peer/backup/salvage-stream.ts).
+   *
+   * @generated from rpc quoratepb.Maintenance.Salvage
+   */
+  salvage: {
+    methodKind: "server_streaming";
+    input: typeof SnapshotRequestSchema;
+    output: typeof SnapshotResponseSchema;
   },
 }>;
 

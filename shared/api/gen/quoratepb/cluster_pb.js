@@ -11,25 +11,45 @@ import { file_etcdserverpb_rpc } from "../etcdserverpb/rpc_pb.js";
  * Describes the file quoratepb/cluster.proto.
  */
 export const file_quoratepb_cluster = /*@__PURE__*/
-  fileDesc("ChdxdW9yYXRlcGIvY2x1c3Rlci5wcm90bxIJcXVvcmF0ZXBiIqoBChNNZW1iZXJDaGFuZ2VSZXF1ZXN0EisKA2FkZBgBIAMoCzIeLmV0Y2RzZXJ2ZXJwYi5NZW1iZXJBZGRSZXF1ZXN0EjMKB3Byb21vdGUYAiADKAsyIi5ldGNkc2VydmVycGIuTWVtYmVyUHJvbW90ZVJlcXVlc3QSMQoGcmVtb3ZlGAMgAygLMiEuZXRjZHNlcnZlcnBiLk1lbWJlclJlbW92ZVJlcXVlc3QikAEKFE1lbWJlckNoYW5nZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmV0Y2RzZXJ2ZXJwYi5SZXNwb25zZUhlYWRlchIlCgdtZW1iZXJzGAIgAygLMhQuZXRjZHNlcnZlcnBiLk1lbWJlchIjCgVhZGRlZBgDIAMoCzIULmV0Y2RzZXJ2ZXJwYi5NZW1iZXIyWgoHQ2x1c3RlchJPCgxNZW1iZXJDaGFuZ2USHi5xdW9yYXRlcGIuTWVtYmVyQ2hhbmdlUmVxdWVzdBofLnF1b3JhdGVwYi5NZW1iZXJDaGFuZ2VSZXNwb25zZWIGcHJvdG8z", [file_etcdserverpb_rpc]);
+  fileDesc("ChdxdW9yYXRlcGIvY2x1c3Rlci5wcm90bxIJcXVvcmF0ZXBiIhgKFkZpbmFsaXplVXBncmFkZVJlcXVlc3QiWAoXRmluYWxpemVVcGdyYWRlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZXRjZHNlcnZlcnBiLlJlc3BvbnNlSGVhZGVyEg8KB3ZlcnNpb24YAiABKA0iqgEKE01lbWJlckNoYW5nZVJlcXVlc3QSKwoDYWRkGAEgAygLMh4uZXRjZHNlcnZlcnBiLk1lbWJlckFkZFJlcXVlc3QSMwoHcHJvbW90ZRgCIAMoCzIiLmV0Y2RzZXJ2ZXJwYi5NZW1iZXJQcm9tb3RlUmVxdWVzdBIxCgZyZW1vdmUYAyADKAsyIS5ldGNkc2VydmVycGIuTWVtYmVyUmVtb3ZlUmVxdWVzdCKQAQoUTWVtYmVyQ2hhbmdlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZXRjZHNlcnZlcnBiLlJlc3BvbnNlSGVhZGVyEiUKB21lbWJlcnMYAiADKAsyFC5ldGNkc2VydmVycGIuTWVtYmVyEiMKBWFkZGVkGAMgAygLMhQuZXRjZHNlcnZlcnBiLk1lbWJlcjJaCgdDbHVzdGVyEk8KDE1lbWJlckNoYW5nZRIeLnF1b3JhdGVwYi5NZW1iZXJDaGFuZ2VSZXF1ZXN0Gh8ucXVvcmF0ZXBiLk1lbWJlckNoYW5nZVJlc3BvbnNlMrMBCgtNYWludGVuYW5jZRJYCg9GaW5hbGl6ZVVwZ3JhZGUSIS5xdW9yYXRlcGIuRmluYWxpemVVcGdyYWRlUmVxdWVzdBoiLnF1b3JhdGVwYi5GaW5hbGl6ZVVwZ3JhZGVSZXNwb25zZRJKCgdTYWx2YWdlEh0uZXRjZHNlcnZlcnBiLlNuYXBzaG90UmVxdWVzdBoeLmV0Y2RzZXJ2ZXJwYi5TbmFwc2hvdFJlc3BvbnNlMAFiBnByb3RvMw", [file_etcdserverpb_rpc]);
+
+/**
+ * Describes the message quoratepb.FinalizeUpgradeRequest.
+ * Use `create(FinalizeUpgradeRequestSchema)` to create a new message.
+ */
+export const FinalizeUpgradeRequestSchema = /*@__PURE__*/
+  messageDesc(file_quoratepb_cluster, 0);
+
+/**
+ * Describes the message quoratepb.FinalizeUpgradeResponse.
+ * Use `create(FinalizeUpgradeResponseSchema)` to create a new message.
+ */
+export const FinalizeUpgradeResponseSchema = /*@__PURE__*/
+  messageDesc(file_quoratepb_cluster, 1);
 
 /**
  * Describes the message quoratepb.MemberChangeRequest.
  * Use `create(MemberChangeRequestSchema)` to create a new message.
  */
 export const MemberChangeRequestSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 0);
+  messageDesc(file_quoratepb_cluster, 2);
 
 /**
  * Describes the message quoratepb.MemberChangeResponse.
  * Use `create(MemberChangeResponseSchema)` to create a new message.
  */
 export const MemberChangeResponseSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 1);
+  messageDesc(file_quoratepb_cluster, 3);
 
 /**
  * @generated from service quoratepb.Cluster
  */
 export const Cluster = /*@__PURE__*/
   serviceDesc(file_quoratepb_cluster, 0);
+
+/**
+ * @generated from service quoratepb.Maintenance
+ */
+export const Maintenance = /*@__PURE__*/
+  serviceDesc(file_quoratepb_cluster, 1);
 

@@ -1,5 +1,5 @@
 /**
- * The Maintenance service of one member: status, alarms, hashes, snapshots, defragmentation and
+ * The Maintenance service of one member: status, alarms, hashes, snapshots, defragmentation, upgrades and
  * leadership transfer.
  */
 import { errorText, RpcError, rpcError } from "../../../api/errors.ts";
@@ -12,7 +12,9 @@ import { openTableHash } from "../../../mvcc/table-hash.ts";
 import { etcdDatabaseOf } from "../../backup/etcd-database.ts";
 import { pauseOn } from "../../host.ts";
 import { observed } from "../../observer.ts";
-import { ETCD_CLUSTER_VERSION } from "../../../api/versions.ts";
+import { PEER_VERSION } from "../../../wire/versions.ts";
+import { encodeSalvage, salvageOf } from "../../backup/salvage-stream.ts";
+import type { VersionKeeper } from "../../consensus/version-keeper.ts";
 import type {
   AlarmChange,
   CallContext,
@@ -32,26 +34,33 @@ import type { LeaseClock } from "../lease/lease-clock.ts";
 import { whenWhole } from "../../whole-state.ts";
 import { describeStorage } from "../../repair/storage-state.ts";
 import { boundedPin } from "./bounded-pin.ts";
+import { checkDowngrade } from "./downgrade.ts";
 
 /** How long Status waits for a woken store to elect a leader before it reports that there is none. */
 const WAKE_MILLISECONDS = 1000;
+
+interface MaintenanceParts {
+  readonly quota: Quota;
+  readonly hashes: CompactionHashes;
+  readonly clock: LeaseClock;
+  readonly versions: VersionKeeper;
+}
 
 export class MemberMaintenance implements MaintenanceService {
   readonly #context: ServiceContext;
   readonly #quota: Quota;
   readonly #hashes: CompactionHashes;
   readonly #clock: LeaseClock;
+  readonly #versions: VersionKeeper;
   /** How many snapshots are being streamed. */
   #saves = 0;
 
-  constructor(
-    context: ServiceContext,
-    { quota, hashes, clock }: { quota: Quota; hashes: CompactionHashes; clock: LeaseClock },
-  ) {
+  constructor(context: ServiceContext, { quota, hashes, clock, versions }: MaintenanceParts) {
     this.#context = context;
     this.#quota = quota;
     this.#hashes = hashes;
     this.#clock = clock;
+    this.#versions = versions;
   }
 
   async status(call: CallContext): Promise<PeerStatus> {
@@ -188,11 +197,7 @@ export class MemberMaintenance implements MaintenanceService {
     await this.#context.admit(call, "root");
     const { state, host, turns, config } = this.#context;
     const view = await whenWhole(state, () => {
-      if (this.#saves >= LIMITS.snapshotSavesMax) {
-        const text = `${this.#saves} snapshots are being saved at this member: try again later, or use another member`;
-        throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
-      }
-      this.#saves += 1;
+      this.#beginSave();
       if (config.upkeep?.abortsSlowDownloads !== true) return state.backend.pin();
       return boundedPin(host, state.backend, this.#quota.limitBytes);
     });
@@ -221,13 +226,48 @@ export class MemberMaintenance implements MaintenanceService {
     }
   }
 
+  /** It doesn't wait for a partly applied entry, which damage may keep from finishing. */
+  async *salvage(call: CallContext): AsyncGenerator<Bytes, void, undefined> {
+    await this.#context.admit(call, "root");
+    const { state, host, turns } = this.#context;
+    this.#beginSave();
+    try {
+      for (const items of salvageOf(state.backend, host.log)) {
+        yield encodeSalvage(items);
+        await turns.next();
+      }
+    } finally {
+      this.#saves -= 1;
+    }
+  }
+
+  #beginSave(): void {
+    if (this.#saves >= LIMITS.snapshotSavesMax) {
+      const text = `${this.#saves} snapshots are being saved at this member: try again later, or use another member`;
+      throw new RpcError("resourceExhausted", text, { code: "limitExceeded" });
+    }
+    this.#saves += 1;
+  }
+
+  async finalizeUpgrade(call: CallContext): Promise<{ header: Header; version: number }> {
+    const context = this.#context;
+    await context.atReadPoint({ serializable: false }, call, "root", () => undefined);
+    const version = context.config.version ?? PEER_VERSION;
+    if (await this.#versions.raise(version)) return { header: context.header(), version };
+    throw new RpcError(
+      "failedPrecondition",
+      'the upgrade is not finalized, because a member is down or runs an older release: "quorate doctor" names it',
+      { code: "notCapable" },
+    );
+  }
+
   async downgrade(
     { action, version }: Parameters<MaintenanceService["downgrade"]>[0],
     call: CallContext,
   ): Promise<{ header: Header; version: string }> {
     return this.#context.atReadPoint({ serializable: false }, call, "root", () => ({
       header: this.#context.header(),
-      version: checkDowngrade(action, version),
+      version: checkDowngrade({ action, version }, this.#context.state.members.version),
     }));
   }
 }
@@ -239,35 +279,4 @@ function partsOf(bytes: Bytes): readonly Bytes[] {
   return Array.from({ length: count }, (_, part) =>
     bytes.subarray(part * length, (part + 1) * length),
   );
-}
-
-/**
- * Validates a downgrade as etcd does. The storage has only one format, so a valid downgrade is
- * rejected as unimplemented. Returns the cluster's major and minor version. Throws `RpcError`.
- */
-function checkDowngrade(
-  action: "validate" | "enable" | "cancel" | undefined,
-  target: string,
-): string {
-  if (action === undefined) throw rpcError("unknownMethod");
-  const own = minorOf(ETCD_CLUSTER_VERSION);
-  const cluster = `${own.major}.${own.minor}`;
-  if (action === "cancel") return cluster; // This succeeds even if none is in progress.
-  const { major, minor } = minorOf(target);
-  if (major !== own.major || minor !== own.minor - 1)
-    throw rpcError("invalidDowngradeTargetVersion");
-  if (action === "enable") {
-    throw new RpcError(
-      "unimplemented",
-      "quorate has no downgrade: to go back to an older version, restore a snapshot with it",
-      { code: "unsupported" },
-    );
-  }
-  return cluster;
-}
-
-function minorOf(version: string): { readonly major: number; readonly minor: number } {
-  const match = /^(\d{1,9})\.(\d{1,9})(?:\.\d{1,9}(?:[-+][\w.+-]+)?)?$/.exec(version);
-  if (match === null) throw rpcError("wrongDowngradeVersionFormat");
-  return { major: Number(match[1]), minor: Number(match[2]) };
 }

@@ -39,7 +39,11 @@ test("all methods but Status and Snapshot are refused", async () => {
       }
     }
   }
-  const expected = ["etcdserverpb.Maintenance/Status", "etcdserverpb.Maintenance/Snapshot"];
+  const expected = [
+    "etcdserverpb.Maintenance/Status",
+    "etcdserverpb.Maintenance/Snapshot",
+    "quoratepb.Maintenance/Salvage",
+  ];
   expect(expected).toEqual(expect.arrayContaining(served));
   expect(served).toContain(expected[0]);
 });
