@@ -53,16 +53,6 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   "shared/sdk/replica/outbox/outbox.ts": "reason, after",
 };
 
-/**
- * These wrappers should forward the field, and don't. So after handshakes have hung, their watches keep the backoff
- * between sockets even while a timeout runs.
- */
-const KNOWN_FAULTS = [
-  "shared/sdk/replica/member-source.ts drops hasDeadline",
-  "worker/api/watch/held-watches.ts drops hasDeadline",
-  "worker/upstream/replicas/replica-watches.ts drops hasDeadline",
-];
-
 /** An object without code of its own is a record, which may select its fields. */
 function hasCode(member: ast.Node): boolean {
   if (ast.isPropertyAssignment(member)) return ast.isArrowFunction(member.initializer);
@@ -140,9 +130,7 @@ function droppedFields(root: string): string[] {
 
 test("no wrapper in the sources drops a field without a reason", { timeout: 180_000 }, () => {
   const known = Object.entries(LEFT_OUT).map(([file, fields]) => `${file} drops ${fields}`);
-  expect(droppedFields(join(import.meta.dirname, "..", ".."))).toEqual(
-    [...known, ...KNOWN_FAULTS].sort(),
-  );
+  expect(droppedFields(join(import.meta.dirname, "..", ".."))).toEqual(known.sort());
 });
 
 test("the search finds an object and a class that drop one, and passes those that name it", () => {

@@ -61,6 +61,7 @@ export class MemberSource implements Caller {
     const own = this.#options;
     const isFeed = equalBytes(create.key, own.key);
     const opening = own.members.watch(create, {
+      ...listener,
       response: (response) => {
         if (this.#stop.signal.aborted) return;
         own.reached();

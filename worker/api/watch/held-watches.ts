@@ -43,12 +43,12 @@ export class HeldWatches implements Caller {
 
   watch(create: WatchCreate, listener: WatchListener): Promise<WatchHandle> {
     return this.#caller.watch(create, {
+      ...listener,
       response: (response) => {
         this.#reader.hold(totalBytes(response.events));
         // If that has exceeded the budget, the reader was ended and gets nothing more.
         if (!this.#reader.isOver) listener.response(response);
       },
-      end: (error) => listener.end(error),
     });
   }
 

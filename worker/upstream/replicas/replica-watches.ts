@@ -49,6 +49,7 @@ export class ReplicaWatches {
     const first = Promise.withResolvers<boolean>();
     let state: "opening" | "open" | "over" = "opening";
     const opening = link.watch(create, {
+      ...listener,
       response: (response) => {
         if (state === "opening") {
           state = response.canceled ? "over" : "open";
