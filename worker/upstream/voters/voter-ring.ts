@@ -118,7 +118,7 @@ export class VoterRing extends NearestRing {
     const route = this.#routeTo(number);
     // A declined call comes back as a POST, which looks the voters up. Behind relays it isn't declined,
     // because a busy voter that has restarted couldn't bear that from every isolate.
-    if (this.#hasEveryVoterFailed && route.width === 0) return RPC_DECLINED;
+    if (this.#isLookUpDue && route.width === 0) return RPC_DECLINED;
     if (this.#regional?.takes(call, { isBusy: isBusyAt(route.width) }) === true) {
       const near = await this.#regional.read(call);
       if (near !== RPC_DECLINED) return near;
@@ -126,8 +126,9 @@ export class VoterRing extends NearestRing {
     return route.send(call);
   }
 
-  get #hasEveryVoterFailed(): boolean {
-    return this.#failures >= this.count;
+  /** A POST costs a voter far more than a grouped call. So between two lookups, calls stay grouped despite failures. */
+  get #isLookUpDue(): boolean {
+    return this.#failures >= this.count && !isRecent(this.#lookedUpAt, LOOKUP_PAUSE_MILLISECONDS);
   }
 
   #routeTo(number: number): VoterRoute {
@@ -145,7 +146,7 @@ export class VoterRing extends NearestRing {
   }
 
   async #fetch(asked: number, path: string, init: RequestInit): Promise<Response> {
-    if (this.#hasEveryVoterFailed) await this.#lookUp();
+    if (this.#isLookUpDue) await this.#lookUp();
     let number: number | undefined = this.#numbers.includes(asked) ? asked : this.numberAt(0);
     const refusals = new Map<number, string>();
     while (number !== undefined) {
@@ -178,7 +179,6 @@ export class VoterRing extends NearestRing {
   }
 
   async #lookUp(): Promise<void> {
-    if (isRecent(this.#lookedUpAt, LOOKUP_PAUSE_MILLISECONDS)) return;
     this.#lookedUpAt = Date.now();
     this.#failures = 0;
     const { roster } = await this.objects.lookUp();
