@@ -17,10 +17,10 @@ import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/
 import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { RPC_DECLINED } from "../../cluster/call-group.ts";
-import { HEDGE_LOSSES_MAX } from "../../upstream/members/hedge.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import type { CallRoute } from "../../upstream/path/call-route.ts";
 import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/path/call.ts";
+import { secondMember, settleHedge } from "../../upstream/path/stages/hedge-read.ts";
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
 import {
   hasBackpressure,
@@ -115,10 +115,7 @@ export class PostTransport extends UnaryTransport {
       first: (own) => this.#send(first, frames, own),
       second: (own) => this.#sendSecond(first, frames, own),
     });
-    return reading?.then(({ response, losses }) => {
-      if (losses >= HEDGE_LOSSES_MAX) members.leave(first);
-      return response;
-    });
+    return reading?.then((hedged) => settleHedge(this.#route, first, hedged));
   }
 
   /** Its replies are read whole, because a quick refusal must not win the race. */
@@ -127,8 +124,7 @@ export class PostTransport extends UnaryTransport {
     frames: readonly LinkCallFrame[],
     aborter: Aborter,
   ): Promise<Forwarded> {
-    const { members } = this.#route;
-    const second = members.current.name === first.name ? members.at(1) : members.current;
+    const second = secondMember(this.#route, first);
     const batch = joinFrames([this.#hello, ...frames].map(encodeCallFrame));
     const response = await aborter.race(post(second, batch, frames, aborter));
     const replies =

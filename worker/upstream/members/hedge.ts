@@ -13,9 +13,6 @@ import { timer } from "../../../shared/base/time/timers.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
 
-/** Consecutive hedges that a member may lose before other members are asked first. */
-export const HEDGE_LOSSES_MAX = 3;
-
 /** The delay before a hedge while there are too few samples. */
 export const HEDGE_UNKNOWN_MILLISECONDS = 500;
 /** Hedges per read, and their burst. */
@@ -54,8 +51,6 @@ export interface Asks<Reply> {
 export interface Hedged<Reply> {
   readonly response: Reply;
   readonly by: "first" | "second";
-  /** How many consecutive reads, including this one, the second attempt has won. */
-  readonly losses: number;
 }
 
 /** The latency statistics and hedge budget that all reads of an isolate share. */
@@ -66,7 +61,6 @@ export class Hedges {
   #position = 0;
   #late: number;
   #tokens = HEDGE_BURST;
-  #losses = 0;
 
   constructor(options: HedgeOptions) {
     this.#options = { after: timer, ...options };
@@ -94,14 +88,9 @@ export class Hedges {
       ? after(milliseconds - late, () => firstAborter.abort())
       : (): void => undefined;
     try {
-      const { response, by } =
-        isLate && this.#take()
-          ? await race(asked, { second, signal, firstAborter })
-          : { response: await asked, by: "first" as const };
-      this.#losses = by === "second" ? this.#losses + 1 : 0;
-      const losses = this.#losses;
-      if (losses >= HEDGE_LOSSES_MAX) this.#losses = 0;
-      return { response, by, losses };
+      return isLate && this.#take()
+        ? await race(asked, { second, signal, firstAborter })
+        : { response: await asked, by: "first" };
     } finally {
       cancel();
       unfollow();
@@ -149,7 +138,7 @@ function isLateAfter(asked: Promise<unknown>, late: number, after: Schedule): Pr
 function race<Reply>(
   asked: Promise<Reply>,
   options: Pick<Asks<Reply>, "second" | "signal"> & { readonly firstAborter: Aborter },
-): Promise<Omit<Hedged<Reply>, "losses">> {
+): Promise<Hedged<Reply>> {
   const { second, signal, firstAborter } = options;
   const secondAborter = new Aborter();
   const other = second(secondAborter).finally(follow(signal, secondAborter));

@@ -6,6 +6,7 @@
  * - A member that talks to one socket is alive. The others needn't ping it.
  * - One socket at a time tests a silent member, and the others take its verdict.
  * - A busy member's writes wait in its queue, and aren't repeated at another member.
+ * - A member whose reads keep losing to their hedges is left for the faster one.
  * - Only a few sockets dial at once (`dial-window.ts`).
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
@@ -22,6 +23,8 @@ const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
+/** Consecutive hedges that a member may lose before other members are asked first. */
+export const HEDGE_LOSSES_MAX = 3;
 
 export class HealthRecord {
   /** Whether a socket has given the member up since it was last heard. */
@@ -37,6 +40,7 @@ export class HealthRecord {
   #heardAt = -Infinity;
   #racedAt = -Infinity;
   #busyAt = -Infinity;
+  #hedgeLosses = 0;
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
   get isBusy(): boolean {
@@ -60,6 +64,12 @@ export class HealthRecord {
   /** If other sockets hear the member, then only this socket has failed. */
   raceLost(): void {
     this.hasFailed = this.isSilent;
+  }
+
+  /** Reports the end of a read that went to this member first. Returns whether to leave the member. */
+  readEnded(hasLostHedge: boolean): boolean {
+    this.#hedgeLosses = hasLostHedge ? (this.#hedgeLosses + 1) % HEDGE_LOSSES_MAX : 0;
+    return hasLostHedge && this.#hedgeLosses === 0;
   }
 
   wasHeardWithin(milliseconds: number): boolean {

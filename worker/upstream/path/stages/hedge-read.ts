@@ -7,9 +7,10 @@ import { turnMilliseconds } from "../../../../shared/transport/attempt-timeout.t
 import { Aborter } from "../../../../shared/transport/aborter.ts";
 import { isEndpointFailure } from "../../../../shared/transport/caller.ts";
 import { heard } from "../../../../shared/transport/link-caller.ts";
-import { HEDGE_LOSSES_MAX, type Ask, type Hedges } from "../../members/hedge.ts";
+import type { Ask, Hedged, Hedges } from "../../members/hedge.ts";
 import type { Reply } from "../../members/member-caller.ts";
 import type { Member } from "../../members/members.ts";
+import type { CallRoute } from "../call-route.ts";
 import { DECLINED, timeLeft } from "../call.ts";
 import type { Call, Forwarded, Outcome, Stage } from "../call.ts";
 
@@ -65,9 +66,9 @@ async function race(
 ): Promise<Outcome> {
   const left = timeLeft(call);
   const share = left / call.route.members.count;
-  const { members, client } = call.route;
+  const { client } = call.route;
   try {
-    const { response: reply, losses } = await hedges.read<Reply | Forwarded>({
+    const hedged = await hedges.read<Reply | Forwarded>({
       signal: call.signal,
       after: call.transport.after,
       // A member that hangs must leave time for the others.
@@ -76,7 +77,7 @@ async function race(
       first: ask,
       second: (aborter) => readSecond(first, call, aborter),
     });
-    if (losses >= HEDGE_LOSSES_MAX) members.leave(first);
+    const reply = settleHedge(call.route, first, hedged);
     if ("kind" in reply) return reply;
     if (reply.welcome !== undefined) heard(client.options, reply.welcome);
     return { kind: "responded", response: reply.response };
@@ -86,16 +87,29 @@ async function race(
   }
 }
 
+/** Returns the member for a hedge. A socket stays with its member when the ring moves on, so `first` may be any. */
+export function secondMember({ members }: CallRoute, first: Member): Member {
+  return members.current.name === first.name ? members.at(1) : members.current;
+}
+
+/** Reports who has won a read to the first member's record, and returns the response. */
+export function settleHedge<Result>(
+  { members, config }: CallRoute,
+  first: Member,
+  { response, by }: Hedged<Result>,
+): Result {
+  if (config.health.of(first).readEnded(by === "second")) members.leave(first);
+  return response;
+}
+
 async function readSecond(first: Member, call: Call, aborter: Aborter): Promise<Reply> {
   const { route, clusterId } = call;
-  const { members, client } = route;
   const { request, requireLeader, traceparent } = call.frame;
   route.hedgesLeft -= 1;
-  // A socket stays with its member when the ring moves on.
-  const second = members.current.name === first.name ? members.at(1) : members.current;
+  const second = secondMember(route, first);
   const bounds = { timeoutMilliseconds: timeLeft(call), signal: aborter.signal };
   const how = { ...bounds, requireLeader, traceparent };
-  const reply = await client.send(second, request, how);
+  const reply = await route.client.send(second, request, how);
   if (clusterId !== undefined && reply.welcome?.clusterId !== clusterId) {
     throw new RpcError("unavailable", `${second.name} belongs to another cluster`, {
       code: "wrongCluster",

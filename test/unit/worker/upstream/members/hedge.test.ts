@@ -94,7 +94,7 @@ describe("a hedged read", () => {
     const reading = read();
     await clock.advance(LATE - 1);
     near.answer("near");
-    expect(await reading).toEqual({ response: "near", by: "first", losses: 0 });
+    expect(await reading).toEqual({ response: "near", by: "first" });
     await clock.advance(10 * LATE);
     expect(far.asked).toBe(0);
   });
@@ -105,12 +105,12 @@ describe("a hedged read", () => {
     await clock.advance(LATE);
     expect([near.asked, far.asked]).toEqual([1, 1]);
     far.answer("far");
-    expect(await reading).toEqual({ response: "far", by: "second", losses: 1 });
+    expect(await reading).toEqual({ response: "far", by: "second" });
     expect([near.aborted, far.aborted]).toEqual([1, 0]);
     const again = read();
     await clock.advance(LATE);
     near.answer("near");
-    expect(await again).toEqual({ response: "near", by: "first", losses: 0 });
+    expect(await again).toEqual({ response: "near", by: "first" });
     await settled();
     expect([near.aborted, far.aborted]).toEqual([1, 1]);
   });
