@@ -16,6 +16,8 @@ import { assert } from "./assert.ts";
 
 /** Work needs this time to finish once it has left the queue, or a quarter of a shorter timeout. */
 const FINISH_MILLISECONDS = 1000;
+/** The end of a burst keeps only this share of that time, which a refusal needs to reach its caller. */
+const TAIL_SHARE = 1 / 4;
 /** However slow work is, it may wait for this share of its timeout. */
 const WAIT_SHARE_MIN = 0.1;
 /** Shedding begins if this share of the work expires for this long. The tail of a burst expires all at once. */
@@ -44,6 +46,10 @@ interface Flow<Work> {
   readonly oldest: Iterator<Work>;
 }
 
+function marginOf(timeoutMilliseconds: number): number {
+  return Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
+}
+
 export class AdmissionQueue<Work extends Queued> {
   /** The time that work now needs after the queue, if the owner can tell that this is longer than usual. */
   finishMilliseconds = 0;
@@ -56,6 +62,8 @@ export class AdmissionQueue<Work extends Queued> {
   #shedding: { readonly timeoutMax: number; readonly until: number } | undefined;
   /** The work that has expired or left since an expiry that was not due to shedding. `timeouts` is a sum. */
   #excess: { readonly since: number; expired: number; timeouts: number; left: number } | undefined;
+  /** The work that has had its turn since the queue's last rest. Undefined once any has expired. */
+  #burst: { readonly since: number; served: number } | undefined;
 
   get size(): number {
     return this.#size;
@@ -79,6 +87,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (hasRested) {
       this.#shedding = undefined;
       this.#excess = undefined;
+      this.#burst = { since: work.queuedAt, served: 0 };
     }
     this.#size += 1;
     const flow = this.#flows.get(work.flow);
@@ -109,6 +118,7 @@ export class AdmissionQueue<Work extends Queued> {
       }
       const work = flow.oldest.next().value as Work;
       this.delete(work);
+      if (this.#burst) this.#burst.served += 1;
       return work;
     }
     return undefined;
@@ -120,9 +130,9 @@ export class AdmissionQueue<Work extends Queued> {
     return !!shedding && now < shedding.until && timeoutMilliseconds <= shedding.timeoutMax;
   }
 
-  /** Returns how long work with this timeout may wait. */
+  /** Returns how long work with this timeout may wait, unless it is at the end of a burst. */
   waitMax(timeoutMilliseconds: number, now: number): number {
-    const usual = Math.min(FINISH_MILLISECONDS, timeoutMilliseconds / 4);
+    const usual = marginOf(timeoutMilliseconds);
     const wait = timeoutMilliseconds - Math.max(usual, this.finishMilliseconds);
     const share = this.isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
     return Math.max(
@@ -136,8 +146,16 @@ export class AdmissionQueue<Work extends Queued> {
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
+    if (this.#isBurstOverBy(expiresAt - marginOf(timeout) * TAIL_SHARE, now)) return false;
+    this.#burst = undefined;
     if (!this.isShedding(timeout, now)) this.#countExcess(timeout, now);
     return true;
+  }
+
+  /** If the whole queue has its turn in time at its pace so far, a refusal would make room for nobody. */
+  #isBurstOverBy(time: number, now: number): boolean {
+    const burst = this.#burst;
+    return !!burst && (time - now) * burst.served > (now - burst.since) * this.#size;
   }
 
   #countExcess(timeout: number, now: number): void {

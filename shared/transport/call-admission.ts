@@ -32,6 +32,8 @@ const OVERTAKEN_MILLISECONDS = 1000;
 const PRUNE_MILLISECONDS = 100;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 const CHECK_MILLISECONDS = 3000;
+/** The same at the end of a burst, where the queue keeps a call beyond its longest wait. */
+const TAIL_CHECK_MILLISECONDS = 100;
 
 /** A read is local if a follower or a replica may serve it without the leader. */
 type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
@@ -198,7 +200,8 @@ export class CallAdmission {
         if (!queue.has(call)) return;
         if (queue.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
-        const milliseconds = Math.min(Math.ceil(left), CHECK_MILLISECONDS);
+        const milliseconds =
+          left > 0 ? Math.min(Math.ceil(left), CHECK_MILLISECONDS) : TAIL_CHECK_MILLISECONDS;
         cancelTimer = limit({ milliseconds, signal }, check);
       };
       queue.add(call);

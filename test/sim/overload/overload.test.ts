@@ -1,4 +1,4 @@
-/** Peaks and bursts at stores whose work takes time. `OVERLOAD_SEEDS=40` runs each peak with that many seeds. */
+/** Peaks and bursts at stores whose work takes time. With `OVERLOAD_SEEDS=500`, so many peaks run, each with its seed. */
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
@@ -6,11 +6,6 @@ import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
-
-const SEEDS = Array.from(
-  { length: Number(process.env["OVERLOAD_SEEDS"] ?? 1) },
-  (_, offset) => freshSeed() + offset,
-);
 
 /**
  * A window at the client or the edge spares the server the whole call. Where only the member can refuse, it pays
@@ -27,9 +22,20 @@ const PEAKS: readonly Setting[] = [
   { servers: "members behind an edge", count: 3, callers: "post", readShare: 0.1 },
   { servers: "voters", count: 1, callers: "socket", readShare: 0.5 },
   { servers: "voters", count: 3, callers: "socket", readShare: 0.5 },
+  { servers: "voters", count: 1, callers: "openStore", readShare: 0.5 },
+  { servers: "voters", count: 1, callers: "one post each", readShare: 0.5 },
 ];
 
-test.for(PEAKS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed }))))(
+/** A seed chooses its setting, so `SEED` repeats a run as the first one. */
+const RUNS = Array.from(
+  { length: Number(process.env["OVERLOAD_SEEDS"] ?? PEAKS.length) },
+  (_, offset) => {
+    const seed = freshSeed() + offset;
+    return { ...(PEAKS[seed % PEAKS.length] as Setting), seed };
+  },
+);
+
+test.for(RUNS)(
   "$count $servers keep working through a peak by $callers (SEED=$seed)",
   async ({ seed, ...setting }) => {
     const { phases, calls, unknown, ...harm } = await simulatePeak(setting, seed);
@@ -42,26 +48,6 @@ test.for(PEAKS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed })))
     expect(after?.medianMilliseconds).toBeLessThan(
       setting.callers === "one post each" ? 2500 : 500,
     );
-    expect(unknown / calls).toBeLessThan(0.02);
-  },
-);
-
-/**
- * Where only the edge's isolates have a window, some seeds miss the bounds above. With `SEED=145811`, goodput at twice
- * the capacity is 0.77 by `openStore` and 0.52 by POST, and each of the five bystanders opens one more socket.
- */
-test.for(
-  (["openStore", "one post each"] as const).flatMap((callers) =>
-    SEEDS.map((seed) => ({ callers, seed })),
-  ),
-)(
-  "a voter keeps its leases and doesn't collapse in a peak by $callers (SEED=$seed)",
-  async ({ callers, seed }) => {
-    const setting = { servers: "voters", count: 1, callers, readShare: 0.5 } as const;
-    const { phases, calls, unknown, ...harm } = await simulatePeak(setting, seed);
-    expect(harm).toMatchObject({ leasesLost: 0, elections: 0 });
-    expect(harm.dials).toBeLessThanOrEqual(5);
-    expect(Math.min(...phases.map(({ goodput }) => goodput))).toBeGreaterThan(0.45);
     expect(unknown / calls).toBeLessThan(0.02);
   },
 );
@@ -94,6 +80,17 @@ test.for([
       expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
     }),
 );
+
+test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retries", () =>
+  onCostlyStore(
+    { servers: "members", count: 1, readShare: 0.02, putMilliseconds: 5 },
+    1,
+    async (store) => {
+      await store.put("k");
+      const puts = Array.from({ length: 980 }, (_, key) => outcomeOf(store.put(`${key}`)));
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+    },
+  ));
 
 test.for(["members", "voters"] as const)(
   "10 000 gets that start together succeed, and so does a revocation (%s)",

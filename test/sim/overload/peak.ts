@@ -17,6 +17,7 @@ export interface Setting {
   readonly callers: "socket" | "post" | "one post each" | "gRPC" | "openStore";
   /** The share of a put's cost that the server has paid before it can refuse it. */
   readonly readShare: number;
+  readonly putMilliseconds?: number;
   /** The busy clients' `connect`, if they are of another release. */
   readonly sdk?: typeof connect;
   /** By default, a handshake costs its member as much as a put. */
@@ -37,15 +38,21 @@ export interface CostlyStore extends Deployment {
 
 /** Runs `play` on a new store whose work takes time. */
 export async function onCostlyStore<Result>(
-  { servers, count, readShare, socketCosts }: Omit<Setting, "callers">,
+  {
+    servers,
+    count,
+    readShare,
+    socketCosts,
+    putMilliseconds = PUT_MILLISECONDS,
+  }: Omit<Setting, "callers">,
   seed: number,
   play: (store: CostlyStore) => Promise<Result>,
 ): Promise<Result> {
-  const call = PUT_MILLISECONDS * readShare;
+  const call = putMilliseconds * readShare;
   const costs = {
     call,
-    entry: PUT_MILLISECONDS - call,
-    handshake: PUT_MILLISECONDS,
+    entry: putMilliseconds - call,
+    handshake: putMilliseconds,
     ...socketCosts,
   };
   const capacity = 1000 / (costs.entry + call / (servers === "members" ? count : 1));

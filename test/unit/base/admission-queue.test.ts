@@ -39,6 +39,17 @@ test("work waits for as long as it can finish", () => {
   expect([9000, 400].map((timeout) => queue.waitMax(timeout, 0))).toEqual([7000, 40]);
 });
 
+test.for([
+  { name: "keeps its end", count: 87, expired: 0 },
+  { name: "is refused early if it can't end in time", count: 95, expired: 16 },
+])("a burst that runs into the margin $name", ({ count, expired }) => {
+  const queue = new AdmissionQueue();
+  const all = Array.from({ length: count }, () => work(0));
+  for (const each of all) queue.add(each);
+  const late = all.filter((_, turn) => queue.expires(queue.shift() as Queued, 100 * (turn + 1)));
+  expect(late).toHaveLength(expired);
+});
+
 test("once work keeps expiring, it waits for a third of its timeout", () => {
   expect(afterExpiries([7000, 8000], { served: 5 }).waitMax(9000, 8000)).toBe(3000);
 });
