@@ -5,8 +5,8 @@ export const HELP = `npm run bench -- --soak LIST [options]
 Runs the packed package under many connected clients. The first half of a run has faults, and the second has none, so
 that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn't level off, or a wrong backup.
 
-  --soak LIST       the deployments, one after another: edge (before three Node members), serverless, and
-                    etcd (three members under the same keys, leases and watches, without faults)
+  --soak LIST       the deployments, one after another: members (three on Node), edge (before those), serverless,
+                    and etcd (three members under the same keys, leases and watches, without faults)
   --seconds 3600    the length of each run, after the keys are written and the clients have connected
   --keys 1000000    keys, with values of 100 bytes
   --clients 2000    clients, each with its own socket, token, lease and watch
@@ -20,7 +20,7 @@ that leaks show. It exits with 1 on a violation, a lost lease, growth that doesn
   --replay          runs nothing, and makes the verdicts and the plot again from the samples in that folder
 `;
 
-const KINDS = ["edge", "serverless", "etcd"] as const;
+const KINDS = ["members", "edge", "serverless", "etcd"] as const;
 export type Kind = (typeof KINDS)[number];
 
 const FULL = { seconds: 3600, keys: 1_000_000, clients: 2000, ttl: 60, calls: 20, churn: 1 };

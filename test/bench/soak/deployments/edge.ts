@@ -107,7 +107,8 @@ function faultsOf(members: readonly Member[], workers: readonly SoakedWorker[]):
   ];
 }
 
-export async function deploy(setting: Setting): Promise<Deployment> {
+/** If `isDirect`, the clients connect to the members with the secret, so there are no users, and one edge is enough. */
+export async function deploy(setting: Setting, isDirect = false): Promise<Deployment> {
   const { project, size, stack, out, ca } = setting;
   const tls = await tlsFlags(ca);
   const backupUrl = pathToFileURL(makeTempDir("soak-backup")).href;
@@ -130,10 +131,10 @@ export async function deploy(setting: Setting): Promise<Deployment> {
   stack.defer(() => cluster.stop());
   const urls = httpsUrlsOf(cluster);
   const flags = [`--endpoints=${urls.join(",")}`, `--cacert=${ca.caFile}`];
-  const variables = await enableUsers(project, flags);
+  const variables = isDirect ? {} : await enableUsers(project, flags);
 
   const workers: SoakedWorker[] = [];
-  while (workers.length < size.clients / CLIENTS_PER_WORKER) {
+  while (workers.length < (isDirect ? 1 : size.clients / CLIENTS_PER_WORKER)) {
     const first = workers.length % MEMBERS;
     const peers = [...urls.slice(first), ...urls.slice(0, first)];
     workers.push(
@@ -147,11 +148,16 @@ export async function deploy(setting: Setting): Promise<Deployment> {
   }
   for (const [index, worker] of workers.entries())
     probes[`edge${index + 1}`] = () => worker.gauges();
-  const env = { QUORATE_BACKUP_KEY: SECRETS.QUORATE_BACKUP_KEY, ETCDCTL_USER: `root:${PASSWORD}` };
+  const token = SECRETS.QUORATE_SECRET;
+  const env = {
+    QUORATE_BACKUP_KEY: SECRETS.QUORATE_BACKUP_KEY,
+    ...(isDirect ? { ETCDCTL_TOKEN: token } : { ETCDCTL_USER: `root:${PASSWORD}` }),
+  };
   return {
     target: {
       api: "quorate",
       addresses: workers.map(({ url }) => url),
+      ...(isDirect && { members: { endpoints: urls, token } }),
       project,
       jwtKeys: JWT_KEYS,
     },

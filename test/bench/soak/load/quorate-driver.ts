@@ -1,4 +1,5 @@
 /** The load's calls with the package's client. Every client has a socket and a token of its own. */
+import { randomInt } from "node:crypto";
 import type { Size } from "../options.ts";
 import { apiOf } from "../packed.ts";
 import { SHORT_TTL_SECONDS } from "./session.ts";
@@ -16,9 +17,16 @@ export async function quorateDriver(target: QuorateTarget, size: Size): Promise<
     return () => signToken(env, { subject, ttl, read: prefixes, write: prefixes });
   }
 
+  function connectClient(address: string, ownKey: string): ReturnType<typeof connect<string>> {
+    if (target.members === undefined)
+      return connect({ edge: address, token: tokensFor(ownKey, ["data/", ownKey]) });
+    const { endpoints, token } = target.members;
+    const first = randomInt(endpoints.length);
+    return connect({ endpoints: [...endpoints.slice(first), ...endpoints.slice(0, first)], token });
+  }
+
   async function open({ address, ownKey, onVersion, onLoss }: SessionOptions): Promise<Session> {
-    const token = tokensFor(ownKey, ["data/", ownKey]);
-    const store = connect({ edge: address, token });
+    const store = connectClient(address, ownKey);
     try {
       const lease = await store.lease({ ttl: size.ttl });
       const watch = store.watch(ownKey);

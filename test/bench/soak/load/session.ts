@@ -4,6 +4,8 @@ export interface QuorateTarget {
   readonly api: "quorate";
   /** The edges' URLs. */
   readonly addresses: readonly string[];
+  /** If it is set, the clients connect to these members, and only the app that fills and churns uses an edge. */
+  readonly members?: { readonly endpoints: readonly string[]; readonly token: string };
   readonly project: string;
   readonly jwtKeys: string;
 }
