@@ -8,6 +8,9 @@
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
  * so that one slow call among fast ones counts for nothing.
  *
+ * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
+ * median of a whole window of calls.
+ *
  * A limited window shrinks while the latency exceeds its target, and grows otherwise. If half the window doesn't
  * lower the latency, these calls are not its cause. The window then takes its size back, and doubles its target.
  * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
@@ -21,6 +24,8 @@ const TARGET_MILLISECONDS = 1000;
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
 const STEP = { factor: 1.4, milliseconds: 100 };
+/** A call is allowed this multiple of the recent latency, which swings around its target. */
+const FINISH_FACTOR = 1.5;
 const SIZE_MIN = 2;
 /** Fewer calls than this are no cause of a queue. */
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
@@ -69,17 +74,17 @@ export class DelayWindow {
   #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steppedAt: 0 };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
-  /** Neither do the first calls after the window has grown, because they travel ahead of the others that it adds. */
-  #samplesToSkip = 0;
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
   #lowest = Infinity;
-  /** The lowest latency of the last interval. */
+  /** The interval's latencies, while the window is limited. */
+  readonly #samples: number[] = [];
+  /** The signal of the last interval. */
   #latency = 0;
 
   /** The time to allow for a call that starts now. */
   get finishMilliseconds(): number {
-    return this.#latency * TOLERANCE;
+    return this.#latency * FINISH_FACTOR;
   }
 
   get size(): number {
@@ -89,8 +94,7 @@ export class DelayWindow {
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
     if (startedAt < this.#resizedAt) return;
-    this.#samplesToSkip -= 1;
-    if (this.#samplesToSkip > 0) return;
+    if (this.#size < Infinity) this.#samples.push(now - startedAt);
     this.#lowest = Math.min(this.#lowest, now - startedAt);
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
   }
@@ -108,15 +112,18 @@ export class DelayWindow {
 
   /** Whether an interval has ended, so that `adjust` must be called. */
   isDue(now: number): boolean {
-    return now >= this.#intervalEnd;
+    if (now < this.#intervalEnd) return false;
+    const state = this.#state;
+    if (state.kind === "open" || this.#samples.length >= this.size) return true;
+    return now >= this.#intervalEnd + state.target;
   }
 
   adjust({ inFlight, hasQueue }: Load, now: number): void {
     const state = this.#state;
-    const latency = this.#lowest;
+    const samples = this.#samples.sort((a, b) => a - b);
+    const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
     this.#latency = latency;
-    this.#lowest = Infinity;
-    this.#intervalEnd = Infinity;
+    this.#startInterval();
     if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
     const { target, trial } = state;
     if (trial !== undefined && latency <= Math.max(target, trial.latency / TOLERANCE)) {
@@ -136,7 +143,13 @@ export class DelayWindow {
   open(latency = Infinity): void {
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0 };
     this.#size = Infinity;
-    this.#samplesToSkip = 0;
+    this.#startInterval();
+  }
+
+  #startInterval(): void {
+    this.#samples.length = 0;
+    this.#lowest = Infinity;
+    this.#intervalEnd = Infinity;
   }
 
   #watchForClimb(
@@ -186,7 +199,7 @@ export class DelayWindow {
   }
 
   #resize(size: number, now: number): void {
-    this.#samplesToSkip = size - this.#size;
+    this.#startInterval();
     this.#size = Math.max(SIZE_MIN, size);
     this.#resizedAt = now;
   }
