@@ -6,7 +6,8 @@
  *
  * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
- * so that one slow call among fast ones counts for nothing.
+ * so that one slow call among fast ones counts for nothing. If the calls start no faster than before, the likely
+ * cause is a bad network or another caller's peak, so the latency must climb for longer.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
  * median of a whole window of calls.
@@ -16,10 +17,13 @@
  * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
  * targets they would outbid each other without end.
  */
+import { RateTrend } from "./rate-trend.ts";
 
 const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 const TARGET_MILLISECONDS = 1000;
+/** A steady load needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
+const LONG_CLIMB = { steps: 5, milliseconds: 2500 };
 /** Latencies that differ by less than this factor count as equal. */
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
@@ -43,6 +47,8 @@ interface Open {
   readonly base: number;
   readonly level: number;
   readonly steppedAt: number;
+  /** The steps since the latency last fell. */
+  readonly steps: number;
 }
 
 interface Limited {
@@ -66,12 +72,20 @@ function targetFor(latency: number): number {
 export interface Load {
   readonly inFlight: number;
   readonly hasQueue: boolean;
+  /** The number of calls that were ever admitted. */
+  readonly started: number;
 }
 
 export class DelayWindow {
   /** It is infinite exactly while the window is open. */
   #size = Infinity;
-  #state: Open | Limited = { kind: "open", base: Infinity, level: Infinity, steppedAt: 0 };
+  #state: Open | Limited = {
+    kind: "open",
+    base: Infinity,
+    level: Infinity,
+    steppedAt: 0,
+    steps: 0,
+  };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
   /** An interval starts with its first sample. Both are infinite until then. */
@@ -81,6 +95,8 @@ export class DelayWindow {
   readonly #samples: number[] = [];
   /** The signal of the last interval. */
   #latency = 0;
+  /** It covers only the time since the window has opened, so that a peak never becomes the usual load. */
+  #trend = new RateTrend();
 
   /** The time to allow for a call that starts now. */
   get finishMilliseconds(): number {
@@ -118,13 +134,16 @@ export class DelayWindow {
     return now >= this.#intervalEnd + state.target;
   }
 
-  adjust({ inFlight, hasQueue }: Load, now: number): void {
+  adjust({ inFlight, hasQueue, started }: Load, now: number): void {
     const state = this.#state;
     const samples = this.#samples.sort((a, b) => a - b);
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
     this.#latency = latency;
     this.#startInterval();
-    if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
+    if (state.kind === "open") {
+      this.#trend.update(started, now);
+      return this.#watchForClimb(state, latency, inFlight, now);
+    }
     const { target, trial } = state;
     if (trial !== undefined && latency <= Math.max(target, trial.latency / TOLERANCE)) {
       state.provenAt = now;
@@ -141,7 +160,8 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0 };
+    if (this.#state.kind === "limited") this.#trend = new RateTrend();
+    this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
     this.#startInterval();
   }
@@ -153,7 +173,7 @@ export class DelayWindow {
   }
 
   #watchForClimb(
-    { base, level, steppedAt }: Open,
+    { base, level, steppedAt, steps }: Open,
     latency: number,
     inFlight: number,
     now: number,
@@ -164,12 +184,20 @@ export class DelayWindow {
     const target = targetFor(base);
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
-    if (isClimb && latency > target && inFlight >= QUEUE_CALLS_MIN) {
+    const isLong = steps + 1 >= LONG_CLIMB.steps || latency > LONG_CLIMB.milliseconds;
+    const mayBeOwnQueue = inFlight >= QUEUE_CALLS_MIN && (isLong || this.#trend.isRising);
+    if (isClimb && latency > target && mayBeOwnQueue) {
       this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
       const trial = { at: now, size: this.#size, latency };
       this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
     } else {
-      this.#state = { kind: "open", base, level: latency, steppedAt: now };
+      this.#state = {
+        kind: "open",
+        base,
+        level: latency,
+        steppedAt: now,
+        steps: hasFallen ? 0 : steps + 1,
+      };
     }
   }
 

@@ -63,6 +63,7 @@ class CallWindow {
   readonly isSizedByDelay: boolean;
   /** The start of the newest call that has had a response. */
   servedUpTo = -Infinity;
+  started = 0;
   prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   isUnanswered = false;
@@ -72,7 +73,7 @@ class CallWindow {
   }
 
   update(now: number): void {
-    const { tickets, queue } = this;
+    const { tickets, queue, started } = this;
     if (now - this.prunedAt >= PRUNE_MILLISECONDS) {
       this.prunedAt = now;
       for (const ticket of tickets) {
@@ -81,7 +82,7 @@ class CallWindow {
       }
     }
     if (this.limit.isDue(now)) {
-      this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0 }, now);
+      this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
       queue.finishMilliseconds = this.limit.finishMilliseconds;
     }
     if (tickets.size + queue.size === 0 && this.limit.size < Infinity) this.limit.open();
@@ -166,6 +167,7 @@ export class CallAdmission {
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
     const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
+    window.started += 1;
     this.#calls += 1;
     return ticket;
   }

@@ -5,7 +5,7 @@ import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
-import { onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
+import { BYSTANDERS, onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
 
 /**
  * A window at the client or the edge spares the server the whole call. Where only the member can refuse, it pays
@@ -40,7 +40,10 @@ test.for(RUNS)(
   async ({ seed, ...setting }) => {
     const { phases, calls, unknown, ...harm } = await simulatePeak(setting, seed);
     const [, twice, fourTimes, after] = phases;
-    expect(harm).toMatchObject({ leasesLost: 0, elections: 0, dials: 0 });
+    expect(harm).toMatchObject({ leasesLost: 0, elections: 0 });
+    // Before the edge's windows close, a voter can be silent for two seconds. Each bystander then probes it once.
+    const hasOnlyEdgeWindows = setting.servers === "voters" && setting.callers !== "socket";
+    expect(harm.dials).toBeLessThanOrEqual(hasOnlyEdgeWindows ? BYSTANDERS : 0);
     expect(twice?.goodput).toBeGreaterThan(0.8);
     expect(fourTimes?.goodput).toBeGreaterThan(0.5);
     expect(after?.goodput).toBeGreaterThan(0.45);

@@ -6,7 +6,7 @@ import { DEPLOYMENTS, type Deployment } from "./deployments.ts";
 import { chargeMembers, type Costs } from "./processor.ts";
 
 const BUSY_CLIENTS = 10;
-const BYSTANDERS = 5;
+export const BYSTANDERS = 5;
 /** A put's whole cost. It is high, so that a few thousand calls make a peak. */
 const PUT_MILLISECONDS = 20;
 

@@ -63,19 +63,38 @@ test.for<[string, Model]>([
   expect(await offer(model)).toMatchObject({ waited: 0, failed: 0 });
 });
 
-test.for<[string, (prng: Prng) => Model]>([
-  ["climbs in steps", () => (now) => [5, 300, 900][Math.floor(now / 3000)] ?? 1500],
-  ["climbs steadily to 2 s", () => (now) => Math.min(2000, now / 10)],
-  ["climbs to just above the target", () => (now) => Math.min(1300, now / 10)],
-  [
-    "is erratic",
-    (prng) => {
-      const latencies = Array.from({ length: 60 }, () => prng.between(50, 2000));
-      return (now) => latencies[Math.floor(now / 1000)] ?? 50;
-    },
-  ],
-])("no call fails if latency %s, whatever the load", async ([, model]) => {
-  expect((await offer(model(new Prng(3)), 60)).failed).toBe(0);
+test.for<[string, Model]>([
+  ["in steps", (now) => [5, 300, 900][Math.floor(now / 3000)] ?? 1500],
+  ["steadily to 2 s", (now) => Math.min(2000, now / 10)],
+  ["to just above the target", (now) => Math.min(1300, now / 10)],
+])("no call fails if latency climbs %s, whatever the load", async ([, model]) => {
+  expect((await offer(model, 60)).failed).toBe(0);
+});
+
+test.for([1, 2, 3])(
+  "no call of a steady load waits because latency turns erratic (%i)",
+  async (seed) => {
+    const prng = new Prng(seed);
+    const latencies = Array.from({ length: 60 }, (_, second) =>
+      second < 10 ? 50 : prng.between(50, 2400),
+    );
+    const counts = await offer((now) => latencies[Math.floor(now / 1000)] ?? 50, 60);
+    expect(counts).toMatchObject({ waited: 0, failed: 0 });
+  },
+);
+
+test("a steady load is limited once the store has lost most of its capacity", async () => {
+  const store = queueOf(20);
+  let highest = 0;
+  const { sent, latency } = await offer((now) => {
+    const next = now < 15_000 ? 5 : store(now);
+    highest = Math.max(highest, next);
+    return next;
+  }, 45);
+  // A renewal waits behind these calls.
+  expect(highest).toBeLessThan(4000);
+  expect(sent).toBeGreaterThanOrEqual(750 + 580);
+  expect(latency).toBeLessThan(1250);
 });
 
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {

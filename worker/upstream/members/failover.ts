@@ -14,7 +14,10 @@ import { HttpError } from "../../http/problem.ts";
 import type { Member, Members } from "./members.ts";
 
 export interface Turn {
-  /** This member's share of the time that is left. */
+  /**
+   * This member's share of the time that is left. Unlike in `attempt-timeout.ts`, no probe extends it: a partitioned
+   * member responds to probes while it holds a proxied read.
+   */
   readonly milliseconds: number;
   /** Returns the time that is left. */
   rest(): number;

@@ -21,6 +21,7 @@ export class ReadWindow {
   readonly #limit = new DelayWindow();
   readonly #queue = new AdmissionQueue<LongRead>();
   readonly #running = new Map<LongRead, { readonly startedAt: number; steps: number }>();
+  #started = 0;
 
   add(read: LongRead): void {
     this.#queue.add(read);
@@ -56,7 +57,7 @@ export class ReadWindow {
     const queue = this.#queue;
     if (this.#limit.isDue(now)) {
       const hasQueue = queue.size + this.#running.size > this.#limit.size;
-      this.#limit.adjust({ inFlight: this.#running.size, hasQueue }, now);
+      this.#limit.adjust({ inFlight: this.#running.size, hasQueue, started: this.#started }, now);
       queue.finishMilliseconds = this.#limit.finishMilliseconds;
     }
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
@@ -65,6 +66,7 @@ export class ReadWindow {
         read.refused();
       } else {
         this.#running.set(read, { startedAt: now, steps: 0 });
+        this.#started += 1;
         read.admitted();
       }
     }
