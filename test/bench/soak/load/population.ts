@@ -90,8 +90,15 @@ export class Population {
 
   start(): void {
     const { calls, churn } = this.#size;
+    const beganAt = performance.now();
+    let started = 0;
+    // A busy process skips ticks of an interval, which would lower the rate.
+    const startDueCalls = (): void => {
+      const due = ((performance.now() - beganAt) * calls) / 1000;
+      for (; started < due; started += 1) this.#startCall();
+    };
     this.#timers = [
-      setInterval(() => this.#startCall(), 1000 / calls),
+      setInterval(startDueCalls, 1000 / calls),
       setInterval(() => this.#track(this.#replaceOne()), 1000 / churn),
       setInterval(() => this.#track(this.#churn()), 1000 / churn),
     ];
