@@ -22,6 +22,8 @@ const CLIENTS = 10;
 export const BYSTANDERS = 10;
 const LEASE_SECONDS = 10;
 const KEYS = 2000;
+/** With fewer, a server that is paused between its time slices runs dry, and its capacity seems too low. */
+const PUT_CALLERS = 500;
 const VALUE = "v".repeat(VALUE_BYTES);
 /** The usual timeout of etcd's clients. */
 const GRPC_TIMEOUT_MILLISECONDS = 5000;
@@ -65,7 +67,7 @@ async function bySdk(
   await Promise.all(Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout)));
   return {
     pids,
-    callers: call === put ? 100 : 5,
+    callers: call === put ? PUT_CALLERS : CLIENTS,
     start: (index, ended) =>
       void outcomeOf(call(clients[index % CLIENTS] as Store<string>, index, checkout)).then(ended),
     async holdLeases() {
@@ -141,7 +143,7 @@ async function byGrpc({ stack }: Setup, { addresses, pids }: Server): Promise<Su
   };
   return {
     pids,
-    callers: 100,
+    callers: PUT_CALLERS,
     start: (index, ended) =>
       grpcCall(
         connections[index % CLIENTS] as GrpcConnection,
