@@ -377,9 +377,9 @@ export interface MaintenanceService {
   defragment(call: CallContext): Promise<void>;
   /** The state as etcd's database file (`backup/etcd-database.ts`), then its SHA-256; the member serves meanwhile. */
   snapshot(call: CallContext): AsyncIterable<SnapshotPart>;
-  /** What is intact of this member's database and log, in the messages of `backup/salvage-stream.ts`. */
+  /** @internal What is intact of this member's database and log, in the messages of `backup/salvage-stream.ts`. */
   salvage(call: CallContext): AsyncIterable<Bytes>;
-  /** Raises the cluster version to this member's, and returns it. It fails while a member is older or down. */
+  /** @internal Raises the cluster version to this member's. It fails while a member is older or down. */
   finalizeUpgrade(call: CallContext): Promise<{ header: Header; version: number }>;
   /**
    * etcd's downgrade steps; an undefined action is an unknown one. The response has the cluster's

@@ -413,3 +413,19 @@ test("users can't be created until all members support them", async () => {
   await expect(settled(added)).rejects.toThrow("not capable");
   await settled(cluster.stop());
 });
+
+test("only root may salvage a member or finalize an upgrade", async () => {
+  const driven = await startWithUsers();
+  const member = driven.cluster.member(0);
+  const { maintenance } = member.peer.services;
+  const ann = await signIn(driven, member);
+  const root = await signIn(driven, member, "root");
+  const methods: ((call: CallContext) => Promise<unknown>)[] = [
+    (call) => maintenance.finalizeUpgrade(call),
+    (call) => maintenance.salvage(call)[Symbol.asyncIterator]().next(),
+  ];
+  for (const method of methods) {
+    await expect(driven.settled(method(ann))).rejects.toThrow("permission denied");
+    await driven.settled(method(root));
+  }
+});
