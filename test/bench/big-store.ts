@@ -139,6 +139,8 @@ async function readOnce(address: string, message: Buffer): Promise<boolean> {
     return read;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ECONNREFUSED") return false;
+    // During a long check of its pages, a member accepts connections only for health probes.
+    if (String(error).includes("hung up before its settings")) return false;
     throw error;
   }
 }

@@ -17,6 +17,8 @@ const SCORES = { earlyCrash: 3, lateCrash: 1, loop: 6 } as const;
 /** A crash counts as early for this long after a start. */
 const EARLY_MILLISECONDS = 5 * 60_000;
 const PROGRESS_MILLISECONDS = 5000;
+/** A client that reaches the probes' listener must connect again later, so a short check opens no port. */
+const PROBES_AFTER_MILLISECONDS = 2000;
 const CHECKING = "checking the database's pages after repeated crashes";
 
 export interface CheckOptions {
@@ -68,7 +70,8 @@ async function checkInSteps(
   { report, serveProbes }: CheckOptions,
 ): Promise<void> {
   let percent = 0;
-  const closeProbes = await serveProbes?.(() => `${CHECKING}: ${percent}%`);
+  const reason = (): string => `${CHECKING}: ${percent}%`;
+  let closeProbes: (() => Promise<void>) | undefined;
   const startedAt = performance.now();
   let reportAt = startedAt;
   try {
@@ -77,6 +80,9 @@ async function checkInSteps(
       if (performance.now() >= reportAt) {
         report?.("info", CHECKING, { percent });
         reportAt = performance.now() + PROGRESS_MILLISECONDS;
+      }
+      if (performance.now() - startedAt >= PROBES_AFTER_MILLISECONDS) {
+        closeProbes ??= await serveProbes?.(reason);
       }
       await nextTurn();
     }

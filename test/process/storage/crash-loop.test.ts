@@ -18,7 +18,7 @@ function slowReads(until: string): string {
     const { readSync } = fs;
     fs.readSync = (descriptor, ...rest) => {
       const isSlow = fs.fstatSync(descriptor).size > 2e7 && !fs.existsSync(${JSON.stringify(until)});
-      if (isSlow) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+      if (isSlow) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
       return readSync(descriptor, ...rest);
     };
     syncBuiltinESMExports();`;
@@ -41,6 +41,7 @@ test("a start after two early crashes is alive but not ready while it checks, an
   const probed = `${member.dataDir}.probed`;
   await member.launch({ NODE_OPTIONS: slowReads(probed) });
   await member.child.logged(CHECKING);
+  await member.child.logged("serving client traffic");
   const [live, ready] = await Promise.all([fetch(`${url}/livez`), fetch(`${url}/readyz`)]);
   expect([live.status, ready.status]).toEqual([200, 503]);
   expect(await ready.text()).toContain(CHECKING);

@@ -41,16 +41,16 @@ test.for([
 ] as const)("runs that end as '%s' cause %i checks", async ([ends, expected]) => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   onTestFinished(() => void vi.useRealTimers());
-  const closeProbes = vi.fn<() => Promise<void>>();
+  const messages: string[] = [];
   for (const end of [...ends.split(" "), "stop"]) {
     const noteCleanEnd = await guardAgainstAborts(files, member, {
-      serveProbes: async () => closeProbes,
+      report: (_level, message) => messages.push(message),
     });
     if (end === "late") vi.advanceTimersByTime(3_600_000);
     if (end === "stop" || end === "look") noteCleanEnd({ hasRun: end === "stop" });
     vi.clearAllTimers();
   }
-  expect(closeProbes).toHaveBeenCalledTimes(expected);
+  expect(messages.filter((each) => each.includes("intact"))).toHaveLength(expected);
 });
 
 test("a check takes at most three reads for each MiB", () => {
