@@ -111,7 +111,8 @@ export type PeerReply =
     }
   /** The position is undefined if the receiver lags, or no longer knows that index. */
   | { readonly kind: "position"; readonly position: StorePosition | undefined }
-  | { readonly kind: "diskReport"; readonly keepsUp: boolean; readonly declinesLeadership: boolean }
+  /** `keepsUp`: requests can finish in time on its disk. `volunteers`: it would be a better leader. */
+  | { readonly kind: "diskReport"; readonly keepsUp: boolean; readonly volunteers: boolean }
   | { readonly kind: "members"; readonly members: readonly ToldMember[] }
   | { readonly kind: "snapshotStaged"; readonly chunks: number }
   | (DiskIntroduction & {

@@ -20,7 +20,7 @@
  *         [5, [[id, name, [peer URL...]]...]] members      [6, chunks] snapshotStaged
  *         [7, refusal] learnersReady  [9, is refused] raiseVersion   [10] leaseDeadlines
  *         [8, ...disk, known disk, known as: 0 not | 1 met | 2 early | 3 took, members as in 5] introduce
- *         [11, [...position] | []] position      [12, keeps up, declines leadership] diskReport
+ *         [11, [...position] | []] position      [12, keeps up, volunteers] diskReport
  *  position: index, revision, compacted revision + 1
  *  disk:  disk, takes part, has leader, [[member, disk]...]
  *
@@ -347,7 +347,7 @@ function replyToCbor(reply: PeerReply): unknown {
     case "position":
       return [11, reply.position === undefined ? [] : positionToIds(reply.position)];
     case "diskReport":
-      return [12, reply.keepsUp, reply.declinesLeadership];
+      return [12, reply.keepsUp, reply.volunteers];
     case "refused":
       return [2, reply.reason === "notLeader" ? 0 : 1];
     case "memberPromote":
@@ -432,7 +432,7 @@ function readReplyOf(tag: number, fields: FieldReader): PeerReply {
       return { kind: "position", position: ids.length === 0 ? undefined : positionOfIds(ids) };
     }
     case 12:
-      return { kind: "diskReport", keepsUp: fields.flag(), declinesLeadership: fields.flag() };
+      return { kind: "diskReport", keepsUp: fields.flag(), volunteers: fields.flag() };
     default:
       throw new WireError(`unknown reply ${tag}`);
   }

@@ -64,7 +64,6 @@ export class OtherDisk implements OtherVoter {
     const isGood =
       reply?.kind === "diskReport" ? reply.keepsUp : reply?.kind === "hashKv" && wasBlocked;
     this.goodReports = isGood ? this.goodReports + 1 : 0;
-    this.declines =
-      reply?.kind === "diskReport" ? reply.declinesLeadership : reply?.kind === "refused";
+    this.declines = reply?.kind === "diskReport" ? !reply.volunteers : reply?.kind === "refused";
   }
 }

@@ -61,8 +61,8 @@ export class StallGuard implements Duty {
 
   /** Serves another member's request for a report. */
   respond(): PeerReply {
-    const { declinesLeadership } = this.#reaction();
-    return { kind: "diskReport", keepsUp: this.#own.keepsUp, declinesLeadership };
+    const { volunteers } = this.#reaction();
+    return { kind: "diskReport", keepsUp: this.#own.keepsUp, volunteers };
   }
 
   ticked(now: number): void {

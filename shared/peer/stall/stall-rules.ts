@@ -29,13 +29,15 @@ export interface OwnDisk {
   readonly wasSlow: boolean;
   /** The duration of the log's current or latest flush. */
   readonly flushMilliseconds: number;
+  /** The age of the database's commit in flight, or 0. */
+  readonly commitMilliseconds: number;
 }
 
 export interface OtherVoter {
   readonly id: NodeId;
   /** How long it takes to acknowledge an entry. Infinite unless this member leads and reaches it. */
   readonly acknowledgeMilliseconds: number;
-  /** It has reported that it would not take the leadership. */
+  /** It has reported that it would be no better leader. */
   readonly declines: boolean;
   /** How often in a row it has reported that it serves, and that its disk works. */
   readonly goodReports: number;
@@ -53,16 +55,23 @@ export interface StallReaction {
   readonly successors: readonly NodeId[];
   /** The member refuses requests and ends its watches, so that its clients use another. */
   readonly shedsClients: boolean;
+  /** The member ignores any transfer of the leadership to it. */
   readonly declinesLeadership: boolean;
+  /** The member tells a stalled leader that it would do better. */
+  readonly volunteers: boolean;
 }
 
 export function reactToStall(facts: StallFacts): StallReaction {
   const { own, electionMilliseconds } = facts;
   const cannotWin = own.flushMilliseconds >= HOPELESS_ELECTIONS * electionMilliseconds;
+  const declinesLeadership = own.wasSlow || cannotWin;
+  // The log's deadline is the shorter one, so the leader asks before a database that hangs counts as slow.
+  const mayHang = own.commitMilliseconds >= electionMilliseconds;
   return {
     successors: successorsOf(facts),
     shedsClients: own.blocksRequests && othersCanServe(facts),
-    declinesLeadership: own.wasSlow || cannotWin,
+    declinesLeadership,
+    volunteers: !declinesLeadership && !mayHang,
   };
 }
 

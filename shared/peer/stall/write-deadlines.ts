@@ -108,6 +108,10 @@ export class WriteDeadlines implements OwnDisk {
     return this.#log.latestMilliseconds;
   }
 
+  get commitMilliseconds(): number {
+    return this.#backend.milliseconds;
+  }
+
   ticked(now: number): void {
     const { log, backend } = this.#host;
     // A quick write begins and ends between two ticks, so that only the log's growth shows it.

@@ -35,6 +35,8 @@ const TRIES_MAX = 4;
 const IDENTITY_BYTES = 8;
 
 export interface AskOptions {
+  /** By default, each attempt draws one. */
+  readonly timeoutMilliseconds?: number;
   /** For a grant. */
   readonly ttlSeconds?: number;
   /** With an identity, a write is retried at other members while its outcome is unknown. */
@@ -119,7 +121,7 @@ export class Clients {
   async ask(
     member: SimMember,
     request: Request,
-    { ttlSeconds = 0, identity, caller }: AskOptions = {},
+    { ttlSeconds = 0, identity, caller, timeoutMilliseconds }: AskOptions = {},
   ): Promise<Operation> {
     const { world, members } = this.#cluster;
     const operation: Operation = {
@@ -133,7 +135,12 @@ export class Clients {
     let outcome: Operation["outcome"] = "unknown";
     let asked = member;
     for (let tries = identity === undefined ? 1 : TRIES_MAX; tries > 0; tries -= 1) {
-      const answer = await this.#try(asked, operation, { ttlSeconds, identity, caller });
+      const answer = await this.#try(
+        asked,
+        operation,
+        { ttlSeconds, identity, caller },
+        timeoutMilliseconds,
+      );
       // An unknown outcome stays unknown: a later rejection says nothing about the earlier attempt.
       if (answer !== "refused" || tries === TRIES_MAX || identity === undefined) outcome = answer;
       if (typeof answer === "object" || outcome === "refused") break;
@@ -150,10 +157,13 @@ export class Clients {
     member: SimMember,
     operation: Operation,
     options: Parameters<typeof perform>[2],
+    timeoutMilliseconds: number | undefined,
   ): Promise<Operation["outcome"]> {
     const { world } = this.#cluster;
     return new Promise((resolve) => {
-      world.schedule(world.prng.pick(TIMEOUTS_MILLISECONDS), () => resolve("unknown"));
+      world.schedule(timeoutMilliseconds ?? world.prng.pick(TIMEOUTS_MILLISECONDS), () =>
+        resolve("unknown"),
+      );
       world.schedule(linkDelay(world.prng), () => {
         const { process } = member;
         // Connection refused: the client knows that the request had no effect.

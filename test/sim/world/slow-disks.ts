@@ -28,6 +28,7 @@ const KNOWN_CASES: readonly (readonly Trouble[])[] = [
   ["hung database", 0],
   ["down", 2500, 2500],
   [2500, 650, 650],
+  ["hung", "hung database", 0],
 ];
 /** Seeds that cover each known case, and as many drawn ones. */
 export const SLOW_DISK_SEEDS = 2 * KNOWN_CASES.length;
@@ -36,6 +37,10 @@ const TROUBLE_MILLISECONDS = 20_000;
 const ROUND_MILLISECONDS = 1000;
 /** The two runs differ in their timing, and a hand-over fails the requests in flight. */
 const LOST_REQUESTS_MAX = 2;
+/** The requests of later rounds aren't counted, because timing decides whether they end before the trouble. */
+const COUNTED_ROUNDS = 14;
+/** It is longer than the members' own timeout. */
+const PATIENT = { timeoutMilliseconds: 9000 };
 const RENEWED = { lease: 1n, ttlSeconds: 5 };
 const ABANDONED = { lease: 2n, ttlSeconds: 3 };
 
@@ -100,10 +105,7 @@ function violationOf(
   const isStalled = typeof leader === "string" || leader === 2500;
   const logsAreQuick = followers.every((each) => [0, 150, "hung database"].includes(each));
   const hasBetter = isStalled && followers.length === 2 && logsAreQuick && followers.some(works);
-  // A successor may find out only afterwards that its own database hangs.
-  const transfersMax =
-    hasBetter || (logsAreQuick && leader !== "hung database" && isStalled) ? 1 : 0;
-  if (tally.transfers > transfersMax) return `${tally.transfers} useless transfers`;
+  if (tally.transfers > Number(hasBetter)) return `${tally.transfers} useless transfers`;
   if (tally.elections > tally.transfers) return `${tally.elections} elections`;
   if (hasBetter && tally.elections === 0) return "expected another leader";
   if (tally.hasLostLease) return "a renewed lease has expired";
@@ -162,30 +164,34 @@ async function endure(
     member.peer?.services.watch.open({ send: () => true, end: () => shed(member) }, OWN_CALL);
   }
 
-  /** Like a client, it goes on to the next member after a failure. */
+  /** Like a client, it goes on to the next member after a failure. Returns whether a success counts. */
   const succeeds = async (
     round: number,
     ask: (member: SimMember) => Promise<{ outcome: unknown }>,
   ) => {
     for (const attempt of running.keys()) {
       const { outcome } = await ask(running[(round + attempt) % running.length] as SimMember);
-      if (typeof outcome === "object") return true;
+      if (typeof outcome === "object") return round < COUNTED_ROUNDS;
     }
     return false;
   };
   let writes = 0;
   const put = (member: SimMember) => {
     writes += 1;
-    return clients.ask(member, { kind: "put", key: "a", value: `s${writes}`, lease: 0n });
+    return clients.ask(member, { kind: "put", key: "a", value: `s${writes}`, lease: 0n }, PATIENT);
   };
   const get = (member: SimMember) =>
-    clients.ask(member, {
-      kind: "range",
-      key: "a",
-      end: undefined,
-      serializable: false,
-      atRevision: 0,
-    });
+    clients.ask(
+      member,
+      {
+        kind: "range",
+        key: "a",
+        end: undefined,
+        serializable: false,
+        atRevision: 0,
+      },
+      PATIENT,
+    );
   for (let round = 0; round < TROUBLE_MILLISECONDS / ROUND_MILLISECONDS; round += 1) {
     stage.spawn(1, async () => {
       if (await succeeds(round, put)) tally.puts += 1;
@@ -212,10 +218,12 @@ async function endure(
     shedders: new Set(tally.shedders),
   };
   const ttlSeconds = await renew(cluster, running[0] as SimMember, RENEWED.lease);
+  for (const { disk } of members) disk.repair();
+  await stage.sleep(ROUND_MILLISECONDS, ROUND_MILLISECONDS);
   return { ...during, hasLostLease: ttlSeconds !== RENEWED.ttlSeconds };
 }
 
-/** The trouble lasts until the run heals. */
+/** The trouble lasts until the disk is repaired. */
 function inflict({ cluster }: Stage, member: SimMember, trouble: Trouble): void {
   if (trouble === "down") cluster.crash(member);
   else if (typeof trouble === "number") member.disk.addedMilliseconds = trouble;

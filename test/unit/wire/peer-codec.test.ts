@@ -128,7 +128,7 @@ const frames: readonly PeerFrame[] = [
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "notLeader" } },
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "noConfirmation" } },
   { kind: "call", id: 5, call: { kind: "diskReport" } },
-  { kind: "reply", id: 5, reply: { kind: "diskReport", keepsUp: true, declinesLeadership: false } },
+  { kind: "reply", id: 5, reply: { kind: "diskReport", keepsUp: true, volunteers: false } },
   {
     kind: "call",
     id: 5,

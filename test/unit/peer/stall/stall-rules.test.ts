@@ -19,6 +19,7 @@ const HEALTHY: OwnDisk = {
   blocksRequests: false,
   wasSlow: false,
   flushMilliseconds: 0,
+  commitMilliseconds: 0,
 };
 const STALLED = { isLogStalled: true };
 const HUNG = { isLogStalled: true, blocksRequests: true };
@@ -90,6 +91,20 @@ const CASES: readonly Case[] = [
     others: [{}, {}],
     expected: { declinesLeadership: true },
     mutant: [" || cannotWin", ""],
+  },
+  {
+    rule: "a member that declines says so",
+    own: { wasSlow: true },
+    others: [{}, {}],
+    expected: { volunteers: false },
+    mutant: ["!declinesLeadership && ", ""],
+  },
+  {
+    rule: "a database that may hang doesn't volunteer",
+    own: { commitMilliseconds: 1400 },
+    others: [{}, {}],
+    expected: { volunteers: false, declinesLeadership: false },
+    mutant: [" && !mayHang", ""],
   },
   {
     rule: "clients stay while their requests can finish",
