@@ -681,7 +681,9 @@ test("the command line chooses, forks, restores, lists and deletes stores", asyn
   await run(`snapshot save ${file} --store=c.2`);
   expect(await run(`snapshot restore ${file} --store=c.3`)).toMatch(/^Restored/m);
   expect(await run("get a --store=c.3")).toBe("a\nold\n");
-  expect(await run("doctor --store=c.3")).not.toMatch(/failed|PROBLEM/);
+  const diagnosis = await run("doctor --store=c.3");
+  expect(diagnosis).not.toMatch(/failed|PROBLEM/);
+  expect(diagnosis).toContain("stores rows without checksums");
   const reports = ["member list", "voters list", "endpoint status", "doctor", "voters replace x"];
   for (const line of reports) expect(await run(`${line} --store=c.3`)).not.toContain("~");
   expect(await run("member list --store=c.3")).toContain(", c.3/0, durable://c.3/0");

@@ -54,8 +54,8 @@ export const STALL_MUTANTS: readonly Mutant[] = [
   ),
   mutant(
     "allMembersRefuse",
-    "members send their clients away although all disks hang",
-    { seedsFrom: 2, failsWith: /have no better one/ },
+    "members send their clients away although no write can commit elsewhere",
+    { seedsFrom: 12, failsWith: /have no better one/ },
     [RULES, " && othersCanServe(facts)", ""],
   ),
   mutant(

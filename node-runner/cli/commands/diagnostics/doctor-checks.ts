@@ -31,7 +31,7 @@ export interface MemberReport {
   readonly release?: string | undefined;
   /** Absent if there is no other voter to compare with. */
   readonly hash?: ReplyOf<"hashKv"> | { readonly problem: string };
-  /** It has applied nothing from its status until after its hash, so both describe one applied index. */
+  /** It has applied nothing from its status until after its hash, so the whole report describes one index. */
   readonly isAtRest?: boolean;
 }
 
@@ -322,9 +322,13 @@ interface MemberHash {
   readonly hash: number | string;
 }
 
-function differentData(cluster: ClusterReport, group: readonly MemberHash[]): Finding {
+function differentData(
+  cluster: ClusterReport,
+  group: readonly MemberHash[],
+  evidence: string,
+): Finding {
   const list = group.map(({ endpoint, hash }) => `${endpoint} has ${hash}`).join(", ");
-  const text = `the members hold different data, by their hashes: ${list}`;
+  const text = `the members hold different data, ${evidence}: ${list}`;
   const voters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ ID }) => ID);
   const verdict = verdictOf(new Map(group.map(({ id, hash }) => [id, hash])), voters);
   if (verdict.kind !== "majority") return { level: "problem", text, advice: NO_MAJORITY_ADVICE };
@@ -333,28 +337,30 @@ function differentData(cluster: ClusterReport, group: readonly MemberHash[]): Fi
   return { level: "problem", text, advice };
 }
 
-/** Returns the members at one applied index, if their revisions or compacted revisions differ there. */
+/**
+ * Returns the members at one applied index, if their revisions or compacted revisions differ there. The latter
+ * come from Quorate's metrics, because HashKV may return a result that it has kept from before a compaction.
+ */
 function divergedAtOneIndex({ reports }: ClusterReport): readonly MemberHash[] | undefined {
-  const resting = reports.flatMap(({ endpoint, status, hash, isAtRest }) => {
+  const resting = reports.flatMap(({ endpoint, status, metrics, release, isAtRest }) => {
     if (isAtRest !== true || status?.header === undefined) return [];
-    if (hash === undefined || "problem" in hash) return [];
     const { revision, member_id: id } = status.header;
-    const compacted =
-      hash.compact_revision > 0n ? `compacted at ${hash.compact_revision}` : "not compacted";
-    const position = `revision ${revision}, ${compacted}`;
-    return [
-      {
-        endpoint,
-        id,
-        index: status.raftAppliedIndex,
-        position,
-        hash: `${hash.hash} (${position})`,
-      },
-    ];
+    const index = Number(status.raftAppliedIndex);
+    const areMetricsExact =
+      release !== undefined && metrics?.sum("etcd_server_proposals_applied_total") === index;
+    const compacted = areMetricsExact
+      ? metrics.sum("etcd_debugging_mvcc_compact_revision")
+      : undefined;
+    return [{ endpoint, id, index, revision, compacted }];
   });
-  return resting
-    .map(({ index }) => resting.filter((each) => each.index === index))
-    .find((group) => new Set(group.map(({ position }) => position)).size > 1);
+  const knowsCompacted = resting.every(({ compacted }) => compacted !== undefined);
+  const members = resting.map(({ revision, compacted, ...member }) => ({
+    ...member,
+    hash: `revision ${revision}${knowsCompacted ? ` (compacted: ${compacted})` : ""}`,
+  }));
+  return members
+    .map(({ index }) => members.filter((each) => each.index === index))
+    .find((group) => new Set(group.map(({ hash }) => hash)).size > 1);
 }
 
 /** Two hashes are comparable if they cover the same revisions. */
@@ -378,10 +384,14 @@ function hashes(cluster: ClusterReport): Finding[] {
     const id = status?.header?.member_id ?? 0n;
     groups.set(span, [...(groups.get(span) ?? []), { endpoint, id, hash: hash.hash }]);
   }
-  const differing =
-    divergedAtOneIndex(cluster) ??
-    [...groups.values()].find((group) => new Set(group.map(({ hash }) => hash)).size > 1);
-  if (differing !== undefined) return [differentData(cluster, differing), ...findings];
+  const diverged = divergedAtOneIndex(cluster);
+  if (diverged !== undefined)
+    return [differentData(cluster, diverged, "at one applied index"), ...findings];
+  const differing = [...groups.values()].find(
+    (group) => new Set(group.map(({ hash }) => hash)).size > 1,
+  );
+  if (differing !== undefined)
+    return [differentData(cluster, differing, "by their hashes"), ...findings];
   if (groups.size > 1) {
     const text = "the members' data wasn't compared: they have compacted different revisions";
     const advice =

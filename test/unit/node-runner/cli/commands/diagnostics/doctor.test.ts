@@ -62,14 +62,19 @@ test("nothing is wrong with three members that agree", () => {
 test.each([
   { revision: 6n, compacted: -1n, index: 9n, isAtRest: true, problems: 1 },
   { revision: 5n, compacted: 4n, index: 9n, isAtRest: true, problems: 1 },
+  { revision: 5n, compacted: -1n, index: 9n, isAtRest: true, problems: 0 },
   { revision: 6n, compacted: 4n, index: 11n, isAtRest: true, problems: 0 },
   { revision: 5n, compacted: 4n, index: 9n, isAtRest: false, problems: 0 },
 ])("revisions must be equal at one applied index (%#)", ({ problems, ...other }) => {
   const usual = { revision: 5n, compacted: -1n, index: 9n, isAtRest: true };
   const reports = [usual, usual, other].map(({ revision, compacted, index, isAtRest }, id) => {
     const header = { cluster_id: 1n, member_id: BigInt(id), revision, raft_term: 1n };
-    const hash = { header, hash: 7, hash_revision: 5n, compact_revision: compacted };
+    // Healthy members may respond with hashes from before different compactions.
+    const hash = { header, hash: id, hash_revision: 5n, compact_revision: BigInt(id) };
+    const text = `etcd_server_proposals_applied_total ${index}\netcd_debugging_mvcc_compact_revision ${compacted}\n`;
     return {
+      release: "0.5.0",
+      metrics: metrics({ text }),
       endpoint: `m${id}`,
       status: { ...status, header, raftAppliedIndex: index },
       hash,
