@@ -10,14 +10,15 @@
  * - `visibleIndex` is the index of the last `apply`. `durableIndex <= visibleIndex` is what survives
  *   a machine crash: afterwards the store is exactly as it was after some `apply` whose index is at
  *   least the `durableIndex` last read. It never shows part of an `apply`.
- * - Inside the `fill` of an `apply`, reads see the writes made so far. `fill` must not throw; if it
- *   does, the store is unusable and every later call throws.
+ * - Inside the `fill` of an `apply`, reads see the writes made so far. If `fill` throws `StorageDamage`,
+ *   its writes are undone. After any other error the store is unusable, and every later call throws.
  * - The store keeps the byte arrays that it is given, so the caller must not change them. Nor may
  *   it change those that the store returns.
  * - After an I/O fault, the next call and all later ones throw `BackendError`, and the member must
  *   stop.
  * - An engine with a disk verifies what it reads, also for pins and keys-only scans, and throws
  *   `StorageDamage` instead of returning a changed key or value. See `lacksChecksums` for older data.
+ *   The other rows stay readable, and a shadow can be installed, unless the damage's extent is "structure".
  *
  * The backend and the Raft log
  * - The log is compacted only up to `durableIndex`, so the backend is never behind the log's start.
@@ -198,7 +199,7 @@ export interface PinnedReader extends BackendReader {
 export interface BackgroundHost {
   /** Runs the callback in a later turn. Returns a function that cancels it. */
   schedule(milliseconds: number, callback: () => void): () => void;
-  /** Called when the work has failed. The writes of that turn must not become durable. */
+  /** Called when the work has failed. Unless it has only met damaged rows, the turn must not become durable. */
   fatal(error: Error): void;
 }
 

@@ -10,6 +10,7 @@
 import { assert, assertCount } from "../base/assert.ts";
 import { OrderedMap } from "../base/ordered-map.ts";
 import type { Bytes } from "../base/bytes.ts";
+import { findDamage } from "../base/storage-damage.ts";
 import {
   type Backend,
   BackendError,
@@ -33,6 +34,8 @@ export class Tables implements BackendReader {
   readonly maps: Record<Table, OrderedMap<Bytes>>;
   /** Bytes of all keys and values. */
   bytes: number;
+  /** During `atomically`, the rows as they were before each write. */
+  #before: [table: Table, key: Bytes, value: Bytes | undefined][] | undefined;
 
   constructor(source?: Tables) {
     this.maps = byTable((table) => source?.maps[table].clone() ?? new OrderedMap<Bytes>());
@@ -50,6 +53,7 @@ export class Tables implements BackendReader {
   put(table: Table, key: Bytes, value: Bytes): void {
     assert(key.length > 0 && key.length <= KEY_BYTES_MAX, "a key of {} bytes", key.length);
     const replaced = this.maps[table].set(key, value);
+    this.#before?.push([table, key, replaced]);
     this.bytes +=
       replaced === undefined ? key.length + value.length : value.length - replaced.length;
   }
@@ -57,6 +61,23 @@ export class Tables implements BackendReader {
   delete(table: Table, key: Bytes): void {
     const removed = this.maps[table].delete(key);
     if (removed !== undefined) this.bytes -= key.length + removed.length;
+    this.#before?.push([table, key, removed]);
+  }
+
+  /** Runs `fill`, and undoes its writes if it throws. */
+  atomically(fill: (writer: BatchWriter) => void): void {
+    this.#before = [];
+    try {
+      fill(this);
+    } catch (error) {
+      for (const [table, key, value] of this.#before.toReversed()) {
+        if (value === undefined) this.delete(table, key);
+        else this.put(table, key, value);
+      }
+      throw error;
+    } finally {
+      this.#before = undefined;
+    }
   }
 }
 
@@ -105,9 +126,9 @@ export class MemoryBackend implements Backend {
     if (typeof index === "number") this.#assertFollows(index);
     this.#state = "applying";
     try {
-      fill(this.#tables);
+      this.#tables.atomically(fill);
     } catch (cause) {
-      this.#state = "broken";
+      this.#state = findDamage(cause) === undefined ? "broken" : "open";
       throw cause;
     }
     this.#state = "open";

@@ -42,6 +42,17 @@ export class Overlay implements BatchWriter {
   delete(table: Table, key: Bytes): void {
     this.put(table, key, DELETED);
   }
+
+  /** Returns a copy as it was when `rows` had this value. */
+  rewoundTo(rows: number): Overlay {
+    const copy = new Overlay();
+    for (const block of this.blocks) {
+      block.forEachRow((place, key, value) => {
+        if (copy.rows < rows) copy.put(TABLES[place] as Table, key, value);
+      });
+    }
+    return copy;
+  }
 }
 
 /** Iterates over all rows of frozen overlays: by overlay, then by table, then in key order. */

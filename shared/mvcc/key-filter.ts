@@ -11,6 +11,7 @@
  * that exceeds its capacity, through growth or churn, is replaced in the same way.
  */
 import type { Bytes } from "../base/bytes.ts";
+import { findDamage } from "../base/storage-damage.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import { keyHash, spread } from "./key-hash.ts";
 import { changeOfRevisionRow, FIRST_REVISION, isTombstoneRow, revisionRow } from "./key-layout.ts";
@@ -99,14 +100,22 @@ export class KeyFilter {
     filling.rowsPaid = 0;
     const { start, end, bits } = filling;
     let rows = 0;
-    this.#store.reader.scan("revision", { start, end, lent: true }, (row, key) => {
+    const add = (row: Bytes, key: Bytes): boolean => {
       if (!isTombstoneRow(row)) bits.add(keyHash(key));
       rows += 1;
       if (rows < ROWS_AT_ONCE) return true;
       const { main, sub } = changeOfRevisionRow(row);
       filling.start = revisionRow({ main, sub: sub + 1, tombstone: false });
       return false;
-    });
+    };
+    try {
+      this.#store.reader.scan("revision", { start, end, lent: true }, add);
+    } catch (error) {
+      if (findDamage(error) === undefined) throw error;
+      // The filter only saves lookups, so another key's damaged row must not fail this put.
+      this.#filling = undefined;
+      return;
+    }
     if (rows === ROWS_AT_ONCE) return;
     this.#whole = bits;
     this.#filling = undefined;

@@ -101,7 +101,8 @@ export class CheckedTable {
 
   /** Remembers damage, and returns the error to throw. */
   damaged(proof: string, options?: ErrorOptions): DamagedStorageError {
-    this.damage = new DamagedStorageError(proof, options);
+    const isOfLog = this.#columns === COLUMNS.log || this.#columns === COLUMNS.log_more;
+    this.damage = new DamagedStorageError(proof, { ...options, extent: isOfLog ? "log" : "rows" });
     return this.damage;
   }
 

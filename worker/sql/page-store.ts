@@ -6,6 +6,7 @@
  */
 import { assert } from "../../shared/base/assert.ts";
 import { bufferOf, equalBytes } from "../../shared/base/bytes.ts";
+import { findDamage } from "../../shared/base/storage-damage.ts";
 import { PageCache, type StoredPage } from "./page-cache.ts";
 import { Page } from "./page.ts";
 import type { SqlValues } from "./sql-values.ts";
@@ -22,6 +23,12 @@ const ROW_OVERHEAD_BYTES = 34;
  */
 const GAP_BYTES_MAX = 1024;
 
+/** The write or the removal of one page. */
+interface PageChange {
+  readonly before: StoredPage | undefined;
+  readonly after: StoredPage | undefined;
+}
+
 export class PageStore {
   /** Counts the written and deleted rows. An unchanged page counts too, because it took as long. */
   storedRows = 0;
@@ -34,6 +41,8 @@ export class PageStore {
   readonly #cache = new PageCache();
   /** The highest id given out; undefined until first needed. */
   #lastId: number | undefined;
+  /** The changes so far, during `atomically`. */
+  #changes: PageChange[] | undefined;
 
   constructor(sql: Sql, table: string, values: SqlValues, checksums?: Checksums) {
     this.#sql = sql;
@@ -86,18 +95,45 @@ export class PageStore {
     const moves =
       replaced !== undefined && localBytes(replaced.page) - localBytes(page) > GAP_BYTES_MAX;
     const id = replaced === undefined || moves ? this.#nextId() : replaced.id;
-    const isLarge = page.bytes.length > this.#values.pieceBytes;
-    const reference = isLarge ? this.#values.add(page.bytes) : undefined;
-    const v = reference ?? page.buffer;
-    if (moves) {
-      this.#rows.update(replaced.id, [id, v]);
-      this.#cache.delete(replaced.id);
-    } else this.#rows.put([id, v]);
-    this.#cache.set({ id, page, reference });
+    const after = this.#put(id, page, moves ? replaced.id : undefined);
+    this.#changes?.push({ before: replaced, after });
     return id;
   }
 
-  remove({ id, reference }: StoredPage): void {
+  #put(id: number, page: Page, formerId?: number): StoredPage {
+    const isLarge = page.bytes.length > this.#values.pieceBytes;
+    const reference = isLarge ? this.#values.add(page.bytes) : undefined;
+    const v = reference ?? page.buffer;
+    if (formerId !== undefined) {
+      this.#rows.update(formerId, [id, v]);
+      this.#cache.delete(formerId);
+    } else this.#rows.put([id, v]);
+    const stored = { id, page, reference };
+    this.#cache.set(stored);
+    return stored;
+  }
+
+  /** Runs `work`, and undoes its changes if it meets damage. The changed pages stay in memory meanwhile. */
+  atomically<Result>(work: () => Result): Result {
+    this.#changes = [];
+    try {
+      return work();
+    } catch (error) {
+      if (findDamage(error) === undefined) throw error;
+      for (const { before, after } of this.#changes.toReversed()) {
+        // An undone change may have given the page another reference, so the page is read again.
+        if (after !== undefined) this.remove(this.read(after.id));
+        if (before !== undefined) this.#put(before.id, before.page);
+      }
+      throw error;
+    } finally {
+      this.#changes = undefined;
+    }
+  }
+
+  remove(stored: StoredPage): void {
+    const { id, reference } = stored;
+    this.#changes?.push({ before: stored, after: undefined });
     this.storedRows += 1;
     if (reference !== undefined) this.#values.remove(reference);
     consume(this.#sql.exec(`DELETE FROM ${this.#table} WHERE id = ?`, id));

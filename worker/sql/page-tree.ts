@@ -215,6 +215,17 @@ export class PageTree {
     return batch.merged;
   }
 
+  /** Runs `work`, and leaves the tree as it was if that meets damage. */
+  atomically<Result>(work: () => Result): Result {
+    const { root } = this;
+    try {
+      return this.#pages.atomically(work);
+    } catch (error) {
+      this.root = root;
+      throw error;
+    }
+  }
+
   /** Stores the entries of the top level, and as many levels above them as they need. */
   #storeRoot(entries: Page, heightOfEntries: number, replaced: StoredPage[]): void {
     let content = entries;

@@ -13,19 +13,32 @@
  *   change   position in `TABLES`, 1 byte | length, key | length, cell; no cell: the row is deleted
  *   cell     0 | value, or 1 | reference to a large value
  *
- * Numbers are varints. Overlay and leaves hold cells. A large value is stored and removed at once,
+ * Numbers are varints. Overlay and leaves hold cells. A large value is stored and removed by its apply,
  * so a leaf may hold a stale reference, which the overlay hides until the writeback.
  * `compat/unfinished-writeback.ts` says how the records differ while a writeback is in progress.
+ *
+ * A writeback that meets a damaged page pauses. Writes then go on until the journal is full.
  */
 import { assert } from "../../shared/base/assert.ts";
 import { ByteReader } from "../../shared/base/byte-reader.ts";
 import { ByteWriter } from "../../shared/base/byte-writer.ts";
 import { type Bytes, EMPTY, keyAfter, textOf, utf8 } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
-import { checkStored, findDamage } from "../../shared/base/storage-damage.ts";
+import {
+  checkStored,
+  damageOrThrow,
+  findDamage,
+  type StorageDamage,
+} from "../../shared/base/storage-damage.ts";
 import { byTable, TABLES } from "../../shared/backend/backend.ts";
 import type { KeyRange, ScanOptions, Table, TableSize } from "../../shared/backend/backend.ts";
-import { DELETED, mergedScan, Overlay, OverlayCursor } from "../../shared/backend/overlay.ts";
+import {
+  DELETED,
+  mergedScan,
+  Overlay,
+  OverlayCursor,
+  OverlayWalk,
+} from "../../shared/backend/overlay.ts";
 import type { Visit } from "../../shared/backend/overlay.ts";
 import { ROW_HEAD_BYTES } from "../../shared/backend/row-blocks.ts";
 import { BIAS_BYTES, isBiased, isMarker, markerOf } from "./compat/unfinished-writeback.ts";
@@ -131,6 +144,7 @@ export class PagedTables implements TableSet {
   readonly keyIndex: PagedKeys;
   index = 0;
   touchedBytes = 0;
+  writebackDamage: StorageDamage | undefined;
   readonly #sql: Sql;
   readonly #limits: PageLimits;
   readonly #values: SqlValues;
@@ -152,6 +166,8 @@ export class PagedTables implements TableSet {
   #isShrinking = false;
   /** The rows of large values that were written or deleted, and that no step has made room for yet. */
   #valueRows = 0;
+  /** The references of the large values that the next commit removes. */
+  #freed: string[] = [];
 
   /** Creates an empty table set. Its tables must not exist yet. */
   static create(sql: Sql, number: number, limits: PageLimits, checksums?: Checksums): PagedTables {
@@ -218,7 +234,7 @@ export class PagedTables implements TableSet {
   }
 
   get congested(): boolean {
-    return this.isWritingBack && this.isWritebackDue;
+    return this.isWritingBack && this.isWritebackDue && this.writebackDamage === undefined;
   }
 
   get #pendingBytes(): number {
@@ -275,6 +291,7 @@ export class PagedTables implements TableSet {
   }
 
   put(table: Table, key: Bytes, value: Bytes): void {
+    if (this.writebackDamage !== undefined) this.#checkRoom(this.writebackDamage);
     this.#release(table, key);
     const isLarge = value.length > this.#limits.pageBytes / 4;
     const content = isLarge ? utf8(this.#values.add(value)) : value;
@@ -292,7 +309,40 @@ export class PagedTables implements TableSet {
     if (this.#release(table, key)) this.#change(table, key, DELETED);
   }
 
+  /** Half of the overlay's limit is kept free, because reaching it would force the paused writeback. */
+  #checkRoom(damage: StorageDamage): void {
+    const bytesMax = (OVERLAY_RECORDS_MAX * this.#limits.recordBytes) / 2;
+    if (this.#writtenBytes > bytesMax) throw damage.widenedTo("writes");
+  }
+
+  rollBack(): void {
+    const torn = this.#overlay;
+    const committed = this.#recordStarts.at(-1) as number;
+    const { rows } = this.#backlog;
+    const undone = new Overlay();
+    this.#overlay = new Overlay();
+    this.#writtenBytes = 0;
+    this.#freed = [];
+    forEachWrite(torn, 0, (place, key, cell) => {
+      const table = TABLES[place] as Table;
+      if (this.#writtenBytes < committed) return this.#enter(table, key, cell);
+      if (cell[0] === REFERENCE) this.#values.remove(textOf(cell.subarray(1)));
+      undone.put(table, key, cell);
+    });
+    this.#backlog.rows = rows;
+    new OverlayWalk([undone]).take(Infinity, (table, key, cell) => {
+      const before = this.#cellOf(table, key);
+      if (cell !== DELETED) this.#count(table, key, cell, -1);
+      if (before !== undefined) this.#count(table, key, before, 1);
+    });
+  }
+
+  #removeFreed(): void {
+    for (const reference of this.#freed.splice(0)) this.#values.remove(reference);
+  }
+
   commit(index: number, budget: TurnBudget = { rows: Infinity }): undefined {
+    if (this.#freed.length > 0) this.#removeFreed();
     const hasNews = index !== this.index || this.#recordStarts.at(-1) !== this.#writtenBytes;
     this.index = index;
     const begins = this.isWritebackDue && !this.isWritingBack;
@@ -310,6 +360,7 @@ export class PagedTables implements TableSet {
 
   /** Commits, and leaves all rows in the pages. */
   writeBack(index: number): void {
+    this.#removeFreed();
     this.index = index;
     this.#begin({ isResumed: this.isWritingBack }).step(Infinity);
     this.#finish();
@@ -331,13 +382,18 @@ export class PagedTables implements TableSet {
     if (writeback !== undefined && budget.rows <= 0) return false;
     const valueRows = this.#valueRows;
     this.#valueRows = 0;
-    if (writeback === undefined) return false;
+    if (writeback === undefined || this.writebackDamage !== undefined) return false;
     budget.rows -= valueRows;
     if (budget.rows <= 0) return false;
     const bytesBefore = this.#sql.databaseSize;
-    const rows = writeback.step(budget.rows * (this.#isShrinking ? SHRINKING_STEP_PART : 1));
-    // An unfinished step takes the whole budget, because a tiny one would mostly rewrite branches.
-    budget.rows = writeback.isDone ? budget.rows - rows : 0;
+    try {
+      const rows = writeback.step(budget.rows * (this.#isShrinking ? SHRINKING_STEP_PART : 1));
+      // An unfinished step takes the whole budget, because a tiny one would mostly rewrite branches.
+      budget.rows = writeback.isDone ? budget.rows - rows : 0;
+    } catch (error) {
+      if (budget.rows === Infinity) throw error;
+      this.writebackDamage = damageOrThrow(error);
+    }
     this.#mergingBytes -= this.#sql.databaseSize - bytesBefore;
     return true;
   }
@@ -416,18 +472,23 @@ export class PagedTables implements TableSet {
   #release(table: Table, key: Bytes): boolean {
     const cell = this.#cellOf(table, key);
     if (cell === undefined) return false;
-    const reference = cell[0] === REFERENCE ? textOf(cell.subarray(1)) : undefined;
-    const valueBytes = reference === undefined ? cell.length - 1 : bytesOfReference(reference);
-    if (reference === undefined) this.touchedBytes += valueBytes;
-    else {
-      this.#values.remove(reference);
+    const valueBytes = this.#count(table, key, cell, -1);
+    if (cell[0] === REFERENCE) {
+      this.#freed.push(textOf(cell.subarray(1)));
       this.#valueRows += 1;
       this.touchedBytes += Math.max(valueBytes, TOUCHED_BYTES_MIN);
-    }
-    this.#sizes[table].rows -= 1;
-    this.#sizes[table].bytes -= key.length + valueBytes;
-    this.#backlog.pendingBytes -= key.length + cell.length + ENTRY_BYTES;
+    } else this.touchedBytes += valueBytes;
     return true;
+  }
+
+  /** Adds a row to the sizes, or subtracts it. Returns the length of its value. */
+  #count(table: Table, key: Bytes, cell: Bytes, sign: 1 | -1): number {
+    const isLarge = cell[0] === REFERENCE;
+    const valueBytes = isLarge ? bytesOfReference(textOf(cell.subarray(1))) : cell.length - 1;
+    this.#sizes[table].rows += sign;
+    this.#sizes[table].bytes += sign * (key.length + valueBytes);
+    this.#backlog.pendingBytes += sign * (key.length + cell.length + ENTRY_BYTES);
+    return valueBytes;
   }
 
   #change(table: Table, key: Bytes, cell: Bytes): void {

@@ -20,6 +20,7 @@
 import { assert, assertCount } from "../../shared/base/assert.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import type { Reserve } from "../../shared/base/fair-share.ts";
+import { findDamage } from "../../shared/base/storage-damage.ts";
 import {
   BackendError,
   type Backend,
@@ -58,7 +59,7 @@ const PINNED_BYTES_MAX = 32 * 1024 * 1024;
 
 /**
  * A start continues an unfinished writeback after this long, or with the first apply. If the writeback
- * itself has stopped the object, as on a damaged page, the store still serves reads in between.
+ * itself has stopped the object, the store still serves reads in between.
  */
 const RESUME_MILLISECONDS = 1000;
 
@@ -101,7 +102,7 @@ export class SqlBackend implements Backend {
     this.reserveForCompaction = options.reserveForCompaction;
     this.#limits = options.limits ?? PAGE_LIMITS;
     const names = tableNames(sql);
-    const tables = names.includes("backend") ? this.#open(names) : this.#create();
+    const tables = names.includes("backend") ? this.#open(names) : this.#create(names);
     this.#tables = tables;
     this.#visibleIndex = tables.index;
     // Any other table set is the leftover of a crash, or of a pin that was never released.
@@ -184,7 +185,7 @@ export class SqlBackend implements Backend {
     this.#state = "applying";
     const before = this.#visibleIndex;
     const budgetBefore = this.#budget.rows;
-    let reached: number;
+    let reached: number | undefined;
     try {
       fill({
         put: (table, key, value) => {
@@ -203,8 +204,14 @@ export class SqlBackend implements Backend {
         this.#switchTo(migrated);
       }
     } catch (cause) {
-      // This turn's writes must not become durable. The host aborts the object.
       this.#state = "broken";
+      const damage = findDamage(cause);
+      if (damage === undefined || reached !== undefined || this.#tables.rollBack === undefined) {
+        // This turn's writes must not become durable. The host aborts the object.
+        throw damage?.widenedTo("structure") ?? cause;
+      }
+      this.#tables.rollBack();
+      this.#state = "open";
       throw cause;
     }
     this.#state = "open";
@@ -308,7 +315,7 @@ export class SqlBackend implements Backend {
     } catch (error) {
       // The columns and the layout must change together, so this turn must not become durable.
       this.#state = "broken";
-      host?.fatal(error as Error);
+      host?.fatal(findDamage(error)?.widenedTo("structure") ?? (error as Error));
       throw error;
     }
   }
@@ -346,6 +353,8 @@ export class SqlBackend implements Backend {
       this.#cancelStep = undefined;
       this.#budget = { rows: this.#limits.stepRows };
       if (this.#state !== "open" || this.#tables.isWritingBack !== true) return;
+      const { writebackDamage } = this.#tables;
+      if (writebackDamage !== undefined) return host.fatal(writebackDamage);
       try {
         this.apply(this.#visibleIndex, () => {});
       } catch (error) {
@@ -354,10 +363,13 @@ export class SqlBackend implements Backend {
     });
   }
 
-  #create(): TableSet {
+  #create(names: readonly string[]): TableSet {
+    // A log that has outlived its database keeps its checksums.
+    if (names.includes("log") && hasCheckedLog(this.#sql)) this.checksums.coverage = "some";
+    const layout = LAYOUTS[this.checksums.coverage];
     const columns = "generation INTEGER, applied INTEGER, layout INTEGER, key_count BLOB";
     consume(this.#sql.exec(`CREATE TABLE backend (one INTEGER PRIMARY KEY, ${columns})`));
-    consume(this.#sql.exec(`INSERT INTO backend VALUES (1, 1, 0, ${LAYOUTS.none}, NULL)`));
+    consume(this.#sql.exec(`INSERT INTO backend VALUES (1, 1, 0, ${layout}, NULL)`));
     return PagedTables.create(this.#sql, 1, this.#limits, this.checksums);
   }
 
@@ -429,6 +441,11 @@ export class SqlBackend implements Backend {
         : "the backend is unusable after a failed apply",
     );
   }
+}
+
+function hasCheckedLog(sql: Sql): boolean {
+  const query = "SELECT 1 FROM sqlite_master WHERE name = 'log' AND sql LIKE '%checksum%'";
+  return [...sql.exec(query)].length > 0;
 }
 
 class SqlPin implements PinnedReader {

@@ -29,6 +29,8 @@ export interface TableSet extends BatchWriter {
   readonly damage?: Error | undefined;
   /** Whether a writeback needs further commits. */
   readonly isWritingBack?: boolean;
+  /** The damage that has paused the writeback, if any. */
+  readonly writebackDamage?: Error | undefined;
   /** See `Backend.congested`. */
   readonly congested?: boolean;
   /** See `Backend.isSuperseded`. */
@@ -44,6 +46,8 @@ export interface TableSet extends BatchWriter {
    * Returns the table set that replaces this one, if any.
    */
   commit(index: number, budget: TurnBudget): TableSet | undefined;
+  /** Undoes the writes since the last `commit`. */
+  rollBack?(): void;
 }
 
 export function tableOf(setNumber: number, name: string): string {

@@ -63,19 +63,28 @@ export class Writeback {
     return this.#tables.length === 0 && this.#runs.length === 0;
   }
 
-  /** Merges changes until it has stored about this many rows. Returns their number. */
+  /**
+   * Merges changes until it has stored about this many rows. Returns their number.
+   * If a step of finite size meets damage, the trees stay as they were after its last complete merge.
+   */
   step(rowsMax: number): number {
     const before = this.#pages.storedRows;
     const stored = (): number => this.#pages.storedRows - before;
     while (!this.isDone && stored() < rowsMax) {
-      if (this.#runs.length === 0) this.#runs = this.#runsOf(this.#tables.shift() as Table);
+      if (this.#runs.length === 0) {
+        this.#runs = this.#runsOf(this.#tables[0] as Table);
+        this.#tables.shift();
+      }
       const run = this.#runs[0] as Run;
       const { changes, joints, position } = run;
-      run.position += this.#trees[run.table].merge(
-        changes.slice(position),
-        (merged, unstoredPages) =>
-          stored() + unstoredPages >= rowsMax && !joints.has(position + merged),
-      );
+      const tree = this.#trees[run.table];
+      const merge = (): number =>
+        tree.merge(
+          changes.slice(position),
+          (merged, unstoredPages) =>
+            stored() + unstoredPages >= rowsMax && !joints.has(position + merged),
+        );
+      run.position += rowsMax < Infinity ? tree.atomically(merge) : merge();
       if (run.position < changes.length) break;
       this.#runs.shift();
     }

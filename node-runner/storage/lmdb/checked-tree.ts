@@ -18,7 +18,7 @@
 import type { Transaction } from "lmdb";
 import { type Bytes, compareBytes, concatBytes, equalBytes } from "../../../shared/base/bytes.ts";
 import { checkStored } from "../../../shared/base/storage-damage.ts";
-import { RowChecksums, STUB } from "./row-checksums.ts";
+import { DAMAGED_VALUE, RowChecksums, STUB } from "./row-checksums.ts";
 import { lookUp, nextOf, TreeScans } from "./tree.ts";
 import type { Database, Root, Rows, StoredRow, Tree, TreeRange, TreeScan } from "./tree.ts";
 
@@ -52,6 +52,7 @@ export class CheckedTree implements Tree {
   get(key: Bytes, transaction?: Transaction): Bytes | undefined {
     this.#checksums.expect(key);
     const value = lookUp(this.database, key, transaction);
+    if (value === DAMAGED_VALUE) throw this.#checksums.damage();
     if (value === STUB) return this.largeValue(key, transaction);
     if (value !== undefined) return value;
     // A scan moves on to the next leaf, so it may find a key that a damaged branch hides from a lookup.
@@ -66,7 +67,7 @@ export class CheckedTree implements Tree {
   }
 
   scan(range: TreeRange, keysOnly: boolean): TreeScan {
-    return new CheckedScan(this.#scans, range, keysOnly ? undefined : this);
+    return new CheckedScan(this.#scans, this.#checksums, range, keysOnly ? undefined : this);
   }
 
   put(key: Bytes, value: Bytes): void {
@@ -93,6 +94,7 @@ export class CheckedTree implements Tree {
 /** LMDB would end a range at a damaged key without showing it, so this scan applies the end itself. */
 class CheckedScan implements TreeScan {
   readonly #scans: TreeScans;
+  readonly #checksums: RowChecksums;
   readonly #range: TreeRange;
   readonly #endless: TreeRange;
   readonly #rows: Rows;
@@ -102,8 +104,14 @@ class CheckedScan implements TreeScan {
   readonly #firstKey: Bytes | undefined;
   #count = 0;
 
-  constructor(scans: TreeScans, range: TreeRange, values: CheckedTree | undefined) {
+  constructor(
+    scans: TreeScans,
+    checksums: RowChecksums,
+    range: TreeRange,
+    values: CheckedTree | undefined,
+  ) {
     this.#scans = scans;
+    this.#checksums = checksums;
     this.#range = range;
     this.#values = values;
     const hasStart = lookBehind(scans, range);
@@ -127,6 +135,7 @@ class CheckedScan implements TreeScan {
     }
     this.#count += 1;
     if (isPastEnd(row.key, range)) return undefined;
+    if (row.value === DAMAGED_VALUE) throw this.#checksums.damage();
     if (row.value !== STUB || this.#values === undefined) return row;
     // The lookup overwrites the buffer of a lent key.
     const key = lent ? row.key.slice() : row.key;

@@ -13,11 +13,13 @@
  * backend ahead of the log, with entries that a quorum has but this log doesn't.
  *
  * Memory holds only uncommitted rows, never all keys. A pin holds an LMDB read transaction and O(1)
- * snapshots of the overlays. The first LMDB fault is final: every later call throws it.
+ * snapshots of the overlays. The first LMDB fault is final: every later call throws it. A commit that
+ * meets a damaged page only ends the writes: its batch stays frozen and readable until a shadow is installed.
  */
 import { assert, assertCount } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { findDamage, type StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { BackendError, GrowthError } from "../../../shared/backend/backend.ts";
 import type {
   Backend,
@@ -56,7 +58,7 @@ export interface LmdbBackendOptions {
   readonly directory: string;
   /** Returns the highest index that may be committed now; unlimited by default. */
   readonly commitLimit?: () => number;
-  /** Called at the first fault, no later than a call throws it; the member must stop. */
+  /** Called at the first fault, no later than a call throws it; the member must stop, unless it is damage. */
   readonly onFault?: (fault: BackendError) => void;
   /** Receives the duration of each LMDB transaction, in seconds. */
   readonly onCommit?: ((seconds: number) => void) | undefined;
@@ -86,6 +88,8 @@ export class LmdbBackend implements Backend {
   #flushWanted = false;
   #state: "open" | "applying" | "closing" | "broken" = "open";
   #fault: BackendError | undefined;
+  /** The damage that keeps the frozen batch from being committed. */
+  #commitDamage: StorageDamage | undefined;
   #idle: (() => void)[] = [];
   #defragmentation: { readonly work: Defragmentation; readonly done: Promise<void> } | undefined;
   /** True while a defragmentation keeps new batches from starting. */
@@ -174,16 +178,25 @@ export class LmdbBackend implements Backend {
     this.#assertUsable();
     assert(this.#state === "open", "no apply inside an apply, nor while closing");
     if (typeof index === "number") this.#assertFollows(index);
+    if (this.#commitDamage !== undefined) throw this.#commitDamage;
     this.#state = "applying";
+    const { rows } = this.#active;
     try {
       fill(this.#active);
     } catch (cause) {
-      this.#state = "broken";
+      if (findDamage(cause) === undefined) this.#state = "broken";
+      else this.#rewindTo(rows);
       throw cause;
     }
     this.#state = "open";
     this.#visibleIndex = typeof index === "number" ? index : index();
     this.#startBatchSoon();
+  }
+
+  #rewindTo(rows: number): void {
+    this.#active = this.#active.rewoundTo(rows);
+    this.#layers = [this.#active, ...this.#layers.slice(1)];
+    this.#state = "open";
   }
 
   flush(): void {
@@ -254,7 +267,7 @@ export class LmdbBackend implements Backend {
       {
         folders: this.#folders,
         environment: () =>
-          this.#state === "open" && this.#fault === undefined ? this.#base.environment : undefined,
+          this.#state === "open" && this.#canCommit ? this.#base.environment : undefined,
         pauseBatches: () => {
           this.#batchesPaused = true;
           return this.#untilIdle();
@@ -301,6 +314,7 @@ export class LmdbBackend implements Backend {
     this.#assertUsable();
     assert(this.#state === "open", "no install inside an apply, nor while closing");
     this.#replaceBase(environment, number);
+    this.#commitDamage = undefined;
     this.#active = new Overlay();
     this.#frozen = undefined;
     this.#layers = [this.#active];
@@ -388,12 +402,23 @@ export class LmdbBackend implements Backend {
       await frozen.commitTo(this.#base.environment, { isWanted, committed });
     } catch (cause) {
       if (!isWanted()) return;
-      this.#faultOf(cause);
+      this.#commitFailed(cause);
       return this.#becomeIdle();
     } finally {
       if (this.#committing === frozen) this.#committing = undefined;
     }
     if (isWanted()) this.#endBatch(frozen);
+  }
+
+  #commitFailed(cause: unknown): void {
+    const damage = findDamage(cause)?.widenedTo("writes");
+    this.#commitDamage = damage;
+    if (damage === undefined) this.#faultOf(cause);
+    else this.#options.onFault?.(new BackendError(damage.message, { cause: damage }));
+  }
+
+  get #canCommit(): boolean {
+    return this.#fault === undefined && this.#commitDamage === undefined;
   }
 
   #endBatch(frozen: Batch): void {
@@ -407,7 +432,7 @@ export class LmdbBackend implements Backend {
   }
 
   #untilIdle(): Promise<void> {
-    if (this.#frozen === undefined || this.#fault !== undefined) return Promise.resolve();
+    if (this.#frozen === undefined || !this.#canCommit) return Promise.resolve();
     return new Promise((resolve) => this.#idle.push(resolve));
   }
 

@@ -17,6 +17,10 @@ import { readKey, readValue, writeKey } from "./tree.ts";
 const CHECKSUM_BYTES = 4;
 /** Stands for the value of a stub. It is compared by identity. */
 export const STUB: Bytes = new Uint8Array(0);
+/** Stands for a damaged value whose key is intact. Such a row can't have misled a search for its neighbour. */
+export const DAMAGED_VALUE: Bytes = new Uint8Array(0);
+/** The search for a flipped bit takes quadratic time: about 20 ms for the longest value that a page holds. */
+const SEARCHED_BYTES_MAX = 2048;
 
 /** LMDB's keys have at most 1978 bytes. */
 const keyCopy = new Uint8Array(2048);
@@ -51,6 +55,8 @@ export class RowChecksums {
   readonly #seed: number;
   /** The hash of the key whose value is read next. */
   #keyHash = 0;
+  /** The latest row that was searched for a flipped bit, by the difference of its checksums. */
+  #searched = { difference: 0, hasFlippedBit: false };
 
   constructor(name: string) {
     this.#name = name;
@@ -115,7 +121,30 @@ export class RowChecksums {
       const stored = view.getInt32(end);
       if (stored === checksum) return readValue(source, end);
       if (stored === ~checksum && end === 0) return STUB;
+      if (this.#hasFlippedBit(view, end, stored ^ checksum)) return DAMAGED_VALUE;
     }
-    throw new StorageDamage(`a row of the database's table "${this.#name}" has a wrong checksum`);
+    throw this.damage();
+  }
+
+  /** Returns whether one flipped bit in the value explains a wrong checksum, which shows that the key is intact. */
+  #hasFlippedBit(stored: DataView, end: number, difference: number): boolean {
+    if (end > SEARCHED_BYTES_MAX) return false;
+    if (difference === this.#searched.difference) return this.#searched.hasFlippedBit;
+    const value = new DataView(
+      new Uint8Array(stored.buffer, stored.byteOffset, end).slice().buffer,
+    );
+    let hasFlippedBit = false;
+    for (let bit = 0; bit < 8 * end && !hasFlippedBit; bit += 1) {
+      const byte = value.getUint8(bit >> 3);
+      value.setUint8(bit >> 3, byte ^ (1 << (bit & 7)));
+      hasFlippedBit = (this.#keyHash ^ xxhash32(value, 0, end, 0)) === stored.getInt32(end);
+      value.setUint8(bit >> 3, byte);
+    }
+    this.#searched = { difference, hasFlippedBit };
+    return hasFlippedBit;
+  }
+
+  damage(): StorageDamage {
+    return new StorageDamage(`a row of the database's table "${this.#name}" has a wrong checksum`);
   }
 }

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { BackendError } from "../../../../shared/backend/backend.ts";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
+import { StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { putAll, textsOf } from "./store-under-test.ts";
 import type { StoreUnderTest } from "./store-under-test.ts";
 
@@ -47,6 +48,32 @@ export function applies(store: StoreUnderTest): void {
       expect(backend.visibleIndex).toBe(4);
       backend.apply(5, () => {});
       expect(backend.visibleIndex).toBe(5);
+    });
+
+    test("a fill that meets damage is undone, and the store goes on", async ({ skip }) => {
+      const backend = await store.start();
+      skip("hasOlderLayout" in backend && backend.hasOlderLayout === true, "it has no checksums");
+      const large = new Uint8Array(5000).fill(7);
+      const content = (): unknown => [
+        backend.sizeOf?.("lease"),
+        ["kept", "large", "gone", "new"].map((key) => backend.get("lease", utf8(key))),
+      ];
+      backend.apply(1, (writer) => {
+        for (const key of ["kept", "gone"]) writer.put("lease", utf8(key), utf8(key));
+        writer.put("lease", utf8("large"), large);
+        writer.delete("lease", utf8("gone"));
+      });
+      const before = content();
+      expect(() =>
+        backend.apply(2, (writer) => {
+          for (const key of ["kept", "gone", "new", "new"]) writer.put("lease", utf8(key), large);
+          writer.delete("lease", utf8("large"));
+          throw new StorageDamage("a wrong checksum");
+        }),
+      ).toThrow(StorageDamage);
+      expect([backend.visibleIndex, content()]).toEqual([1, before]);
+      backend.apply(2, (writer) => writer.put("meta", utf8("later"), EMPTY));
+      expect([backend.visibleIndex, content()]).toEqual([2, before]);
     });
 
     test("a fill that throws makes the store unusable", async () => {
