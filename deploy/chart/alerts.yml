@@ -84,4 +84,4 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} still has damaged storage; a repair needs a healthy majority"
+          summary: "{{ $labels.instance }} still has damaged storage; a repair needs intact members"

@@ -5,6 +5,7 @@
  * or is told that it was compacted.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { StorageDamage } from "../base/storage-damage.ts";
 import type { Event, KeyValue, RevisionEvents } from "./types.ts";
 
 export interface WatchFilters {
@@ -76,6 +77,8 @@ export interface WatcherSink {
   batchBytes?(): number;
   /** Reports that a revision that the watcher needs was compacted. The watcher is already cancelled. */
   compacted(watcher: Watcher, compactRevision: number): void;
+  /** Reports that the read of its events has met damage. The watcher is already cancelled. */
+  damaged?(damage: StorageDamage): void;
 }
 
 export interface Watcher {

@@ -23,6 +23,7 @@
 import { assert } from "../base/assert.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
+import { damageOrThrow } from "../base/storage-damage.ts";
 import {
   findSub,
   type History,
@@ -171,12 +172,35 @@ export class Watchers implements WatchRegistry {
   catchUp(): boolean {
     this.isCatchUpDue = false;
     const served = this.#pickLagging();
-    if (served !== undefined) this.#serve(served.watchers, served.window);
-    this.#scan ??= this.#openScan();
-    if (this.#scan !== undefined) this.#advanceScan(this.#scan);
+    try {
+      if (served !== undefined) this.#serve(served.watchers, served.window);
+    } catch (error) {
+      this.#cancelAtDamage(served?.watchers ?? [], error);
+    }
+    try {
+      this.#scan ??= this.#openScan();
+      if (this.#scan !== undefined) this.#advanceScan(this.#scan);
+    } catch (error) {
+      this.#scan = undefined;
+      this.#cancelAtDamage(
+        [...this.#lagging].filter(({ isScanned }) => isScanned),
+        error,
+      );
+    }
     if (this.#scan !== undefined) return true;
     for (const watcher of this.#lagging) if (!watcher.refused) return true;
     return false;
+  }
+
+  /** Cancels the watchers that share a read which has met damage, so that all others go on. */
+  #cancelAtDamage(watchers: readonly RegisteredWatcher[], error: unknown): void {
+    const damage = damageOrThrow(error);
+    for (const watcher of watchers) {
+      const { sink } = watcher.options;
+      if (sink.damaged === undefined) throw error;
+      this.cancel(watcher);
+      sink.damaged(damage);
+    }
   }
 
   previous(key: Bytes, revision: number): KeyValue | undefined {
@@ -238,7 +262,11 @@ export class Watchers implements WatchRegistry {
       const batch = match.batch(revision);
       for (const watcher of group.members) {
         if (watcher.fromRevision > revision) continue;
-        if (watcher.options.sink.deliver(watcher, batch)) continue;
+        try {
+          if (watcher.options.sink.deliver(watcher, batch)) continue;
+        } catch (error) {
+          this.#cancelAtDamage([watcher], error);
+        }
         this.#fallBehind(watcher, revision);
       }
     }

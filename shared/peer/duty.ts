@@ -4,7 +4,7 @@
  * `sleeper.ts` asks them whether the member may sleep, and until when.
  *
  * A duty implements the events that it needs. None of them may block, and one that throws stops the
- * member.
+ * member, unless it has met damage.
  */
 export interface Duty {
   /** The member is complete, and may receive messages. */
@@ -17,7 +17,7 @@ export interface Duty {
   ticked?(now: number): void;
   /** The member ticks again after a sleep, and has not yet handled the input that woke it. */
   woke?(): void;
-  /** A snapshot has replaced the state. Applying resumes after this. */
+  /** A snapshot has replaced the state, or it was reloaded after an undone batch. Applying resumes after this. */
   stateReplaced?(): void;
   /** A graceful shutdown begins, and the member still replicates. It may be called again. */
   leave?(): void;

@@ -186,7 +186,7 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
   ),
   gauge(
     "quorate_storage_unrepairable",
-    "1 if this member has found damage, and has too few others to repair it.",
+    "1 if this member has found damage, and serves what is intact until it can get a copy.",
     ({ storage }) => Number(storage.kind === "unrepairable"),
   ),
   gauge(
@@ -216,7 +216,7 @@ export const COUNT_METRICS: readonly Metric<PeerCounts>[] = [
   ),
   counter(
     "quorate_storage_repairs_total",
-    "Repairs that have begun on this member's disk, across restarts.",
+    "Repairs of this member's disk, across restarts.",
     ({ repairs }) => repairs,
   ),
 ];

@@ -338,7 +338,8 @@ export interface Peer {
   raiseVersion(version: number): Promise<boolean>;
   /**
    * The initial corruption check: compares this member's hash with the members that respond in
-   * time, and rejects on a mismatch. The host calls it before it serves clients.
+   * time, and begins a repair if it is outvoted. It rejects if hashes differ without a majority. The host
+   * calls it before it serves clients.
    */
   checkInitially(): Promise<void>;
   /**

@@ -4,6 +4,7 @@
  * is given here.
  */
 import { itemLimit } from "../api/request-items.ts";
+import { damageOrThrow } from "../base/storage-damage.ts";
 import { Lessor } from "../lease/lessor.ts";
 import { createStore } from "../mvcc/mvcc-store.ts";
 import type { Message, NodeId } from "../raft/types.ts";
@@ -84,6 +85,7 @@ class RunningPeer implements Peer {
   readonly #admission: Admission;
   readonly #storage: StorageGuard;
   readonly #stall: StallGuard;
+  #ready: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
   /** Undefined unless the host lets the member sleep. */
   readonly #sleeper: Sleeper | undefined;
@@ -113,6 +115,7 @@ class RunningPeer implements Peer {
       state,
       consensus,
       record,
+      isReceivingSnapshot: () => this.#incoming.isReceiving,
       endStreams: (error) => this.#watches.endAll(error),
       fatal: (error) => unguarded.fatal(error),
     });
@@ -166,6 +169,7 @@ class RunningPeer implements Peer {
       consensus,
       clusterId,
       memberId: String(config.memberId),
+      storage: this.#storage,
       replacing: () => compactor.pause(),
       replaced: () => this.#stateReplaced(),
     });
@@ -291,8 +295,8 @@ class RunningPeer implements Peer {
     const { raft, hardState, sequenceOffset } = openRaft(host, config, {
       state,
       seed: numberOf(host.randomBytes(4)),
-      kept: this.#admission.record.repair,
-      snapshot: () => (this.#outgoing.canSend ? state.mark : undefined),
+      repair: this.#admission.record.repair,
+      snapshot: () => (this.#outgoing.canSend && this.#storage.isTrusted ? state.mark : undefined),
     });
     return new Consensus({
       takesPart: () => this.#admission.takesPart,
@@ -305,13 +309,15 @@ class RunningPeer implements Peer {
       config,
       backedUpIndex: () => this.#backup?.uploadedIndex ?? Infinity,
       listener: {
-        leadershipChanged: () => this.#duties.forEach((duty) => duty.leadershipChanged?.()),
-        applied: () => this.#duties.forEach((duty) => duty.applied?.()),
+        leadershipChanged: () => this.#tellDuties((duty) => duty.leadershipChanged?.()),
+        applied: () => this.#tellDuties((duty) => duty.applied?.()),
         membersChanged: () => this.#membership.changed(),
         ticked: (now) => this.#ticked(now),
-        woke: () => this.#duties.forEach((duty) => duty.woke?.()),
+        woke: () => this.#tellDuties((duty) => duty.woke?.()),
         holdsRequests: () => this.#leaseClock.holdsRequests,
-        expireLate: () => this.#leaseClock.expireLate(),
+        expireLate: () => this.#expireLate(),
+        batchUndone: () => this.#batchUndone(),
+        entryFailed: (entry, command, damage) => this.#storage.entryFailed(entry, command, damage),
         raiseVersion: (version) => this.raiseVersion(version),
         snapshotWanted: (message) => this.#outgoing.send(message),
       },
@@ -357,7 +363,8 @@ class RunningPeer implements Peer {
   }
 
   ready(): Promise<void> {
-    const ready = this.#publisher.awaitReady();
+    this.#ready ??= Promise.race([this.#publisher.awaitReady(), this.#storage.becameReadOnly()]);
+    const ready = this.#ready;
     this.wake();
     return this.#storage.state.kind === "refilling" ? ready.then(() => this.refilled()) : ready;
   }
@@ -378,9 +385,14 @@ class RunningPeer implements Peer {
     return this.#versions.raise(version);
   }
 
-  checkInitially(): Promise<void> {
-    if (this.#storage.state.kind === "refilling") return Promise.resolve();
-    return guardCalls(this.#storage, "none")(() => this.#corruption.checkInitially())();
+  async checkInitially(): Promise<void> {
+    if (this.#storage.state.kind === "refilling") return;
+    try {
+      await this.#corruption.checkInitially();
+    } catch (error) {
+      // The start goes on, because only a running member can get a copy, or serve what is intact.
+      this.#storage.noticeDamage(damageOrThrow(error));
+    }
   }
 
   leave(): Promise<void> {
@@ -400,7 +412,7 @@ class RunningPeer implements Peer {
 
   #start(): void {
     this.#host.transport.inbox = this.#inbox();
-    for (const duty of this.#duties) duty.start?.();
+    this.#tellDuties((duty) => duty.start?.());
     this.#sleeper?.start();
     // A member that sleeps may apply any entry late. Any other has caught up once it is ready.
     if (sleepTraits(this.#host).expiresOnWake) return;
@@ -414,6 +426,7 @@ class RunningPeer implements Peer {
       return new Promise((resolve) => resolve(this.#admission.respond(BigInt(from), call)));
     }
     const { handover } = this.#leaseClock;
+    if (call.kind === "database") return Promise.resolve(this.#offerDatabase(from, call.copyFrom));
     if (call.kind === "snapshotStaged") return this.#incoming.staged(from, call);
     if (call.kind === "memberPromote" || call.kind === "learnersReady") {
       return this.#cluster.respond(call);
@@ -428,6 +441,15 @@ class RunningPeer implements Peer {
     }
     if (call.kind !== "hashKv" && call.kind !== "position") return this.#leases.respond(call);
     return guardCalls(this.#storage, "none")(() => this.#corruption.respond(call))();
+  }
+
+  #offerDatabase(to: NodeId, copyFrom: number | undefined): PeerReply {
+    const { health } = this.#storage;
+    if (copyFrom !== undefined && health === "whole") {
+      if (this.#state.appliedIndex >= copyFrom) this.#outgoing.sendCopy(to);
+      else this.wake();
+    }
+    return { kind: "database", health, isSending: this.#outgoing.isSendingTo(to) };
   }
 
   #inbox(): PeerInbox {
@@ -455,16 +477,47 @@ class RunningPeer implements Peer {
   }
 
   #ticked(now: number): void {
-    for (const duty of this.#duties) duty.ticked?.(now);
+    this.#tellDuties((duty) => duty.ticked?.(now));
     this.#sleeper?.ticked(now);
   }
 
-  #stateReplaced(): void {
+  /** A duty that meets damage stops neither the other duties nor the member. */
+  #tellDuties(tell: (duty: Duty) => void): void {
+    for (const duty of this.#duties) {
+      try {
+        tell(duty);
+      } catch (error) {
+        this.#storage.noticeDamage(damageOrThrow(error));
+      }
+    }
+  }
+
+  #expireLate(): number {
+    try {
+      return this.#leaseClock.expireLate();
+    } catch (error) {
+      this.#storage.noticeDamage(damageOrThrow(error));
+      return 0;
+    }
+  }
+
+  #batchUndone(): void {
     this.#state.reload(this.#host.now());
+    this.#tellDuties((duty) => duty.stateReplaced?.());
+    this.#config.app?.stateReplaced?.();
+  }
+
+  #stateReplaced(): void {
+    try {
+      this.#state.reload(this.#host.now());
+    } catch (error) {
+      // After a failed install, the database may still be the damaged one.
+      return this.#storage.noticeDamage(damageOrThrow(error).widenedTo("structure"));
+    }
     // The snapshot may have removed the tokens' users.
     this.#tokens.clear();
     this.#consensus.stateReplaced();
-    for (const duty of this.#duties) duty.stateReplaced?.();
+    this.#tellDuties((duty) => duty.stateReplaced?.());
     this.#config.app?.stateReplaced?.();
   }
 

@@ -13,7 +13,8 @@ type Snapshot = Extract<Message, { type: "snapshot" }>;
 
 export function takeAppend(core: Core, append: Append): void {
   const { log } = core;
-  if (core.tracker.progress.size === 0) {
+  // A node that has lost only its state machine knows no members either, but its log goes on.
+  if (core.tracker.progress.size === 0 && log.lastIndex === 0) {
     rejectAll(core, append);
     return;
   }

@@ -1,4 +1,5 @@
 /** The errors for a member whose log lacks entries that it, or another voter, has acknowledged. */
+import { StorageDamage } from "../base/storage-damage.ts";
 import type { NodeId } from "./types.ts";
 
 const CAUSE =
@@ -14,11 +15,14 @@ export class LogLostError extends Error {
  */
 export function followerLostLog(id: NodeId, known: number, last: number): LogLostError {
   const member = hexOf(id);
-  return new LogLostError(
+  const loss =
     `member ${member} has lost a part of its data: its log ends at entry ${last}, and it told the leader that it had all ` +
-      `up to ${known}. ${CAUSE} Start it with the newest data, or replace it: "etcdctl member remove ${member}", ` +
+    `up to ${known}`;
+  return new LogLostError(
+    `${loss}. ${CAUSE} Start it with the newest data, or replace it: "etcdctl member remove ${member}", ` +
       '"etcdctl member add NAME --peer-urls=URL" at another member, then empty its data directory, and start it with ' +
       "--initial-cluster-state=existing",
+    { cause: new StorageDamage(loss, { extent: "log" }) },
   );
 }
 

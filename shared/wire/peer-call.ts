@@ -39,6 +39,15 @@ export interface StorePosition {
   readonly compactRevision: number;
 }
 
+/**
+ * What a member can do for one whose database is damaged:
+ * - `whole`: it knows of no damage, so it can send a copy.
+ * - `applying`: some of its rows are damaged, but it applies entries and serves clients.
+ * - `unable`: it does neither.
+ */
+export const DATABASE_HEALTHS = ["whole", "applying", "unable"] as const;
+export type DatabaseHealth = (typeof DATABASE_HEALTHS)[number];
+
 export type PeerCall =
   /**
    * Renewals that a follower forwards in a batch. The response waits for a leadership confirmation
@@ -64,6 +73,11 @@ export type PeerCall =
    * the leader of `term`. It doesn't respond while it can't tell.
    */
   | { readonly kind: "snapshotStaged"; readonly term: number; readonly index: number }
+  /**
+   * Asks for the health of the receiver's database. With `copyFrom`, a whole one that has applied that
+   * index is also sent as a snapshot. Members up to 0.5.0 send none, and reply with `snapshotStaged`.
+   */
+  | { readonly kind: "database"; readonly copyFrom: number | undefined }
   /** A joining member asks for the member list. */
   | { readonly kind: "members" }
   /**
@@ -115,6 +129,8 @@ export type PeerReply =
   | { readonly kind: "diskReport"; readonly keepsUp: boolean; readonly volunteers: boolean }
   | { readonly kind: "members"; readonly members: readonly ToldMember[] }
   | { readonly kind: "snapshotStaged"; readonly chunks: number }
+  /** `isSending`: a snapshot for the caller is being prepared or streamed. */
+  | { readonly kind: "database"; readonly health: DatabaseHealth; readonly isSending: boolean }
   | (DiskIntroduction & {
       readonly kind: "introduce";
       /** The sender's disk, as the receiver knows it; see `shared/peer/admission`. */

@@ -15,12 +15,14 @@
  *         [7, ...disk, wants promise] introduce
  *         [6, [0, term, applied index, id, milliseconds, id, ...]] leaseDeadlines
  *         [6, [1, 1, ...position]] position      [3, 2^53 - 1] diskReport
+ *         [5, copy from (0: no copy), 0] database: no snapshot has index 0, and older members keep the link open
  *  reply: [0, ttlSeconds] leaseRenew   [1, milliseconds | null] leaseRemaining   [2, 0 notLeader | 1 noConfirmation]
  *         [3, refusal] memberPromote  [4, hash, revision (0: none), compacted revision + 1] hashKv
  *         [5, [[id, name, [peer URL...]]...]] members      [6, chunks] snapshotStaged
  *         [7, refusal] learnersReady  [9, is refused] raiseVersion   [10] leaseDeadlines
  *         [8, ...disk, known disk, known as: 0 not | 1 met | 2 early | 3 took, members as in 5] introduce
  *         [11, [...position] | []] position      [12, keeps up, volunteers] diskReport
+ *         [13, 0 whole | 1 applying | 2 unable, is sending] database
  *  position: index, revision, compacted revision + 1
  *  disk:  disk, takes part, has leader, [[member, disk]...]
  *
@@ -43,6 +45,7 @@ import type {
   StorePosition,
   ToldMember,
 } from "./peer-call.ts";
+import { DATABASE_HEALTHS } from "./peer-call.ts";
 import { membershipToCbor, messageFromCbor, messageToCbor, readMembership } from "./raft-codec.ts";
 
 /** The values in the order of their numbers on the wire. */
@@ -239,6 +242,8 @@ function callToCbor(call: PeerCall): unknown {
       return [4];
     case "snapshotStaged":
       return [5, call.term, call.index];
+    case "database":
+      return [5, call.copyFrom ?? 0, 0];
     case "learnersReady":
       return [6, call.members];
     case "raiseVersion":
@@ -318,8 +323,12 @@ function readCallOf(tag: number, fields: FieldReader): PeerCall {
     }
     case 4:
       return { kind: "members" };
-    case 5:
-      return { kind: "snapshotStaged", term: fields.count(), index: fields.count() };
+    case 5: {
+      const first = fields.count();
+      const index = fields.count();
+      if (index > 0) return { kind: "snapshotStaged", term: first, index };
+      return { kind: "database", copyFrom: first > 0 ? first : undefined };
+    }
     case 6: {
       const members = fields.list((id) => uint64Of(id, "member"));
       if (POSITION_PREFIX.every((id, place) => members[place] === id)) {
@@ -361,6 +370,8 @@ function replyToCbor(reply: PeerReply): unknown {
       return [5, reply.members.map(toldMemberToCbor)];
     case "snapshotStaged":
       return [6, reply.chunks];
+    case "database":
+      return [13, DATABASE_HEALTHS.indexOf(reply.health), reply.isSending];
     case "learnersReady":
       return [7, reply.refusal];
     case "raiseVersion":
@@ -433,6 +444,10 @@ function readReplyOf(tag: number, fields: FieldReader): PeerReply {
     }
     case 12:
       return { kind: "diskReport", keepsUp: fields.flag(), volunteers: fields.flag() };
+    case 13: {
+      const health = nameOf(fields.value(), DATABASE_HEALTHS, "health");
+      return { kind: "database", health, isSending: fields.flag() };
+    }
     default:
       throw new WireError(`unknown reply ${tag}`);
   }

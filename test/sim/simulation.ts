@@ -45,7 +45,7 @@ export interface SimulationOptions {
   readonly jointChanges?: number;
   /** 1: disks are replaced by empty ones. By default in a quarter of the seeds. */
   readonly lostDisks?: number;
-  /** 1: the disks of a minority are damaged, or hang (`world/damage.ts`). */
+  /** 1: disks hang, and a minority's logs and all databases but one are damaged (`world/damage.ts`). */
   readonly badDisks?: number;
   /** 1: users with changing permissions. By default in an eighth of the seeds. */
   readonly users?: number;
@@ -148,12 +148,13 @@ async function runCluster(
   const changesSeveral = (options.jointChanges ?? Number(JOINT_SEEDS.has(options.seed % 8))) > 0;
   const losesDisks = (options.lostDisks ?? Number(LOST_DISK_SEEDS.has(options.seed % 8))) > 0;
   const hasUsers = (options.users ?? Number(options.seed % 8 === USER_SEED)) > 0;
-  const hasTtl = (options.ttl ?? Number(TTL_SEEDS.has(options.seed % 8))) > 0;
+  const hasTtl =
+    (options.ttl ?? Number(options.badDisks === 1 || TTL_SEEDS.has(options.seed % 8))) > 0;
   const onDemand = options.onDemand === 1;
   const contestsElections = options.elections === 1;
   const hasBadDisks = options.badDisks === 1;
   const cluster = new SimCluster(world, {
-    size: contestsElections ? 5 : prng.pick([hasBadDisks ? 5 : 1, 3, 3, 3, 5]),
+    size: contestsElections ? 5 : prng.pick([hasBadDisks ? 2 : 1, 3, 3, 3, 5]),
     electionTicks: prng.pick([10, 10, 2]),
     compactLogEvery: prng.pick([10, 20, 100, 1000]),
     catchUpEntries: prng.pick([0, 5, 50]),

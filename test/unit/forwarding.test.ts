@@ -26,6 +26,8 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   // These views are only exported as snapshots.
   "shared/peer/service/maintenance/bounded-pin.ts": `remnants, ${ENGINE_FIELDS}`,
   "node-runner/storage/salvage/salvage.ts": `remnants, ${ENGINE_FIELDS}`,
+  // A window is in memory, so it meets no damage.
+  "shared/replica/catch-ups.ts": "damaged",
   // Only a voter hibernates with open watches.
   "shared/replica/replica.ts": "save, restore",
   "shared/replica/window-replica.ts": "save, restore",

@@ -3,6 +3,7 @@
  *
  *   wipe/<object>    the object loses its storage and restarts
  *   damage/<table>/<object>  the rows of its table `journal` or `values` are cut short, and it restarts
+ *   flip/<text>/<object>  one bit flips in each of its pages that holds the text, and it restarts
  *   down/<object>    every call of the object fails, until up/<object>
  *   crash/<n>        about one in n control calls restarts its object before it responds; 0 ends that
  *   resign/<object>  the leader proposes its own removal; once that has reached another voter,
@@ -47,6 +48,22 @@ export class PeerObject extends Peer {
       this.ctx.storage.sql.exec(
         `UPDATE ${name} SET ${column} = substr(${column}, 1, length(${column}) - 1)`,
       );
+      await this.ctx.storage.sync();
+      this.ctx.abort("damaged by the test");
+    });
+  }
+
+  async flip(text: string): Promise<void> {
+    const { sql } = this.ctx.storage;
+    const name = this.tables().find((each) => /^g\d+_pages$/.test(each));
+    const query = `SELECT id, v, instr(v, CAST(? AS BLOB)) AS place FROM ${name} WHERE place > 0`;
+    await this.ctx.blockConcurrencyWhile(async () => {
+      const pages = sql.exec<{ id: number; v: ArrayBuffer; place: number }>(query, text).toArray();
+      for (const { id, v, place } of pages) {
+        const view = new DataView(v);
+        view.setUint8(place, view.getUint8(place) ^ 1);
+        sql.exec(`UPDATE ${name} SET v = ? WHERE id = ?`, v, id);
+      }
       await this.ctx.storage.sync();
       this.ctx.abort("damaged by the test");
     });
@@ -149,9 +166,9 @@ export default {
         for (const method of ["link", "linkGroup"]) Reflect.deleteProperty(prototype, method);
       }
     }
-    if (action === "damage") {
-      const [table = "", ...name] = argument.split("/");
-      await Promise.allSettled([objects.getByName(name.join("/")).damage(table)]);
+    if (action === "damage" || action === "flip") {
+      const [target = "", ...name] = argument.split("/");
+      await Promise.allSettled([objects.getByName(name.join("/"))[action](target)]);
     }
     if (action === "crash") crashEvery = Number(argument);
     if (action === "up") down.delete(argument);

@@ -16,6 +16,7 @@ import type { Finding, SetAside } from "../../shared/peer/repair/repair-record.t
 import { consume, type Sql } from "./sql.ts";
 import { tableNames } from "./table-set.ts";
 
+const DATABASE_TABLES = /^(backend|g\d+_\w+)$/;
 const DATA_TABLES = /^(log|log_more|log_state|backend|g\d+_\w+)$/;
 
 /** Calls `open` without the condemned tables. Damage that it meets begins a repair at the next start. */
@@ -35,7 +36,7 @@ export function openUndamaged<Storage>(
         `${damage.message}. This voter's term is lost too, so a repair needs "quorate voters replace"`,
       );
     }
-    throw condemnAtStart(record, { damage, lost: "all", hardState }, REMEDIES.serverless);
+    throw condemnAtStart(record, { damage, hardState }, REMEDIES.serverless);
   }
 }
 
@@ -46,9 +47,10 @@ export async function dropDamagedAfterRefill(sql: Sql, peer: Peer): Promise<void
   dropDamaged(sql, []);
 }
 
-function setAside(sql: Sql, { number, keptNumbers }: SetAside): void {
+function setAside(sql: Sql, { lost, number, keptNumbers }: SetAside): void {
+  const condemned = lost === "database" ? DATABASE_TABLES : DATA_TABLES;
   dropDamaged(sql, keptNumbers);
-  for (const name of tableNames(sql).filter((each) => DATA_TABLES.test(each))) {
+  for (const name of tableNames(sql).filter((each) => condemned.test(each))) {
     consume(sql.exec(`ALTER TABLE ${name} RENAME TO damaged${number}_${name}`));
   }
 }

@@ -190,8 +190,9 @@ export function memberHealth(services: Services): HealthSource {
  * apply that at the same time, and a load balancer that drops them all would stop lease renewals.
  */
 async function readNothing(services: Services, serializable: boolean): Promise<void> {
-  // A member that refills is alive. If /livez failed, a restart would interrupt each snapshot.
-  if (serializable && services.storage?.state.kind === "refilling") return;
+  // A damaged member is alive. If /livez failed, restarts would interrupt each snapshot, or stop the last copy.
+  const kind = services.storage?.state.kind;
+  if (serializable && (kind === "refilling" || kind === "unrepairable")) return;
   await services.kv.range(
     { ...wholeRange(FIRST_KEY, EMPTY), limit: 1, keysOnly: true },
     { serializable, passesLargeWrite: !serializable },

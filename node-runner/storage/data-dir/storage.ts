@@ -42,6 +42,7 @@ import { findDamage, StorageDamage } from "../../../shared/base/storage-damage.t
 import type { Host } from "../../../shared/peer/host.ts";
 import {
   condemnAtStart,
+  hasLostLog,
   isUnderRepair,
   REMEDIES,
   setAsideCondemned,
@@ -162,7 +163,7 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
     noteCleanEnd = await guardAgainstAborts(files, memberPath(options.dataDir), options);
     const backend = openBackend(files, options, log);
     parts.push(backend);
-    join(log, backend, { ...options, isLogNew, isRefilling: isUnderRepair(record) });
+    join(log, backend, { ...options, isLogNew, record });
     const checked: Storage["checked"] = async (read) => {
       try {
         return await read();
@@ -186,11 +187,11 @@ function setDamagedAside(files: Files, record: RecordStore, options: StorageOpti
   const member = memberPath(options.dataDir);
   setAsideCondemned(record, { wallClock: Date.now(), isAttended }, (order) => {
     const place = logPlace(options);
-    setLogAside(files, place, order);
-    if (order.lost === "all") setDatabaseAside(files, member, order);
+    if (order.lost !== "database") setLogAside(files, place, order);
+    if (order.lost !== "log") setDatabaseAside(files, member, order);
     options.report?.("warn", "set the damaged files aside", {
-      log: place.damagedFolder,
-      ...(order.lost === "all" && { database: `${member}/damaged` }),
+      ...(order.lost !== "database" && { log: place.damagedFolder }),
+      ...(order.lost !== "log" && { database: `${member}/damaged` }),
     });
   });
 }
@@ -206,11 +207,7 @@ function explainDamage(
   if (options.forcesCluster === true) return withoutMajority(damage.message, REMEDIES.members);
   const { record, log, receipt } = found;
   if (!(damage instanceof WalDamageError)) {
-    return condemnAtStart(
-      record,
-      { damage, lost: "all", hardState: log?.hardState },
-      REMEDIES.members,
-    );
+    return condemnAtStart(record, { damage, hardState: log?.hardState }, REMEDIES.members);
   }
   if (receipt === undefined) {
     return new UnrepairableError(
@@ -219,7 +216,7 @@ function explainDamage(
     );
   }
   const remedy = damage instanceof LostTailError ? LOST_TAIL_REMEDY : REMEDIES.members;
-  return condemnAtStart(record, { damage, lost: "log", hardState: receipt }, remedy);
+  return condemnAtStart(record, { damage, hardState: receipt }, remedy);
 }
 
 /** The receipt and the damaged segments stay on the log's disk. */
@@ -253,7 +250,7 @@ function checkLogIsThere(files: Files, options: StorageOptions): void {
   const directory = logDirectory(options);
   if (!files.exists(recordPath(dataDir)) || hasSegments(files, directory)) return;
   const wasSetAside = files.exists(logPlace(options).damagedFolder);
-  if (wasSetAside && isUnderRepair(recordFile(files, dataDir))) return;
+  if (wasSetAside && hasLostLog(recordFile(files, dataDir))) return;
   throw new DataDirectoryError(missingLog(directory, dataDir));
 }
 
@@ -338,10 +335,12 @@ function openBackend(files: Files, options: StorageOptions, log: WriteAheadLog):
 function join(
   log: WriteAheadLog,
   backend: Engine,
-  options: StorageOptions & { readonly isLogNew: boolean; readonly isRefilling: boolean },
+  options: StorageOptions & { readonly isLogNew: boolean; readonly record: RecordStore },
 ): void {
   const applied = backend.visibleIndex;
   const { firstIndex, lastIndex } = log;
+  // The database was set aside, and the log waits for a copy of another member's.
+  if (applied === 0 && isUnderRepair(options.record)) return;
   if (applied < firstIndex - 1) {
     throw new StorageDamage(
       `${options.dataDir}: the database ends with entry ${applied}, the log begins with ${firstIndex}: the entries ` +
@@ -350,7 +349,7 @@ function join(
   }
   if (applied <= lastIndex) return;
   // The loss of these entries is known, and `openRaft` restarts the log after the database.
-  if (options.isRefilling || options.forcesCluster === true) return;
+  if (hasLostLog(options.record) || options.forcesCluster === true) return;
   const term = backend.installedIndex === applied ? options.appliedTerm?.(backend) : undefined;
   if (term === undefined) {
     // A directory without `disk.json` passes `checkLogIsThere` even if its log is gone.

@@ -21,6 +21,7 @@ import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 /** The log can't be read up to its last durable record. */
 export class WalDamageError extends StorageDamage {
   override readonly name = "WalDamageError";
+  override readonly extent = "log";
   readonly path: string;
   readonly offset: number;
 

@@ -29,8 +29,8 @@ export interface Repair {
   /** `condemned`: the damaged data are still in place. */
   readonly stage: "condemned" | "refilling";
   readonly reason: string;
-  /** What is set aside. A log is of no use without the database that it continues. */
-  readonly lost: "log" | "all";
+  /** What the member must get from the others. It abstains unless that is only the database. */
+  readonly lost: "database" | "log" | "all";
   /** The member's term and vote when it stopped. */
   readonly term: number;
   readonly vote: string | undefined;

@@ -3,15 +3,19 @@
  * proposers and waiting readers. It pauses while the backend is congested or a snapshot is
  * installed. A membership entry ends its batch, because Raft must know of the change before any
  * later entry is applied. An entry that takes several steps gets one per event-loop iteration.
+ *
+ * A batch that meets damage is undone, and its entries are applied one by one, up to the one that fails.
  */
+import type { RpcError } from "../../api/errors.ts";
 import { assert } from "../../base/assert.ts";
 import { EMPTY } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
+import { damageOrThrow, type StorageDamage } from "../../base/storage-damage.ts";
 import { isJoint } from "../../raft/membership.ts";
 import type { ConfChange, Entry, RaftNode } from "../../raft/types.ts";
 import { CommandError, assertSpoken, commandOf } from "../../wire/command-codec.ts";
 import type { Command, MemberCommand } from "../../wire/command.ts";
-import type { Outcome, StateMachine } from "../state/state-machine.ts";
+import type { ApplyResult, Outcome, StateMachine } from "../state/state-machine.ts";
 import { LeasesAhead } from "./unapplied-leases.ts";
 import type { ReadIndexRounds } from "./read-index.ts";
 import { raftChangeOf, type MemberChanges } from "./member-changes.ts";
@@ -33,7 +37,19 @@ const LARGE_WRITE_MILLISECONDS = 1000;
 /** How long after a step they keep waiting: for the next step, or for the entries behind the last. */
 const STEP_PATIENCE_MILLISECONDS = 2000;
 
+export interface DamageListener {
+  /** The backend has undone a batch, so everything in memory must be loaded from it again. */
+  batchUndone(): void;
+  /** An entry can't be applied. Either it halts the member, or it returns the error that refuses the entry. */
+  entryFailed(
+    entry: Entry,
+    command: Command | undefined,
+    damage: StorageDamage,
+  ): RpcError | undefined;
+}
+
 export interface ApplierParts {
+  readonly damageListener: DamageListener;
   /** The newest version that this member can read. */
   readonly version: number;
   readonly state: StateMachine;
@@ -49,6 +65,8 @@ export interface ApplierParts {
 }
 
 export class Applier {
+  /** True while nothing may be applied to a damaged database. */
+  isHalted = false;
   readonly #parts: ApplierParts;
   /** Committed, not yet applied. */
   #queue: Entry[] = [];
@@ -72,6 +90,10 @@ export class Applier {
   #leasesAhead: LeasesAhead | undefined;
   /** The read leases' `endedCount` when held-back proposals were last offered. */
   #endedCount = 0;
+  /** The last entry of the latest batch that has met damage. */
+  #suspectIndex = 0;
+  /** A refused entry. Later ones wait until that is durable, because a restart could not refuse it again. */
+  #refused: { readonly entry: Entry; readonly error: RpcError } | undefined;
 
   constructor(parts: ApplierParts) {
     this.#parts = parts;
@@ -87,12 +109,14 @@ export class Applier {
   }
 
   get congested(): boolean {
+    if (this.isHalted) return false;
+    if (this.#refused !== undefined) return true;
     return this.#queue.length > 0 && this.#parts.state.backend.congested;
   }
 
   /** True if `run` has something to do. */
   get canRun(): boolean {
-    return this.#queue.length > 0 && !this.#paused && !this.#parts.state.backend.congested;
+    return this.#queue.length > 0 && !this.#paused && !this.isHalted && !this.congested;
   }
 
   /** True while a large write that is making progress explains why requests wait. */
@@ -127,6 +151,7 @@ export class Applier {
   /** Applies as much as this event-loop iteration allows. */
   run(): void {
     this.#skipInstalled();
+    if (this.#refused !== undefined) this.#endRefusal(this.#refused.entry, this.#refused.error);
     for (let batches = 0; batches < APPLY_BATCHES_PER_TURN_MAX && this.canRun; batches += 1) {
       if (this.#isLate()) return;
       if (this.#turnEnd === undefined) {
@@ -162,9 +187,11 @@ export class Applier {
 
   #nextBatch(): readonly Entry[] {
     const queue = this.#queue;
-    const countMax = this.#parts.state.isMidEntry
-      ? 1
-      : Math.min(queue.length, LIMITS.applyEntriesMax);
+    const isSuspect = (queue[0] as Entry).index <= this.#suspectIndex;
+    const countMax =
+      this.#parts.state.isMidEntry || isSuspect
+        ? 1
+        : Math.min(queue.length, LIMITS.applyEntriesMax);
     let count = 0;
     for (let bytes = 0; count < countMax && bytes < LIMITS.applyBytesMax; count += 1) {
       bytes += (queue[count] as Entry).data.length;
@@ -209,10 +236,15 @@ export class Applier {
       commands.push(this.#commandIn(entry));
     }
     const now = this.#parts.now();
-    const results = state.apply(batch, commands, now, {
-      isLate: this.#isLate,
-      isAwaited: (position) => sequences[position] !== 0,
-    });
+    let results: readonly ApplyResult[];
+    try {
+      results = state.apply(batch, commands, now, {
+        isLate: this.#isLate,
+        isAwaited: (position) => sequences[position] !== 0,
+      });
+    } catch (error) {
+      return this.#batchFailed(batch, commands[0], damageOrThrow(error));
+    }
     const count = results.length;
     if (count < batch.length) this.#queue = [...batch.slice(count), ...this.#queue];
     const begun = this.#begun;
@@ -250,6 +282,35 @@ export class Applier {
       this.#settleChanges();
     }
     confirmations.appliedTo(last.index);
+  }
+
+  #batchFailed(batch: readonly Entry[], command: Command | undefined, damage: StorageDamage): void {
+    const { state, damageListener } = this.#parts;
+    const entry = batch[0] as Entry;
+    const isUndone = damage.extent !== "structure" && state.appliedIndex < entry.index;
+    if (!isUndone) throw damage;
+    this.#queue = [...batch, ...this.#queue];
+    this.#begun = undefined;
+    this.#suspectIndex = Math.max(this.#suspectIndex, entry.index + batch.length - 1);
+    damageListener.batchUndone();
+    if (batch.length > 1) return;
+    const error = damageListener.entryFailed(entry, command, damage);
+    if (error === undefined)
+      return assert(this.isHalted, "an entry is refused, or halts the member");
+    this.#queue.shift();
+    state.apply([entry], [undefined], this.#parts.now());
+    state.backend.flush();
+    this.#refused = { entry, error };
+  }
+
+  #endRefusal(entry: Entry, error: RpcError): void {
+    const { state, proposals, confirmations } = this.#parts;
+    if (state.backend.durableIndex < entry.index) return;
+    this.#refused = undefined;
+    this.#tellRaft(entry.index);
+    this.#parts.applied();
+    proposals.refuse(proposals.sequenceOf(entry), error);
+    confirmations.appliedTo(entry.index);
   }
 
   /** Tells Raft of an applied change or, without a command, of the end of a joint one. */

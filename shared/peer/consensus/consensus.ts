@@ -7,7 +7,7 @@
  * backend is ahead of the log after a crash, `openRaft` restarts the log after the applied index,
  * as after a snapshot. `shared/backend/backend.ts` has the storage contract.
  */
-import { rpcError } from "../../api/errors.ts";
+import { type RpcError, rpcError } from "../../api/errors.ts";
 import type { Message, NodeId, RaftNode, Ready } from "../../raft/types.ts";
 import { encodeCommand, versionNeeded, versionOfOptions } from "../../wire/command-codec.ts";
 import type { Author, Command, MemberCommand } from "../../wire/command.ts";
@@ -17,7 +17,7 @@ import type { Host } from "../host.ts";
 import { electionMillisecondsOf, requestMillisecondsOf } from "../peer.ts";
 import type { PeerConfig, PeerCounts } from "../peer.ts";
 import type { StateMachine } from "../state/state-machine.ts";
-import { Applier } from "./applier.ts";
+import { Applier, type DamageListener } from "./applier.ts";
 import { ReadIndexRounds } from "./read-index.ts";
 import type { ConfirmationOwner, ReadIndex } from "./read-index.ts";
 import { DurableQueue } from "./durable-queue.ts";
@@ -47,7 +47,14 @@ const COMMIT_NEWS_MILLISECONDS = 2;
  */
 const FORWARD_AGAIN_TICKS = 5;
 
-export interface ConsensusListener {
+/** How a member responds while it applies nothing, because its database is damaged. Raft runs as usual. */
+export interface Halt {
+  readonly errorFor: (outcome: RpcError["outcome"]) => RpcError;
+  /** Nobody can have seen a later state than this member's, so its reads are linearizable as they are. */
+  readonly isStateCurrent: boolean;
+}
+
+export interface ConsensusListener extends DamageListener {
   leadershipChanged(leadership: Leadership): void;
   /** The state machine holds all entries up to its applied index. */
   applied(): void;
@@ -142,6 +149,8 @@ export class Consensus {
   #turnEndsEvent = false;
   #inTurn = false;
   #stopped = false;
+  #hasFailed = false;
+  #halt: Halt | undefined;
   #awaitsBackend = false;
   #holdsCommits = false;
   #tickedAt = Number.POSITIVE_INFINITY;
@@ -161,6 +170,7 @@ export class Consensus {
     });
     this.#changes = new MemberChanges(options.own);
     this.#applier = new Applier({
+      damageListener: options.listener,
       version: options.config.version ?? PEER_VERSION,
       state: options.state,
       raft: options.raft,
@@ -177,7 +187,7 @@ export class Consensus {
       options.host.sleep &&
       new OnDemandTicks({
         ...options,
-        hasRequests: () => this.#hasRequests,
+        hasRequests: () => this.hasRequests,
         confirm: (owner, milliseconds) =>
           this.#confirmations.join(owner, options.host.now() + milliseconds),
       });
@@ -276,6 +286,7 @@ export class Consensus {
     author?: Author,
   ): void {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
+    if (this.#halt !== undefined) return owner.failed(this.#halt.errorFor("none"));
     if (this.#proposals.pendingBytes >= budgetsOf(this.#options.config).proposalBytes) {
       return owner.failed(rpcError("requestTooManyRequests"));
     }
@@ -310,6 +321,7 @@ export class Consensus {
     },
   ): void {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
+    if (this.#halt !== undefined) return owner.failed(this.#halt.errorFor("none"));
     const needed = versionNeeded(command.kind, false);
     if (needed > this.#state.members.version) {
       return this.#afterRaise(needed, owner, options.timeoutMilliseconds, (timeoutMilliseconds) =>
@@ -352,6 +364,7 @@ export class Consensus {
   proposeAsLeader(command: Command, term: number): boolean {
     const { leads, term: current } = this.leadership;
     if (this.#stopped || !leads || current !== term || this.#raft.role !== "leader") return false;
+    if (this.#halt !== undefined) return false;
     this.#requested();
     const data = encodeCommand({ request: undefined, identity: undefined, command });
     // Clients' writes must not crowd out an expiry. The rate of expiry bounds those entries.
@@ -366,6 +379,10 @@ export class Consensus {
    */
   confirm(owner: ConfirmationOwner, timeoutMilliseconds?: number): void {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
+    if (this.#halt !== undefined) {
+      const { isStateCurrent, errorFor } = this.#halt;
+      return isStateCurrent ? owner.confirmed() : owner.failed(errorFor("none"));
+    }
     this.#requested();
     this.#confirmations.join(owner, this.#deadline(this.#host.now(), timeoutMilliseconds));
     // Reads wait for each other only if others are in flight already.
@@ -452,11 +469,29 @@ export class Consensus {
     this.#turnSoon();
   }
 
+  /** Stops applying entries, and fails the requests that wait for that. Without a halt, it applies them again. */
+  setHalt(halt: Halt | undefined): void {
+    const wasHalted = this.#applier.isHalted;
+    this.#halt = halt;
+    this.#applier.isHalted = halt !== undefined;
+    if (halt === undefined) this.#turnSoon();
+    else if (!wasHalted) this.#failRequests(halt.errorFor);
+  }
+
+  /** True if an exception has stopped the loop. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
   /** Fails all pending requests and accepts no more input. */
   stop(): void {
     this.#stopped = true;
     this.#cancelTick();
-    this.#proposals.failAll("stopped");
+    this.#failRequests((outcome) => rpcError("stopped", { outcome }));
+  }
+
+  #failRequests(errorFor: Halt["errorFor"]): void {
+    this.#proposals.failAll(errorFor);
     this.#changes.failAll("stopped");
     this.#confirmations.failAll("stopped");
   }
@@ -471,7 +506,8 @@ export class Consensus {
     return now + (timeoutMilliseconds === undefined ? own : Math.min(own, timeoutMilliseconds));
   }
 
-  get #hasRequests(): boolean {
+  /** True while proposals or reads wait. */
+  get hasRequests(): boolean {
     const reads = this.#confirmations.roundCount > 0 || this.#confirmations.hasJoining;
     return reads || this.#proposals.pendingCount > 0 || this.#changes.hasWaiting;
   }
@@ -711,6 +747,7 @@ export class Consensus {
     try {
       action();
     } catch (error) {
+      this.#hasFailed = true;
       this.stop();
       this.#host.fatal(error instanceof Error ? error : new Error(String(error)));
     }

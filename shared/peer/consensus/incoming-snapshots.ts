@@ -15,6 +15,7 @@ import type { SnapshotChunk, SnapshotHeader } from "../state/snapshot-format.ts"
 import type { StateMachine } from "../state/state-machine.ts";
 import type { PeerReply } from "../../wire/peer-call.ts";
 import type { Consensus } from "./consensus.ts";
+import { NO_TERM } from "./outgoing-snapshots.ts";
 import { SnapshotIntake } from "./snapshot-intake.ts";
 
 /** The polling interval while the store is congested. */
@@ -30,6 +31,11 @@ export interface IncomingParts {
   replacing(): void;
   /** Called afterwards, whether or not it was replaced: everything derived from the state is stale. */
   replaced(): void;
+  readonly storage: {
+    /** If the database is damaged, the lowest index of a snapshot that can replace it. */
+    readonly wantedIndex: number | undefined;
+    snapshotInstalled(): void;
+  };
 }
 
 export class IncomingSnapshots implements Duty {
@@ -41,6 +47,10 @@ export class IncomingSnapshots implements Duty {
 
   constructor(parts: IncomingParts) {
     this.#parts = parts;
+  }
+
+  get isReceiving(): boolean {
+    return this.#receiving;
   }
 
   /**
@@ -106,8 +116,16 @@ export class IncomingSnapshots implements Duty {
     if (chunk.kind !== "header") throw new SnapshotError("a snapshot has one header, in front");
     const { header } = chunk;
     if (header.clusterId !== clusterId) throw new SnapshotError("a snapshot of another cluster");
+    this.#checkWanted(header);
     const shadow = state.backend.shadow();
     return new SnapshotIntake({ from, header, first: bytes, shadow, hasher: host.sha256() });
+  }
+
+  /** Raft must hear even of a leader's stale snapshot, but a copy for a repair has no other use. */
+  #checkWanted({ mark, leaderTerm }: SnapshotHeader): void {
+    const { wantedIndex = Infinity } = this.#parts.storage;
+    if (mark.index >= wantedIndex) return;
+    if (leaderTerm === NO_TERM) throw new SnapshotError("this copy is no longer wanted");
   }
 
   #stage(intake: SnapshotIntake): void {
@@ -126,17 +144,19 @@ export class IncomingSnapshots implements Duty {
 
   /** Replaces the state, unless it has meanwhile advanced beyond the snapshot. */
   async #install(shadow: ShadowBackend, header: SnapshotHeader, from: NodeId): Promise<void> {
-    const { host, consensus, state, memberId } = this.#parts;
+    const { host, consensus, state, memberId, storage } = this.#parts;
     const { mark, leaderTerm } = header;
     consensus.pauseApplying();
     try {
-      if (mark.index > state.appliedIndex) {
+      if (mark.index >= (storage.wantedIndex ?? state.appliedIndex + 1)) {
         await this.#replaceState(shadow, mark.index);
         host.report("info", "installed a snapshot", { from, index: mark.index });
+        storage.snapshotInstalled();
       } else await shadow.discard();
     } finally {
       consensus.resumeApplying();
     }
+    if (leaderTerm === NO_TERM) return;
     const to = memberId;
     const snapshot: Message = { type: "snapshot", from, to, term: leaderTerm, snapshot: mark };
     consensus.with((raft) => raft.step(snapshot));

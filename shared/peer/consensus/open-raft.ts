@@ -4,6 +4,7 @@ import { LIMITS } from "../../base/limits.ts";
 import type { LogStore } from "../../raft/log-store.ts";
 import { createRaft } from "../../raft/raft.ts";
 import type { HardState, LogReader, RaftNode, SnapshotMark } from "../../raft/types.ts";
+import type { Repair } from "../admission/disk-record.ts";
 import { budgetsOf } from "../budgets.ts";
 import type { Host } from "../host.ts";
 import { assertVersion, baseVersionOf } from "./version-keeper.ts";
@@ -13,8 +14,6 @@ import { sleepTraits } from "../sleep-traits.ts";
 import { forcedLog, REVISIONS_REUSED } from "./force-new-cluster.ts";
 import { clusterIdOf } from "../state/member-table.ts";
 import type { StateMachine } from "../state/state-machine.ts";
-
-type TermAndVote = Pick<HardState, "term" | "vote">;
 
 export interface OpenedRaft {
   readonly raft: RaftNode;
@@ -60,14 +59,14 @@ export function openRaft(
   options: {
     readonly state: StateMachine;
     readonly seed: number;
-    /** The term and vote from before a repair, which a new log lacks. */
-    readonly kept?: TermAndVote | undefined;
+    /** The unfinished repair, if any. It has the term and vote that a new log lacks. */
+    readonly repair?: Repair | undefined;
     snapshot(): SnapshotMark | undefined;
   },
 ): OpenedRaft {
   const { log } = host;
   const { state } = options;
-  const { hardState, writes } = joinLogAndState(host, config, state, options.kept);
+  const { hardState, writes } = joinLogAndState(host, config, state, options.repair);
   const reader: LogReader = {
     get firstIndex() {
       return log.firstIndex;
@@ -87,7 +86,8 @@ export function openRaft(
       seed: options.seed,
       hardState,
       membership: state.members.membership,
-      applied: state.appliedIndex,
+      // A member that has set its database aside applies nothing until it has a copy that the log continues.
+      applied: Math.max(state.appliedIndex, log.firstIndex - 1),
       preVote: true,
       checkQuorum: true,
       leaderLease:
@@ -113,11 +113,12 @@ function joinLogAndState(
   host: Host,
   config: PeerConfig,
   state: StateMachine,
-  kept: TermAndVote | undefined,
+  repair: Repair | undefined,
 ): { readonly hardState: HardState; readonly writes: number } {
   const { log } = host;
   const applied = state.appliedIndex;
   let hardState = lastHardState(log, state);
+  const kept = repair?.lost === "database" ? undefined : repair;
   if (kept !== undefined && kept.term >= hardState.term) {
     hardState = { ...hardState, term: kept.term, vote: kept.vote };
   }
@@ -158,7 +159,7 @@ function joinLogAndState(
     if ((config.bumpRevision ?? 0) === 0) host.report("warn", REVISIONS_REUSED);
   }
   assert(
-    log.firstIndex <= applied + 1,
+    log.firstIndex <= applied + 1 || repair?.lost === "database",
     `the log begins at ${log.firstIndex}, ${applied} is applied`,
   );
   return { hardState, writes };

@@ -22,6 +22,9 @@ import { findDamage, type StorageDamage } from "../../base/storage-damage.ts";
 /** A snapshot stream's rate. Building a chunk takes the sender about 3 ms of every 8. */
 const SNAPSHOT_BYTES_PER_SECOND = 32 * 1024 * 1024;
 
+/** The leader's term in the header of a copy for a repair, which any member may send. */
+export const NO_TERM = 0;
+
 /** The log message for a resumed stream. */
 export const RESUMED = "a broken snapshot stream goes on";
 /** The timeout for asking the receiver what it has staged. */
@@ -70,6 +73,17 @@ export class OutgoingSnapshots implements Duty {
     if (this.#sending.has(to)) return;
     this.#sending.add(to);
     void this.#sendAndReport(to, term);
+  }
+
+  /** Sends a snapshot to a member whose database is damaged, if another stream is allowed. */
+  sendCopy(to: NodeId): void {
+    if (this.#sending.has(to) || !this.canSend) return;
+    this.#sending.add(to);
+    void this.#sendAndReport(to, NO_TERM);
+  }
+
+  isSendingTo(id: NodeId): boolean {
+    return this.#sending.has(id);
   }
 
   /** Abandons the interrupted snapshots. */
@@ -168,6 +182,8 @@ export class OutgoingSnapshots implements Duty {
   async #ended(to: NodeId, outgoing: Outgoing, delivered: boolean): Promise<void> {
     const { host } = this.#parts;
     if (delivered || this.#stopped || outgoing.chunks.made === 0) return release(outgoing);
+    // The receiver of a failed copy applies entries again, so that copy would be too old for it.
+    if (outgoing.header.leaderTerm === NO_TERM) return release(outgoing);
     this.#broken.set(to, outgoing);
     outgoing.cancelExpiry = host.schedule(LIMITS.snapshotKeptMilliseconds, () => {
       if (this.#broken.get(to) !== outgoing) return;

@@ -523,14 +523,20 @@ export class Proposals {
   }
 
   /** Fails everything, because the member stops. */
-  failAll(code: TableCode): void {
+  failAll(errorFor: (outcome: RpcError["outcome"]) => RpcError): void {
     this.#queue = [];
     this.#unsent = [];
     this.#held = [];
     this.#behind = [];
     for (const proposal of this.#pending.values()) {
-      this.#fail(proposal, rpcError(code, { outcome: outcomeOf(proposal) }));
+      this.#fail(proposal, errorFor(outcomeOf(proposal)));
     }
+  }
+
+  /** Fails a proposal whose entry is committed, but will never be applied. */
+  refuse(sequence: number, error: RpcError): void {
+    const proposal = this.#pending.get(sequence);
+    if (proposal !== undefined) this.#fail(proposal, error);
   }
 
   #remove(proposal: Proposal): void {

@@ -47,9 +47,11 @@ export function guardCalls(
     throw guard.explain(error, outcome);
   };
   return (call) =>
-    (...args) => {
+    function guarded(...args): ReturnType<typeof call> {
       const refusal = guard.refusal() ?? stall?.refusal;
-      if (refusal !== undefined) return Promise.reject(refusal);
+      if (refusal !== undefined) {
+        return guard.grace()?.then(() => guarded(...args)) ?? Promise.reject(refusal);
+      }
       try {
         return call(...args).catch(failed);
       } catch (error) {

@@ -14,15 +14,12 @@
 import type { Message, NodeId } from "../../raft/types.ts";
 import type { Repair } from "../admission/disk-record.ts";
 import type { Consensus } from "../consensus/consensus.ts";
-import { mayRespond } from "../consensus/shutdown-transfer.ts";
 import type { Host } from "../host.ts";
 import { electionMillisecondsOf, type PeerConfig } from "../peer.ts";
 import { sleepTraits } from "../sleep-traits.ts";
 import type { StateMachine } from "../state/state-machine.ts";
 import type { RefillStep } from "./storage-state.ts";
-
-/** Election timeouts for which the leader of T is asked to hand over, before its term is ended for it. */
-const TRANSFER_ELECTIONS = 3;
+import { TermChange } from "./term-change.ts";
 
 /** The parts of a running member that its repair works with. */
 export interface MemberParts {
@@ -35,13 +32,9 @@ export interface MemberParts {
 export class Refill {
   readonly repair: Repair;
   readonly #parts: MemberParts;
-  readonly #self: NodeId;
+  readonly #termChange: TermChange;
   readonly #others: () => readonly NodeId[];
   readonly #electionMilliseconds: number;
-  /** When the leader of T was first heard from. */
-  #oldLeaderSince: number | undefined;
-  #askedAt = -Infinity;
-  #transfers = 0;
   #probedAt = -Infinity;
   /** An applied index of a term after T. */
   #goal: number | undefined;
@@ -49,7 +42,7 @@ export class Refill {
   constructor(parts: MemberParts, repair: Repair, others: () => readonly NodeId[]) {
     this.repair = repair;
     this.#parts = parts;
-    this.#self = String(parts.config.memberId);
+    this.#termChange = new TermChange(parts.host, parts.config, others);
     this.#others = others;
     this.#electionMilliseconds = electionMillisecondsOf(parts.config);
   }
@@ -64,7 +57,7 @@ export class Refill {
   admits({ type, term, from }: Message): boolean {
     const isFromLeader = type === "append" || type === "heartbeat";
     if (!isFromLeader || term !== this.repair.term) return true;
-    this.#askForNewTerm(from);
+    this.#termChange.ask(from, term);
     return false;
   }
 
@@ -76,29 +69,6 @@ export class Refill {
     this.#goal ??= state.appliedIndex;
     state.backend.flush();
     return state.backend.durableIndex >= this.#goal;
-  }
-
-  /** A transfer costs clients almost nothing, whereas a deposed leader costs them an election timeout. */
-  #askForNewTerm(leader: NodeId): void {
-    const { host } = this.#parts;
-    const { term } = this.repair;
-    const now = host.now();
-    if (now - this.#askedAt < this.#electionMilliseconds) return;
-    this.#oldLeaderSince ??= now;
-    const envelope = { from: this.#self, to: leader };
-    if (now - this.#oldLeaderSince >= TRANSFER_ELECTIONS * this.#electionMilliseconds) {
-      this.#askedAt = now;
-      host.transport.send(leader, [
-        { ...envelope, type: "heartbeatReply", term: term + 1, round: 0 },
-      ]);
-      return;
-    }
-    const candidates = this.#others().filter((id) => id !== leader && mayRespond(host, id));
-    if (candidates.length === 0) return;
-    const transferee = candidates[this.#transfers % candidates.length] as NodeId;
-    this.#transfers += 1;
-    this.#askedAt = now;
-    host.transport.send(leader, [{ ...envelope, type: "transferLeader", term, transferee }]);
   }
 
   /** Sleeping members send nothing unasked, and Raft may know no members to probe. */

@@ -3,13 +3,15 @@
  *
  * 1. `condemn` records the damage, with the member's term and vote. The member stops.
  * 2. At the next start, `setAsideCondemned` has the host move the damaged data out of the way.
- * 3. The member refills (`refill.ts`), and removes the repair from the record.
+ * 3. The member refills (`refill.ts`, `database-repair.ts`), and `endRepair` removes the repair from the record.
  *
  * A crash at any point repeats the current step, so a member never forgets that it has forgotten.
+ * Damaged rows need none of this, because their checksums show the damage again after a restart.
  */
 import type { StorageDamage } from "../../base/storage-damage.ts";
 import type { HardState } from "../../raft/types.ts";
 import { DiskRecord, type RecordStore, type Repair } from "../admission/disk-record.ts";
+import { reactionTo } from "./damage-policy.ts";
 
 /** A disk that is damaged more often than this is failing, and each repair burdens the leader. */
 export const REPAIRS_PER_HOUR_MAX = 10;
@@ -43,39 +45,82 @@ export function withoutMajority(reason: string, remedy: string): UnrepairableErr
   );
 }
 
-export interface Finding extends Pick<Repair, "lost" | "members"> {
+export interface Finding extends Pick<Repair, "members"> {
   readonly damage: StorageDamage;
   /** The member has neither voted nor acknowledged anything in a later term than this. */
   readonly hardState: Pick<HardState, "term" | "vote"> | undefined;
 }
 
+/** Records that the next start must set the damaged part aside. */
 export function condemn(record: DiskRecord, finding: Finding): void {
+  begin(record, finding, "condemned");
+}
+
+/** Records that the database must not be served. It stays in its place until a copy replaces it. */
+export function distrust(record: DiskRecord, finding: Finding): void {
+  if (record.repair === undefined) begin(record, finding, "refilling");
+}
+
+function begin(record: DiskRecord, finding: Finding, stage: Repair["stage"]): void {
   const { repair: unfinished, history } = record;
   const { hardState = { term: 0, vote: undefined } } = finding;
   const latest =
     unfinished !== undefined && unfinished.term > hardState.term ? unfinished : hardState;
   const number = history.count + 1;
+  const part = finding.damage.extent === "log" ? "log" : "database";
+  const lost = unfinished === undefined || unfinished.lost === part ? part : "all";
+  const setsDatabaseAside = stage === "condemned" && lost !== "log";
   const repair: Repair = {
-    stage: "condemned",
+    stage,
     reason: finding.damage.message,
-    lost: finding.lost,
+    lost,
     term: latest.term,
     vote: latest.vote,
     members: finding.members ?? unfinished?.members,
     firstNumber: unfinished?.firstNumber ?? number,
-    databaseNumber: unfinished?.databaseNumber ?? (finding.lost === "all" ? number : undefined),
+    databaseNumber: unfinished?.databaseNumber ?? (setsDatabaseAside ? number : undefined),
   };
   record.setRepair(repair, { ...history, count: number });
 }
 
+/** Ends the repair in the record, or counts one that needed no record. */
+export function endRepair(record: DiskRecord, wallClock: number): void {
+  const { repair, history } = record;
+  const counted = {
+    count: history.count + 1,
+    times: [...recentTimes(record, wallClock), wallClock],
+  };
+  record.setRepair(undefined, repair === undefined ? counted : history);
+}
+
+/** Returns false if another repair would exceed the limit. One that is in the record may always end. */
+export function mayRepair(record: DiskRecord, wallClock: number): boolean {
+  return (
+    record.repair !== undefined || recentTimes(record, wallClock).length < REPAIRS_PER_HOUR_MAX
+  );
+}
+
+function recentTimes({ history }: DiskRecord, wallClock: number): readonly number[] {
+  return history.times.filter((time) => Math.abs(wallClock - time) < HOUR_MILLISECONDS);
+}
+
 /**
  * Handles damage that keeps a member from starting, and returns the error to throw. The membership may be
- * unreadable, so the members that the record knows decide whether the others can be a majority.
+ * unreadable, so the members that the record knows stand in for it.
  */
 export function condemnAtStart(store: RecordStore, finding: Finding, remedy: string): Error {
   const record = DiskRecord.stored(store);
   const reason = finding.damage.message;
-  if (record === undefined || record.took.length < 2) return withoutMajority(reason, remedy);
+  if (record === undefined) return withoutMajority(reason, remedy);
+  const reaction = reactionTo({
+    extent: finding.damage.widenedTo("structure").extent,
+    hasLostLog: hasLostLog(store),
+    others: record.took.length === 0 ? "none" : "unknown",
+    isDispensable: record.took.length >= 2,
+    mayCopy: false,
+    canRefuseEntry: false,
+  });
+  if (reaction === "stop") return withoutMajority(reason, remedy);
   condemn(record, finding);
   return new RestartForRepair(reason);
 }
@@ -100,8 +145,7 @@ export function setAsideCondemned(
   const record = DiskRecord.stored(store);
   if (record?.repair?.stage !== "condemned") return;
   const { repair, history } = record;
-  const isRecent = (time: number): boolean => Math.abs(start.wallClock - time) < HOUR_MILLISECONDS;
-  const recent = start.isAttended ? [] : history.times.filter(isRecent);
+  const recent = start.isAttended ? [] : recentTimes(record, start.wallClock);
   if (recent.length >= REPAIRS_PER_HOUR_MAX) {
     throw new UnrepairableError(
       `the storage is damaged again, after ${recent.length} repairs within an hour: ${repair.reason}. ` +
@@ -114,6 +158,12 @@ export function setAsideCondemned(
   setAside({ lost: repair.lost, number, keptNumbers: [...kept] });
   const times = [...recent, start.wallClock];
   record.setRepair({ ...repair, stage: "refilling" }, { ...history, times });
+}
+
+/** Returns whether the member of this record has set its log aside, and so abstains. */
+export function hasLostLog(store: RecordStore): boolean {
+  const lost = DiskRecord.stored(store)?.repair?.lost;
+  return lost === "log" || lost === "all";
 }
 
 /** Returns whether the member of this record is under repair. */

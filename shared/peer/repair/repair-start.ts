@@ -4,7 +4,13 @@ import { findDamage } from "../../base/storage-damage.ts";
 import type { DiskRecord } from "../admission/disk-record.ts";
 import type { Host } from "../host.ts";
 import type { PeerConfig } from "../peer.ts";
-import { condemnAtStart, REMEDIES, UnrepairableError, withoutMajority } from "./repair-record.ts";
+import {
+  condemnAtStart,
+  endRepair,
+  REMEDIES,
+  UnrepairableError,
+  withoutMajority,
+} from "./repair-record.ts";
 
 export function remedyFor(config: PeerConfig): string {
   return config.memberChangeRefusal === undefined ? REMEDIES.members : REMEDIES.serverless;
@@ -22,9 +28,10 @@ export function resumeRepair(host: Host, config: PeerConfig, record: DiskRecord)
     throw new UnrepairableError(
       `this member has set its damaged data aside, and has none to make a new cluster from. ${remedyFor(config)}. ` +
         "If those data are the last copy, put member/damaged/NUMBER-db in the place of member/db, and start again: unless a start needs the damaged part, the " +
-        "member then serves the rows that are intact, without its latest writes",
+        "member then serves the rows that are intact",
     );
   }
+  if (config.forceNewCluster && repair.lost === "database") endRepair(record, host.wallClock());
   if (config.forceNewCluster) return config;
   const recorded = repair.members?.map(({ id, peerUrls }) => ({
     id: BigInt(id),
@@ -41,6 +48,6 @@ export function explainFailedStart(host: Host, config: PeerConfig, error: unknow
   if (damage === undefined) return error;
   // The other members are gone, so they can't refill this one.
   if (config.forceNewCluster) return withoutMajority(damage.message, remedyFor(config));
-  const finding = { damage, lost: "all", hardState: host.log.hardState } as const;
+  const finding = { damage, hardState: host.log.hardState };
   return condemnAtStart(host.record, finding, remedyFor(config));
 }

@@ -146,6 +146,7 @@ export class ServiceContext {
     const mayPut = requested.kind === "put" || requested.kind === "txn";
     const command = mayPut ? this.#sharedLeases.place(requested, caller) : requested;
     checkReadLeaseRequest(command, this);
+    this.storage.checkWrite(command);
     if (caller !== undefined) {
       owner.release = this.callerLimits.beginWrite(command, caller, user !== undefined);
     }

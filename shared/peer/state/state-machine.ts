@@ -200,7 +200,7 @@ export class StateMachine {
     return { index, term, membership: this.members.membership };
   }
 
-  /** Reloads everything from the backend, after a snapshot install. */
+  /** Reloads everything from the backend, after a snapshot install or an undone batch. */
   reload(now: number): void {
     this.replacements += 1;
     this.members.load(this.backend);
@@ -213,6 +213,7 @@ export class StateMachine {
     this.quotas.load();
     this.backup.load(this.backend);
     this.#running = undefined;
+    this.#events = [];
     this.#unfinished = readUnfinishedEntry(this.backend);
     this.#releaseIfWhole();
   }
@@ -222,6 +223,7 @@ export class StateMachine {
    * `entries[i]`; it is undefined for a new leader's no-op, and for the membership entry that ends
    * a joint change. Watchers are notified once everything is visible. Returns one result per
    * entry that is applied completely, which may be none. The caller passes the others again.
+   * After `StorageDamage` the backend has none of the batch, and the caller must `reload`.
    */
   apply(
     entries: readonly Entry[],

@@ -1,6 +1,6 @@
 /** Damages the files of real members, which must repair themselves or refuse. */
 import { spawnSync } from "node:child_process";
-import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { REPAIRED } from "../../../shared/peer/repair/storage-guard.ts";
@@ -51,6 +51,70 @@ function databaseOf({ dataDir }: Member): string {
   return `${dataDir}/member/db/${current}/data.mdb`;
 }
 
+const NUMBERED = Array.from({ length: 300 }, (_, number) => utf8(`key/${1000 + number}`));
+const SPOILED = NUMBERED[150] as Uint8Array;
+
+/** Gives `SPOILED` a version that holds `PAID`. Returns the revision. */
+async function fill(member: Member, version: "obsolete" | "current"): Promise<bigint> {
+  const client = clientOf(member);
+  if (version === "obsolete") await client.put({ key: SPOILED, value: utf8(PAID) });
+  await Promise.all(NUMBERED.map((key) => client.put({ key, value: key })));
+  if (version === "current") await client.put({ key: SPOILED, value: utf8(PAID) });
+  const { header } = await client.put({ key: KEY, value: utf8("unpaid") });
+  return header?.revision ?? 0n;
+}
+
+/** Free pages may hold earlier copies of the row, so all copies change. */
+function flipEveryCopy(bytes: Buffer): void {
+  while (bytes.includes(PAID)) flipBit(bytes, bytes.indexOf(PAID));
+}
+
+async function unreadable(member: Member): Promise<string[]> {
+  const client = clientOf(member);
+  const reads = await Promise.allSettled(NUMBERED.map((key) => client.range({ key })));
+  return NUMBERED.filter((_, position) => reads[position]?.status === "rejected").map((key) =>
+    textOf(key),
+  );
+}
+
+test.each(["obsolete", "current"] as const)(
+  "a sole member with a flipped bit serves all other keys, also after a crash (%s version)",
+  async (version) => {
+    const [member] = await start(1);
+    const revision = await fill(member, version);
+    await member.stop();
+    damage(databaseOf(member), flipEveryCopy);
+    await member.start();
+    if (version === "current") {
+      await expect(clientOf(member).put({ key: SPOILED })).rejects.toThrow("snapshot restore");
+    }
+    await clientOf(member).compact({ revision, physical: true });
+    for (const value of ["first", "second"]) {
+      await member.child.logged("the compaction pauses", 30_000);
+      await clientOf(member).put({ key: KEY, value: utf8(value) });
+      expect(await unreadable(member)).toEqual(version === "current" ? [textOf(SPOILED)] : []);
+      await member.kill();
+      await member.start();
+      expect(await read(member)).toBe(value);
+    }
+  },
+);
+
+test("a member with a flipped bit keeps the quorum while another is down, and is repaired", async () => {
+  const [a, b, c] = await start(3);
+  const revision = await fill(b, "obsolete");
+  await b.stop();
+  damage(databaseOf(b), flipEveryCopy);
+  await b.start();
+  await c.stop();
+  await expect.poll(() => read(a), { timeout: 30_000 }).toBe("unpaid");
+  await clientOf(a).compact({ revision });
+  await b.child.logged(REPAIRED, 30_000);
+  await clientOf(b).put({ key: KEY, value: utf8("shipped") });
+  expect([await read(a), await unreadable(b)]).toEqual(["shipped", []]);
+  expect(readdirSync(`${b.dataDir}/member`)).not.toContain("damaged");
+});
+
 test("a member with a damaged last record waits for the one that has the write", async () => {
   const [a, b, c] = await start(3);
   await c.stop();
@@ -84,14 +148,14 @@ test("a member refills after a page on which LMDB would abort, and keeps one dam
     await b.start();
     expect(b.child.log).toContain(REPAIRED);
     const kept = readdirSync(`${b.dataDir}/member/damaged`);
-    expect(kept).toEqual([expect.stringMatching(`^${number}-.*wal$`), `${number}-db`]);
+    expect(kept).toEqual([`${number}-db`]);
   }
   // The next leader needs its vote.
   await a.stop();
   await expect.poll(() => read(b), { timeout: 30_000 }).toBe(PAID);
 });
 
-test("the last survivor's damaged database can be put back, and serves its intact rows", async () => {
+test("the last survivor's damaged database stays in its place, and serves its intact rows", async () => {
   const members = await start(3);
   const [member] = members;
   await clientOf(member).put({ key: utf8("spoiled"), value: utf8(PAID.repeat(1000)) });
@@ -109,14 +173,8 @@ test("the last survivor's damaged database can be put back, and serves its intac
       (response) => response.text(),
       String,
     );
-  await expect.poll(readSpoiled, { timeout: 60_000 }).toMatch("server stopped");
-  await member.child.logged("refills its damaged storage", 60_000);
+  await expect.poll(readSpoiled, { timeout: 60_000 }).toMatch("snapshot restore");
   await member.stop();
-  await member.launch({}, ["--force-new-cluster"]);
-  await member.child.ended();
-  expect(member.child.log).toContain("put member/damaged/NUMBER-db in the place of member/db");
-  rmSync(`${member.dataDir}/member/db`, { recursive: true });
-  renameSync(`${member.dataDir}/member/damaged/1-db`, `${member.dataDir}/member/db`);
   await member.launch({}, ["--force-new-cluster"]);
   await member.ready();
   expect(await readSpoiled()).toMatch("snapshot restore");

@@ -16,6 +16,8 @@ import { sameEvents } from "../../../node-runner/cli/commands/diagnostics/consis
 import type { SimCluster } from "../world/sim-cluster.ts";
 import type { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 
+const RETRY_MILLISECONDS = 10;
+
 export const WATCH_ALL = watchRequest({
   key: Uint8Array.of(0),
   rangeEnd: Uint8Array.of(0),
@@ -62,13 +64,10 @@ export class EventHistory {
   }
 
   /** Watches all keys on this member while it runs. */
-  observe(cluster: SimCluster, name: string, peer: Peer): void {
-    if (peer.counts().storage.kind === "damaged") return;
-    if (peer.counts().storage.kind === "refilling") {
-      void peer.refilled().then(() => this.observe(cluster, name, peer));
-      return;
-    }
-    let next = 2;
+  observe(cluster: SimCluster, name: string, peer: Peer, from = 2): void {
+    if (peer.services.storage?.refusal() !== undefined)
+      return this.#observeLater(cluster, name, peer);
+    let next = from;
     // A watch could start at the compacted revision itself, but that revision's deletions are gone.
     const alive = (): boolean => cluster.members.some((member) => member.peer === peer);
     const stream = peer.services.watch.open(
@@ -94,12 +93,23 @@ export class EventHistory {
           return true;
         },
         end: (error) => {
-          if (alive()) this.#world.note(`${name}: watch ended: ${error.message}`);
+          if (!alive()) return;
+          this.#world.note(`${name}: watch ended: ${error.message}`);
+          if (peer.counts().storage.kind !== "healthy") this.#observeLater(cluster, name, peer);
         },
       },
       OWN_CALL,
     );
-    stream.create(WATCH_ALL);
+    stream.create({ ...WATCH_ALL, startRevision: from });
+  }
+
+  /** A damaged member can't show all its history, so the next watch begins with the first revision that is unknown. */
+  #observeLater(cluster: SimCluster, name: string, peer: Peer): void {
+    const { process } = cluster.members.find((member) => member.peer === peer) ?? {};
+    process?.after(RETRY_MILLISECONDS, () => {
+      if (peer.counts().stalledMilliseconds > 0) return this.#observeLater(cluster, name, peer);
+      this.observe(cluster, name, peer, Math.max(1, ...this.events.keys()) + 1);
+    });
   }
 
   #take(name: string, revision: number, events: readonly ObservedEvent[]): void {

@@ -10,6 +10,7 @@ import { STALL_MUTANTS } from "./stall-mutants.ts";
 import { STEP_MUTANTS } from "./step-mutants.ts";
 import { WATCH_AND_LEASE_MUTANTS } from "./watch-and-lease-mutants.ts";
 import { DIVERGENCE, STALE_READ, TWO_LEADERS, UNEXPLAINED_WRITE } from "./violations.ts";
+import { DAMAGE_MUTANTS } from "./damage-mutants.ts";
 import { REPAIR_MUTANTS } from "./repair-mutants.ts";
 
 export const MUTANTS: readonly Mutant[] = [
@@ -531,6 +532,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...WATCH_AND_LEASE_MUTANTS,
   ...READ_LEASE_MUTANTS,
   ...SHRINK_MUTANTS,
+  ...DAMAGE_MUTANTS,
   ...REPAIR_MUTANTS,
   ...SERVERLESS_MUTANTS,
   ...MEMBER_SET_MUTANTS,

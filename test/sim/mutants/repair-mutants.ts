@@ -58,13 +58,13 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     "repairForgetsTerm",
     "a member sets its term aside with its log",
     { race: "damagedFollower", failsWith: /expected the term/ },
-    ["shared/peer/start-peer.ts", "kept: this.#admission.record.repair", "kept: undefined"],
+    ["shared/peer/start-peer.ts", "repair: this.#admission.record.repair", "repair: undefined"],
   ),
   mutant(
     "oldLeaderStays",
     "a refilling member asks for no new leader",
     { race: "damagedFollower", failsWith: /expected the repair/ },
-    [REFILL, "this.#askForNewTerm(from);", ""],
+    [REFILL, "this.#termChange.ask(from, term);", ""],
   ),
   mutant(
     "refillingMemberServes",

@@ -52,13 +52,13 @@ export const DISK_RACES = {
     },
   },
 
-  /** A follower's database is damaged under a leader that believes it to be up to date. */
+  /** A follower's log is damaged under a leader that believes it to be up to date. */
   damagedFollower: {
     cluster: CLUSTER,
     async play(stage, leader) {
       const follower = stage.anyExcept(leader);
       const term = follower.peer?.raftStatus().term;
-      follower.peer?.storageFailed(new StorageDamage("staged"));
+      follower.peer?.storageFailed(new StorageDamage("staged", { extent: "log" }));
       stage.restart(follower);
       await demand(
         stage,
@@ -135,7 +135,7 @@ function leads({ peer }: SimMember): boolean {
   return peer?.raftStatus().role === "leader";
 }
 
-async function demand(
+export async function demand(
   stage: Stage,
   what: string,
   milliseconds: number,

@@ -66,7 +66,7 @@ export interface NemesisParts {
   readonly changesSeveral: boolean;
   /** Disks are replaced by empty ones, and their members replaced once they detect it. */
   readonly losesDisks: boolean;
-  /** The disks of a minority are damaged, or hang. */
+  /** Disks are damaged, or hang. */
   readonly hasBadDisks?: boolean;
   /** Enables leadership transfers. */
   readonly movesLeader: boolean;
@@ -320,7 +320,13 @@ export class Nemesis {
         disk.hang(prng.between(1000, 9000), prng.pick(["all", "database"])),
       ),
       ...DAMAGE_KINDS.flatMap((kind) => [
-        atMinority(`${kind} in the database`, 15, (prng, { disk }) => disk.damageRows(prng, kind)),
+        {
+          name: `${kind} in the database`,
+          weight: 15,
+          strike: (prng: Prng, member: SimMember): void => {
+            if (cluster.hasDonorFor(member)) member.disk.damageRows(prng, kind);
+          },
+        },
         atMinority(`${kind} in the log`, 12, (prng, member) => {
           cluster.damageLog(member, kind, prng.pick(["at the end", "anywhere"]));
           this.#startLater(prng, member);

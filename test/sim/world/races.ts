@@ -8,6 +8,7 @@ import type { Clients } from "../workloads/clients.ts";
 import type { TtlClients } from "../workloads/ttl-clients.ts";
 import type { ClusterOptions, SimCluster, SimMember } from "./sim-cluster.ts";
 import { PERFECT } from "./sim-network.ts";
+import { DAMAGE_RACES } from "./damage-races.ts";
 import { DISK_RACES } from "./disk-races.ts";
 
 const POLL_MILLISECONDS = 5;
@@ -23,6 +24,7 @@ export interface Race {
 }
 
 export const RACES: Readonly<Record<RaceName, Race>> = {
+  ...DAMAGE_RACES,
   ...DISK_RACES,
 
   /** A member crashes when its log's truncation is durable, and its database's flush may not be. */

@@ -43,6 +43,7 @@ export interface SimBackendOptions {
   fault(): Error | undefined;
   /** While the disk hangs, a commit is in flight and the buffer of writes is full. */
   isHung(): boolean;
+  holdsFlushes(): boolean;
   badRows(): BadRows | undefined;
   onFault(fault: Error): void;
   reached(point: DiskPoint): void;
@@ -140,7 +141,7 @@ export class SimBackend implements Backend {
 
   /** True if the durable log covers all applied entries, or the order doesn't require it. */
   get #mayFlush(): boolean {
-    if (this.#options.isHung()) return false;
+    if (this.#options.isHung() || this.#options.holdsFlushes()) return false;
     if (this.#options.order === "ahead of the log") return true;
     return this.#options.logDurableIndex() >= this.#base.visibleIndex;
   }

@@ -230,6 +230,16 @@ export class SimCluster {
     );
   }
 
+  /** Whether this member runs, no log is lost, and another member has a whole database and all committed entries. */
+  hasDonorFor(member: SimMember): boolean {
+    if (this.toleratesDamageAt(member)) return true;
+    const commit = Math.max(...this.members.map(({ peer }) => peer?.raftStatus().commit ?? 0));
+    const isDonor = ({ disk, peer }: SimMember): boolean =>
+      disk !== member.disk && !disk.isDamaged && commit > 0 && peer?.raftStatus().commit === commit;
+    const haveLogs = this.members.every(({ disk }) => !disk.lacksLog);
+    return member.peer?.raftStatus().leader !== undefined && haveLogs && this.members.some(isDonor);
+  }
+
   /** Crashes a running member, and damages its log. */
   damageLog(member: SimMember, kind: DamageKind, where: LogPlace): void {
     member.disk.damageLog(this.world.prng, { kind, where }, () => this.crash(member));
@@ -320,6 +330,9 @@ export class SimCluster {
       passwords: plainPasswords,
       report: (level, message, fields) => {
         if (message === REPAIRED) this.#repaired(member);
+        // After damage a member may reload its state, and so count TTLs from their stored expiry.
+        if (message.includes("damaged"))
+          member.recoveredAt = Math.max(member.recoveredAt, world.now);
         if (message === RESUMED) this.resumed += 1;
         if (level !== "warn" && level !== "error") return;
         const error = fields?.["error"];

@@ -12,10 +12,11 @@ import {
 } from "../../../node-runner/storage/wal/write-ahead-log.ts";
 import type { Backend, Row } from "../../../shared/backend/backend.ts";
 import { MemoryBackend } from "../../../shared/backend/memory-backend.ts";
-import { EMPTY, textOf } from "../../../shared/base/bytes.ts";
+import { EMPTY, keyAfter, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { crc32c } from "../../../shared/base/crc32c.ts";
 import type { Prng } from "../../../shared/base/prng.ts";
+import { keyRowsAtMost, pastRowsOf } from "../../../shared/mvcc/key-layout.ts";
 import { DiskRecord, type RecordStore } from "../../../shared/peer/admission/disk-record.ts";
 import { appliedTermOf } from "../../../shared/peer/state/member-table.ts";
 import type { BackendOrder, DiskPoint } from "./sim-backend.ts";
@@ -23,6 +24,7 @@ import { SimBackend } from "./sim-backend.ts";
 import type { SimProcess } from "../../../shared/sdk/testing/simulation/sim-process.ts";
 import {
   condemnAtStart,
+  hasLostLog,
   isUnderRepair,
   REMEDIES,
   setAsideCondemned,
@@ -79,6 +81,8 @@ export class SimDisk {
   addedMilliseconds = 0;
   /** Whether a flush has failed since the process was started. */
   hasFailed = false;
+  /** The database makes nothing durable until the next crash. */
+  holdsFlushes = false;
   readonly #options: SimDiskOptions;
   readonly #files = new MemoryFiles((run) => this.#complete(run));
   #process: SimProcess | undefined;
@@ -93,7 +97,7 @@ export class SimDisk {
   #badRows: BadRows | undefined;
   /** The log was damaged, and has not been opened since. */
   #hasBadLog = false;
-  /** The member's term when its latest repair began. */
+  /** The member's term when it lost its log; -1 if this start has found the log in place. */
   #repairTerm = 0;
   #hung: { readonly part: "all" | "database" } | undefined;
 
@@ -120,6 +124,55 @@ export class SimDisk {
   /** True from the damage until the end of its repair. */
   get isDamaged(): boolean {
     return this.#hasBadLog || this.#badRows !== undefined || isUnderRepair(this.record);
+  }
+
+  get lacksLog(): boolean {
+    return this.#hasBadLog || hasLostLog(this.record);
+  }
+
+  /** Like `isDamaged`, but false if the damaged rows were deleted before anything read them. */
+  get needsRepair(): boolean {
+    let hasBadRow = false;
+    if (this.#badRows !== undefined) {
+      const { table, first, last } = this.#badRows;
+      this.#backend.scan(table, { start: first, end: keyAfter(last) }, () => {
+        hasBadRow = true;
+        return false;
+      });
+    }
+    return hasBadRow || isUnderRepair(this.record);
+  }
+
+  /** Damages all versions of a key. */
+  damageKey(key: string): void {
+    const first = keyRowsAtMost(utf8(key), Number.MAX_SAFE_INTEGER);
+    this.#badRows = { table: "key", first, last: pastRowsOf(first) };
+  }
+
+  mendRows(): void {
+    this.#badRows = undefined;
+  }
+
+  /** Flushes the database if it has applied this index, and returns whether it has. */
+  flushIfApplied(index: number | undefined): boolean {
+    if (this.#backend.visibleIndex !== index) return false;
+    this.#backend.flush();
+    return true;
+  }
+
+  /** Returns a copy of a disk that no process uses. */
+  copy(): SimDisk {
+    const copy = new SimDisk(this.#options);
+    copy.#record = this.#record;
+    copy.#backend = this.#backend.crashed();
+    this.#backend = this.#backend.crashed();
+    for (const name of this.#files.list(DIRECTORY)) {
+      const file = copy.#files.open(`${DIRECTORY}/${name}`, { create: true });
+      file.write(0, contentOfFile(this.#files, `${DIRECTORY}/${name}`));
+      file.sync();
+    }
+    copy.#files.syncDirectory();
+    return copy;
   }
 
   /** Whether a crash would leave an entry of a later term than the one in which the repair began. */
@@ -206,6 +259,7 @@ export class SimDisk {
       logDurableIndex: () => log.durableIndex,
       fault: () => this.#fault,
       isHung: () => this.#hung !== undefined,
+      holdsFlushes: () => this.holdsFlushes,
       badRows: () => this.#badRows,
       onFault,
       reached: (point) => listener.reached(point),
@@ -223,6 +277,7 @@ export class SimDisk {
   crash(prng: Prng): void {
     this.#process = undefined;
     this.#hung = undefined;
+    this.holdsFlushes = false;
     this.#files.crash(prng);
     this.#files.fail(this.#fault);
     this.#backend = this.#backend.crashed();
@@ -292,12 +347,13 @@ export class SimDisk {
     const files = this.#files;
     if (this.#options.repairs !== true) return this.#openLog(files, options);
     setAsideCondemned(this.record, { wallClock: 0, isAttended: true }, (order) => {
-      setLogAside(files, PLACE, order);
+      if (order.lost !== "database") setLogAside(files, PLACE, order);
       if (order.lost === "log") return;
       this.#backend = new MemoryBackend({ durability: "flush" });
       this.#badRows = undefined;
     });
-    this.#repairTerm = DiskRecord.stored(this.record)?.repair?.term ?? 0;
+    const { term = 0 } = DiskRecord.stored(this.record)?.repair ?? {};
+    this.#repairTerm = hasLostLog(this.record) ? term : -1;
     try {
       const log = this.#openLog(files, { ...options, receiptPath: PLACE.receiptPath });
       this.#hasBadLog = false;
@@ -305,7 +361,7 @@ export class SimDisk {
     } catch (damage) {
       const hardState = readReceipt(files, PLACE.receiptPath);
       if (!(damage instanceof WalDamageError) || hardState === undefined) throw damage;
-      throw condemnAtStart(this.record, { damage, lost: "log", hardState }, REMEDIES.members);
+      throw condemnAtStart(this.record, { damage, hardState }, REMEDIES.members);
     }
   }
 
@@ -319,7 +375,7 @@ export class SimDisk {
   #join(log: WriteAheadLog): void {
     const applied = this.#backend.visibleIndex;
     if (this.#options.order === "ahead of the log" || applied <= log.lastIndex) return;
-    if (isUnderRepair(this.record)) return;
+    if (hasLostLog(this.record)) return;
     const term = appliedTermOf(this.#backend);
     if (this.#installedIndex !== applied || term === undefined) {
       throw new Error(`the backend ends with ${applied}, the log already with ${log.lastIndex}`);

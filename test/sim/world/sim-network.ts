@@ -223,14 +223,17 @@ class SimTransport implements PeerTransport {
       watch();
     });
     outcome.catch(() => {});
-    for await (const bytes of chunks) {
-      await this.#process.sleep(network.delay());
-      if (broken()) {
-        target.process.enter(() => stream.break());
-        throw new Error("the connection broke");
+    try {
+      for await (const bytes of chunks) {
+        await this.#process.sleep(network.delay());
+        if (broken()) throw new Error("the connection broke");
+        const chunk = overTheWire({ kind: "chunk", bytes }, this.#id, to);
+        target.process.enter(() => stream.push(Uint8Array.from(chunk.bytes)));
       }
-      const chunk = overTheWire({ kind: "chunk", bytes }, this.#id, to);
-      target.process.enter(() => stream.push(Uint8Array.from(chunk.bytes)));
+    } catch (error) {
+      // A real sender also tells the receiver if it can't read its own rows.
+      target.process.enter(() => stream.break());
+      throw error;
     }
     target.process.enter(() => stream.end());
     await outcome;

@@ -5,13 +5,13 @@
  */
 import { expect, test, vi } from "vitest";
 import { StorageDamage } from "../../../shared/base/storage-damage.ts";
+import { DiskRecord } from "../../../shared/peer/admission/disk-record.ts";
 import { DEFAULT_UPKEEP, type UpkeepConfig } from "../../../shared/peer/peer.ts";
 import { verdictOf } from "../../../shared/peer/service/maintenance/hash-verdict.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { InProcessMember, InProcessOptions } from "../../support/peers/in-process-cluster.ts";
 import { put, startDriven } from "./driven-cluster.ts";
 import { MemoryBucket } from "../../support/backup/memory-bucket.ts";
-import { RestartForRepair } from "../../../shared/peer/repair/repair-record.ts";
 
 const CHECKED_MILLISECONDS = DEFAULT_UPKEEP.storageCheckMilliseconds + 1000;
 const STOPPED = [{ member: 0n, alarm: "corrupt" }];
@@ -30,7 +30,7 @@ async function start(upkeep: Partial<UpkeepConfig> = {}, options: InProcessOptio
   const alarms = async () => (await leader.peer.services.maintenance.status(OWN_CALL)).alarms;
   const doubters = (): bigint[] =>
     driven.cluster.members
-      .filter(({ fatal }) => fatal instanceof RestartForRepair)
+      .filter(({ record }) => DiskRecord.stored(record)?.history.count === 1)
       .map(({ id }) => id);
   return { ...driven, leader, odd, other, write, alarms, doubters };
 }
@@ -45,7 +45,7 @@ function damage({ backend }: InProcessMember, added = 1): void {
 }
 
 test.each(["odd", "leader"] as const)(
-  "by default, only the outvoted member stops (%s)",
+  "by default, only the outvoted member is repaired (%s)",
   async (who) => {
     const world = await start();
     await world.clock.advance(CHECKED_MILLISECONDS);
@@ -107,12 +107,14 @@ test("after a compaction the hashes of what it left are compared", async () => {
   expect(doubters()).toEqual([odd.id]);
 });
 
-test("the initial check fails only at the member that differs", async () => {
+test("the initial check takes out only the member that differs", async () => {
   const { settled, odd, other, doubters } = await start();
   damage(odd);
   await settled(other.peer.checkInitially());
-  await expect(settled(odd.peer.checkInitially())).rejects.toThrow("stopped");
-  expect(odd.fatal?.message).toContain(`member ${odd.id} found data inconsistency with peers`);
+  await settled(odd.peer.checkInitially());
+  expect(DiskRecord.stored(odd.record)?.repair?.reason).toContain(
+    `member ${odd.id} found data inconsistency with peers`,
+  );
   expect(doubters()).toEqual([odd.id]);
 });
 

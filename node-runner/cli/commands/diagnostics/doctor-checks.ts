@@ -306,7 +306,7 @@ function storage({ reports }: ClusterReport): Finding[] {
     if (problem !== undefined) {
       const advice = problem.startsWith("stalled")
         ? "Check its disk. The member continues by itself once the write ends."
-        : `It repairs itself if the other voters are a healthy majority, so keep them running. Otherwise see ${DISASTERS}.`;
+        : `It repairs itself if the other members are intact, so keep them running. Otherwise see ${DISASTERS}.`;
       return [{ level: "problem", text: `${endpoint} has a storage problem: ${problem}`, advice }];
     }
     // The count never falls, so a warning would stay for good.

@@ -108,7 +108,7 @@ export function findProblems(cluster: ClusterState, report: VotersReport | undef
       const progress = lag > 0 ? ` It lacks ${formatCount(lag)} log entries.` : "";
       add("warn", `Member ${name} had damaged storage, and refills from the others.${progress}`);
     } else if (storage === "unrepairable") {
-      add("bad", `Member ${name} has damaged storage, and no majority to refill from.`);
+      add("bad", `Member ${name} has damaged storage, and no intact member to refill from.`);
     } else if (storage === "stalled") {
       add("warn", `A disk write of member ${name} hangs. Check its disk.`);
     } else if (state === "up" && lag > LAG_ENTRIES_MAX) {

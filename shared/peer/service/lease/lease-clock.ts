@@ -141,6 +141,13 @@ export class LeaseClock implements Duty {
     this.#review();
   }
 
+  /** A leader's state is replaced only after damage. Its clock then starts again, as after an election. */
+  stateReplaced(): void {
+    if (this.#term === undefined) return;
+    this.#enter(undefined);
+    this.#context.host.defer(() => this.#review());
+  }
+
   #review(): void {
     const { consensus, state } = this.#context;
     const { leads, term } = consensus.leadership;
@@ -267,8 +274,11 @@ export class LeaseClock implements Duty {
       this.#backlog = undefined;
       return;
     }
+    // If the pass meets a damaged row, requests must not wait for it forever.
+    this.#backlog = undefined;
     this.#expireShared(dueBy, 1);
     this.#expireRenewed(dueBy, 1);
+    this.#backlog = backlog;
     backlog.index = consensus.raft.lastIndex;
     backlog.passes += 1;
     backlog.hasMore = isDue();
@@ -297,11 +307,18 @@ export class LeaseClock implements Duty {
 
   /** Returns the entry's log index; undefined if none was proposed. */
   #proposeExpiry(expiry: { ids: readonly bigint[]; revision?: number }): number | undefined {
-    const { consensus, state } = this.#context;
+    const { consensus, state, storage } = this.#context;
     const term = this.#term;
     if (expiry.ids.length === 0 || term === undefined) return undefined;
     state.counts.expiries += expiry.ids.length;
-    const isTaken = consensus.proposeAsLeader({ kind: "leaseRevoke", term, ...expiry }, term);
-    return isTaken ? consensus.raft.lastIndex : undefined;
+    let index: number | undefined;
+    for (const ids of storage.refusedEntries.groupExpiries(expiry.ids)) {
+      const isTaken = consensus.proposeAsLeader(
+        { kind: "leaseRevoke", term, ...expiry, ids },
+        term,
+      );
+      if (isTaken) index = consensus.raft.lastIndex;
+    }
+    return index;
   }
 }

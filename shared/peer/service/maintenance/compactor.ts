@@ -1,14 +1,17 @@
 /**
  * Runs physical compaction in the background, in steps bounded by rows and bytes, with a pause after
  * each (etcd: 1000 rows, 10 ms). Every member does this on its own, outside the log's order: the log
- * entry has already decided what readers may see.
+ * entry has already decided what readers may see. A removal that meets damage pauses until the state is replaced.
  */
 import { LIMITS } from "../../../base/limits.ts";
-import type { Compaction } from "../../../mvcc/store.ts";
+import { damageOrThrow, type StorageDamage } from "../../../base/storage-damage.ts";
+import type { Compaction, CompactionBudget } from "../../../mvcc/store.ts";
 import type { Duty } from "../../duty.ts";
 import type { Host } from "../../host.ts";
 import type { UpkeepConfig } from "../../peer.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
+
+type StepOutcome = "done" | "unfinished" | StorageDamage;
 
 export class Compactor implements Duty {
   readonly #host: Host;
@@ -19,6 +22,7 @@ export class Compactor implements Duty {
   #ended: ((succeeded: boolean) => void) | undefined;
   #cancel: (() => void) | undefined;
   #paused = false;
+  #hasMetDamage = false;
   #seen = -1;
   #isUrgent = false;
   #waiting: (() => void)[] = [];
@@ -55,8 +59,9 @@ export class Compactor implements Duty {
     this.start();
   }
 
-  /** Calls back once no removal is pending. */
+  /** Calls back once no removal is pending, or damage has paused it. */
   whenDone(callback: () => void): void {
+    if (this.#hasMetDamage) return callback();
     this.#waiting.push(callback);
     this.start();
   }
@@ -71,6 +76,7 @@ export class Compactor implements Duty {
 
   stateReplaced(): void {
     this.#paused = false;
+    this.#hasMetDamage = false;
     this.start();
   }
 
@@ -91,7 +97,6 @@ export class Compactor implements Duty {
     const { backend } = this.#state;
     const canStep = !backend.congested && backend.pinsAreFull !== true;
     if (canStep) {
-      let done = false;
       const { removedRows } = compaction;
       const startedAt = this.#host.now();
       const budget = {
@@ -100,12 +105,11 @@ export class Compactor implements Duty {
         isUrgent: this.#isUrgent,
       };
       this.#isUrgent = false;
-      backend.apply(backend.visibleIndex, (writer) => {
-        done = compaction.step(writer, budget);
-      });
+      const outcome = this.#remove(compaction, budget);
+      if (typeof outcome !== "string") return this.#pauseAt(outcome);
       const rows = compaction.removedRows - removedRows;
       this.#host.observer?.removed(rows, this.#host.now() - startedAt);
-      if (done) {
+      if (outcome === "done") {
         this.#current = undefined;
         this.#ended?.(true);
       }
@@ -114,6 +118,30 @@ export class Compactor implements Duty {
       this.#step(),
     );
     if (canStep) this.onStep?.();
+  }
+
+  #remove(compaction: Compaction, budget: CompactionBudget): StepOutcome {
+    const { backend } = this.#state;
+    let outcome: StepOutcome = "unfinished";
+    backend.apply(backend.visibleIndex, (writer) => {
+      // The step's writes up to the damage are kept, because the removal's position in memory includes them.
+      try {
+        if (compaction.step(writer, budget)) outcome = "done";
+      } catch (error) {
+        outcome = damageOrThrow(error);
+      }
+    });
+    return outcome;
+  }
+
+  /** The host's `fatal` passes damage to the storage guard, which keeps the member running. */
+  #pauseAt(damage: StorageDamage): void {
+    this.#hasMetDamage = true;
+    this.stop();
+    this.#ended?.(false);
+    this.#host.report("warn", "the compaction pauses at a damaged row, and frees no more space");
+    this.#host.fatal(damage);
+    this.onStep?.();
   }
 
   #begin(): Compaction | undefined {

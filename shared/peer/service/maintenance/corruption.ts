@@ -227,6 +227,7 @@ export class Corruption implements Duty {
       if (verdict.odd.includes(config.memberId)) {
         throw new StorageDamage(
           `${this.#inconsistency(comparison)}, and a majority agrees on another`,
+          { extent: "content" },
         );
       }
       const members = verdict.odd.map((member) => member.toString(16));

@@ -2,6 +2,7 @@
 import type { MvccStore } from "../../../mvcc/store.ts";
 import type { Host } from "../../host.ts";
 import type { PeerConfig } from "../../peer.ts";
+import type { StorageGuard } from "../../repair/storage-guard.ts";
 import type { CallContext, Header } from "../../services.ts";
 import type { Access } from "../auth/access.ts";
 import type { CallerLimits } from "../auth/caller-limits.ts";
@@ -22,6 +23,8 @@ export interface WatchContext {
     | "upkeep"
   >;
   readonly consensus: { leaderlessMilliseconds(now: number): number; wake?(): void };
+  /** Takes the damage that a watch meets. A replica has no reaction to that, and fails. */
+  readonly storage?: Pick<StorageGuard, "errorFor">;
   /** Authorizes watches. If absent, all are allowed. */
   readonly access?: Access;
   /** Counts the watches of each user. A replica has no users. */

@@ -13,6 +13,7 @@ import type { TableCode } from "../../../api/errors.ts";
 import { keyAlone, rangesMeet } from "../../../auth/key-ranges.ts";
 import { type Bytes, compareBytes } from "../../../base/bytes.ts";
 import { LIMITS } from "../../../base/limits.ts";
+import { damageOrThrow, type StorageDamage } from "../../../base/storage-damage.ts";
 import type {
   WatcherOptions,
   WatchBatch,
@@ -104,6 +105,10 @@ class ActiveWatch implements WatcherSink {
 
   compacted(_watcher: Watcher, compactRevision: number): void {
     this.#stream.compacted(this, compactRevision);
+  }
+
+  damaged(damage: StorageDamage): void {
+    this.#stream.damaged(damage);
   }
 }
 
@@ -200,7 +205,12 @@ export class PeerWatchStream implements WatchStream {
   /** A key outside the watch's range is ignored, since the caller may not be allowed to read it. */
   #subAfter(key: Bytes, request: KeptRequest): number | "later" | undefined {
     if (!rangesMeet(request, keyAlone(key))) return undefined;
-    return this.#owner.context.state.store.watches.subAfter(key, request.startRevision);
+    try {
+      return this.#owner.context.state.store.watches.subAfter(key, request.startRevision);
+    } catch (error) {
+      this.damaged(damageOrThrow(error));
+      return undefined;
+    }
   }
 
   save(): SavedWatchStream | undefined {
@@ -351,6 +361,13 @@ export class PeerWatchStream implements WatchStream {
     this.flush();
     this.close();
     this.#sink.end(error);
+  }
+
+  /** Ends the stream, because one of its watches can't continue without a gap. */
+  damaged(damage: StorageDamage): void {
+    const { storage } = this.#owner.context;
+    if (storage === undefined) throw damage;
+    this.end(storage.errorFor(damage, "none"));
   }
 
   /** Sends the batched responses. */

@@ -21,7 +21,7 @@ test("a member raises the NOSPACE alarm only for what it holds after its repair"
     return (await healthy.peer.services.maintenance.status(OWN_CALL)).alarms;
   };
   const [member] = driven.cluster.followers as [InProcessMember];
-  member.peer.storageFailed(new StorageDamage("a row has a wrong checksum"));
+  member.peer.storageFailed(new StorageDamage("a row has a wrong checksum", { extent: "log" }));
   member.crash();
   setAsideCondemned(member.record, { wallClock: 0, isAttended: true }, () => {
     member.log = new MemoryLogStore({ flush: "atOnce" });

@@ -1,7 +1,7 @@
 /** The durable steps of a repair, and their bounds. */
 import { expect, test } from "vitest";
 import { EMPTY, textOf, type Bytes } from "../../../../shared/base/bytes.ts";
-import { StorageDamage } from "../../../../shared/base/storage-damage.ts";
+import { type Extent, StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { DiskRecord, type RecordStore } from "../../../../shared/peer/admission/disk-record.ts";
 import {
   condemn,
@@ -19,10 +19,9 @@ function newDisk() {
     record,
     orders,
     text: () => textOf(stored ?? EMPTY),
-    damage: (term: number, lost: SetAside["lost"] = "all") =>
+    damage: (term: number, extent: Extent = "structure") =>
       condemn(record(), {
-        damage: new StorageDamage("bad"),
-        lost,
+        damage: new StorageDamage("bad", { extent }),
         hardState: { term, vote: `${term}` },
       }),
     start: (wallClock = 0) =>
@@ -52,8 +51,8 @@ test("more damage during a repair loses neither the term nor the data that it be
 
 test("a repair that began with the log also keeps the database that it sets aside later", () => {
   const disk = newDisk();
-  for (const lost of ["log", "all", "all", "all"] as const) {
-    disk.damage(1, lost);
+  for (const extent of ["log", "rows", "rows", "rows"] as const) {
+    disk.damage(1, extent);
     disk.start();
   }
   expect(disk.orders.at(-1)?.keptNumbers).toEqual([1, 2, 4]);
