@@ -82,7 +82,7 @@ async function expectRestored(member: Member, keys: readonly string[]): Promise<
 }
 
 test("a survivor with damaged rows is salvaged while it runs", async () => {
-  const cluster = await startQuorate({ members: 2 });
+  const cluster = await startQuorate({ members: 3 });
   onTestFinished(() => cluster.stop());
   const [survivor, ...lost] = cluster.members as [Member, Member, Member];
   await fill(survivor);
