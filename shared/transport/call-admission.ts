@@ -4,7 +4,7 @@
  * fails here was never sent. It keeps its place in the window through all its attempts.
  *
  * Each kind of call has its own window, so that a get never waits for listings or writes that it would pass at the
- * store. Calls on leases and on the cluster don't wait at all. Without the windows, surplus calls would wait in a
+ * store. Renewals and calls on the cluster don't wait at all. Without the windows, surplus calls would wait in a
  * socket's buffer or an object's input queue, where nobody can drop them, and where renewals wait behind them.
  *
  * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
@@ -121,9 +121,13 @@ export class CallAdmission {
   }
 
   /** Returns the call's ticket, at once if it needn't wait. Returns undefined if it needs none. */
-  enter(request: LinkRequest, bounds: CallBounds): Ticket | Promise<Ticket> | undefined {
+  enter(
+    request: LinkRequest,
+    bounds: CallBounds,
+  ): Ticket | Promise<Ticket | undefined> | undefined {
     const kind = kindOf(request, this.#callsMax < Infinity);
-    if (kind === undefined) return undefined;
+    if (kind === undefined)
+      return request.method === "leaseRevoke" ? this.#afterWrites(bounds) : undefined;
     let window = this.#windows.get(kind);
     if (window === undefined) {
       window = new CallWindow(kind);
@@ -158,6 +162,19 @@ export class CallAdmission {
       window.limit.responded(startedAt, now);
     }
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
+  }
+
+  /** On a link, a revocation must not overtake the writes that use its lease. If it waits too long, it goes anyway. */
+  #afterWrites({
+    flow,
+    timeoutMilliseconds,
+    signal,
+  }: CallBounds): Promise<Ticket | undefined> | undefined {
+    const window = this.#windows.get("write");
+    if (this.#callsMax === Infinity || !window?.queue.size) return undefined;
+    const now = this.#now();
+    const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds };
+    return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
   #hasRoom({ tickets, limit: { size } }: CallWindow): boolean {

@@ -95,6 +95,21 @@ test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retr
     },
   ));
 
+test("a revocation doesn't overtake its client's queued writes", () =>
+  onCostlyStore(
+    { servers: "members", count: 1, readShare: 0.1, putMilliseconds: 0.01 },
+    1,
+    async (deployment) => {
+      await using store = deployment.connect("socket");
+      const lease = await store.lease(10);
+      const puts = Array.from({ length: 4000 }, (_, key) =>
+        outcomeOf(store.put(`${key}`, "v", { lease })),
+      );
+      await lease.revoke();
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+    },
+  ));
+
 test.for(["members", "voters"] as const)(
   "10 000 gets that start together succeed, and so does a revocation (%s)",
   (servers) =>
