@@ -23,7 +23,7 @@ const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 const TARGET_MILLISECONDS = 1000;
 /** A steady load needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
-const LONG_CLIMB = { steps: 5, milliseconds: 2500 };
+const LONG_CLIMB = { steps: 3, milliseconds: 2500 };
 /** Latencies that differ by less than this factor count as equal. */
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
@@ -126,6 +126,19 @@ export class DelayWindow {
     this.#resize((Math.min(this.#size, inFlight) * target) / (now - startedAt), now);
   }
 
+  /**
+   * Reports the oldest call in flight, if no later one has had a response. A saturated server responds in ever longer
+   * convoys, and seconds of work would be sent before the next one. So this call's age may be a climb's last step.
+   */
+  waiting(startedAt: number, inFlight: number, now: number): void {
+    const state = this.#state;
+    if (state.kind !== "open" || state.steps + 1 < LONG_CLIMB.steps) return;
+    const latency = now - startedAt;
+    const target = targetFor(state.base);
+    const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
+    if (isClimb && inFlight >= QUEUE_CALLS_MIN) this.#close({ target, latency, inFlight }, now);
+  }
+
   /** Whether an interval has ended, so that `adjust` must be called. */
   isDue(now: number): boolean {
     if (now < this.#intervalEnd) return false;
@@ -187,9 +200,7 @@ export class DelayWindow {
     const isLong = steps + 1 >= LONG_CLIMB.steps || latency > LONG_CLIMB.milliseconds;
     const mayBeOwnQueue = inFlight >= QUEUE_CALLS_MIN && (isLong || this.#trend.isRising);
     if (isClimb && latency > target && mayBeOwnQueue) {
-      this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
-      const trial = { at: now, size: this.#size, latency };
-      this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
+      this.#close({ target, latency, inFlight }, now);
     } else {
       this.#state = {
         kind: "open",
@@ -199,6 +210,15 @@ export class DelayWindow {
         steps: hasFallen ? 0 : steps + 1,
       };
     }
+  }
+
+  #close(
+    { target, latency, inFlight }: Record<"target" | "latency" | "inFlight", number>,
+    now: number,
+  ): void {
+    this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
+    const trial = { at: now, size: this.#size, latency };
+    this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
   }
 
   #shrink(

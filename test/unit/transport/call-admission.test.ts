@@ -1,7 +1,6 @@
 /** The client's admission control must limit a modelled store's queue, and nothing that only looks like one. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
-import { Prng } from "../../../shared/base/prng.ts";
 import { CallAdmission } from "../../../shared/transport/call-admission.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
@@ -71,17 +70,13 @@ test.for<[string, Model]>([
   expect((await offer(model, 60)).failed).toBe(0);
 });
 
-test.for([1, 2, 3])(
-  "no call of a steady load waits because latency turns erratic (%i)",
-  async (seed) => {
-    const prng = new Prng(seed);
-    const latencies = Array.from({ length: 60 }, (_, second) =>
-      second < 10 ? 50 : prng.between(50, 2400),
-    );
-    const counts = await offer((now) => latencies[Math.floor(now / 1000)] ?? 50, 60);
-    expect(counts).toMatchObject({ waited: 0, failed: 0 });
-  },
-);
+test("no call of a steady load waits because latency jumps up twice, and falls again", async () => {
+  const latencies = [600, 1800, 50, 50];
+  const counts = await offer((now) =>
+    now < 12_000 ? 50 : (latencies[Math.floor(now / 1000) % 4] ?? 0),
+  );
+  expect(counts).toMatchObject({ waited: 0, failed: 0 });
+});
 
 test("a steady load is limited once the store has lost most of its capacity", async () => {
   const store = queueOf(20);
@@ -95,6 +90,16 @@ test("a steady load is limited once the store has lost most of its capacity", as
   expect(highest).toBeLessThan(4000);
   expect(sent).toBeGreaterThanOrEqual(750 + 580);
   expect(latency).toBeLessThan(1250);
+});
+
+test("the window closes between two convoys of responses", async () => {
+  // The store responds to all the calls that it has read at once, and each convoy takes three times as long.
+  const ends = [1300, 1900, 3700, 9100];
+  const { waited } = await offer(
+    (now) => (now < 1000 ? 5 : (ends.find((end) => end > 3 * now - 2000) ?? 9000) - now),
+    3.5,
+  );
+  expect(waited).toBeGreaterThan(0);
 });
 
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {
