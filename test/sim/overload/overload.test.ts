@@ -1,4 +1,4 @@
-/** Peaks and bursts at stores whose work takes time. With `OVERLOAD_SEEDS=500`, so many peaks run, each with its seed. */
+/** Peaks and bursts at stores whose work takes time. `OVERLOAD_SEEDS=500` runs so many peaks, each with its seed. */
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";

@@ -71,9 +71,9 @@ test.for<[string, Model]>([
 });
 
 test("no call of a steady load waits because latency jumps up twice, and falls again", async () => {
-  const latencies = [600, 1800, 50, 50];
+  const latencies = [600, 1800, 1800, 1800, 50, 50];
   const counts = await offer((now) =>
-    now < 12_000 ? 50 : (latencies[Math.floor(now / 1000) % 4] ?? 0),
+    now < 12_000 ? 50 : (latencies[Math.floor(now / 1000) % 6] ?? 0),
   );
   expect(counts).toMatchObject({ waited: 0, failed: 0 });
 });

@@ -1,5 +1,6 @@
 /** The load's calls with the package's client. Every client has a socket and a token of its own. */
 import { randomInt } from "node:crypto";
+import type { Store } from "../../../../shared/sdk/client/index.ts";
 import type { Size } from "../options.ts";
 import { apiOf } from "../packed.ts";
 import { SHORT_TTL_SECONDS } from "./session.ts";
@@ -17,7 +18,7 @@ export async function quorateDriver(target: QuorateTarget, size: Size): Promise<
     return () => signToken(env, { subject, ttl, read: prefixes, write: prefixes });
   }
 
-  function connectClient(address: string, ownKey: string): ReturnType<typeof connect<string>> {
+  function connectClient(address: string, ownKey: string): Store<string> {
     if (target.members === undefined)
       return connect({ edge: address, token: tokensFor(ownKey, ["data/", ownKey]) });
     const { endpoints, token } = target.members;
