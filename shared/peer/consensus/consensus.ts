@@ -478,6 +478,10 @@ export class Consensus {
     else if (!wasHalted) this.#failRequests(halt.errorFor);
   }
 
+  get isHalted(): boolean {
+    return this.#halt !== undefined;
+  }
+
   /** True if an exception has stopped the loop. */
   get hasFailed(): boolean {
     return this.#hasFailed;

@@ -122,6 +122,8 @@ export class MembershipKeeper implements Duty {
   #mayStillBeNeeded(rejectedBy: NodeId): boolean {
     const { commit, applied, membership } = this.#parts.consensus.raft.status();
     const isVoter = membership.voters.includes(rejectedBy);
+    // A halted member will never apply its removal, and without a database it knows no voters.
+    if (this.#parts.consensus.isHalted) return !isVoter && membership.voters.length > 0;
     return applied < commit || (this.#removedAt !== undefined && !isVoter);
   }
 

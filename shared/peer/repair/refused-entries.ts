@@ -42,8 +42,8 @@ export class RefusedEntries {
   /** Whether the next entry may be refused. An operator who forces a new cluster accepts the loss of writes. */
   get canRefuse(): boolean {
     const { state, config } = this.#parts;
-    if (state.unfinishedEntry !== undefined) return false;
-    return this.isForcing || (this.isStateCurrent && config.backup === undefined);
+    if (state.unfinishedEntry !== undefined || config.backup !== undefined) return false;
+    return this.isForcing || this.isStateCurrent;
   }
 
   ticked(): void {

@@ -5,7 +5,7 @@
  * @module-tag long
  * @module-tag extended
  */
-import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, globSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFailed, test } from "vitest";
 import { askSet } from "../../../node-runner/member/member-set/set-protocol.ts";
@@ -263,6 +263,8 @@ step("a member that waits for its repair doesn't keep the survivor from recoveri
   await kill(1, 2);
   rmSync(volume(1), { recursive: true });
   writeFileSync(`${volume(2)}/member/db/CURRENT`, "damaged");
+  // With an intact log, it would vote and get a copy from the survivor.
+  for (const segment of globSync(`${volume(2)}/member/wal/*.wal`)) truncateSync(segment, 200);
   await start([1, 2]);
   await expect.poll(() => ask(2), PATIENT).toMatchObject({ state: "running", isUnderRepair: true });
   await kill(0);

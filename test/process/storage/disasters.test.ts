@@ -60,7 +60,7 @@ test("a damaged member is named by doctor, and returns by itself", async () => {
   await expect.poll(diagnosis, PATIENCE).toContain(`${odd.address} has repaired damaged storage`);
   expect(await diagnosis()).toContain("3 members hold the same data");
   expect(await valueAt(odd)).toEqual(["balance=1000"]);
-  expect(globSync(`${odd.dataDir}/member/damaged/**/data.mdb`)).toHaveLength(1);
+  expect(globSync(`${odd.dataDir}/member/damaged/**/data.mdb`)).toEqual([]);
 });
 
 test("the commands for full disks shrink every member's file", async () => {

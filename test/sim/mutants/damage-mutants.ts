@@ -111,7 +111,7 @@ export const DAMAGE_MUTANTS: readonly Mutant[] = [
     "sharedEntryRefused",
     "a member drops a write that another applies",
     ["noWholeDatabase", /expected a (hand-over|refused put)|elsewhere/],
-    [REFUSED, "this.isStateCurrent && config", "config"],
+    [REFUSED, "this.isForcing || this.isStateCurrent", "true"],
   ),
   mutant(
     "olderLeaderUnprovoked",
