@@ -31,6 +31,7 @@ export const RACE_NAMES = [
   "damagedAmongOlder",
   "votesWithoutDatabase",
   "copyFails",
+  "leaderGetsCopy",
   "damagedSoleMember",
   "damagedBeforeReplay",
   "noWholeDatabase",

@@ -91,6 +91,40 @@ export const DAMAGE_RACES = {
     },
   },
 
+  /** Only the damaged member's log can win, and its hand-over is declined. Its copy holds its own opening entry. */
+  leaderGetsCopy: {
+    cluster: clusterOf(2),
+    async play(stage, leader) {
+      await prepare(stage, leader);
+      const donor = stage.anyExcept(leader);
+      stage.cluster.crash(donor);
+      stage.spawn(1, () => stage.put(leader));
+      await stage.sleep(200, 300);
+      leader.peer?.storageFailed(new StorageDamage("staged", { extent: "content" }));
+      await stage.sleep(3000, 4000);
+      stage.cluster.start(donor);
+      const { transport } = endpointOf(stage, donor);
+      const { inbox } = transport;
+      const declining: typeof inbox = {
+        ...inbox,
+        messages: (from, messages) =>
+          inbox.messages(
+            from,
+            messages.filter(({ type }) => type !== "timeoutNow"),
+          ),
+      };
+      transport.inbox = {
+        ...declining,
+        call: (from, call) =>
+          call.kind === "database" ? Promise.reject(new Error("staged")) : inbox.call(from, call),
+      };
+      await stage.leaderExcept();
+      await stage.sleep(300, 500);
+      transport.inbox = declining;
+      await demandRepair(stage, [leader]);
+    },
+  },
+
   /** A compaction, a write and an expiry meet damage in the only copy, in any order and across restarts. */
   damagedSoleMember: {
     cluster: clusterOf(1),

@@ -143,8 +143,9 @@ export class LeaseClock implements Duty {
 
   /** A leader's state is replaced only after damage. Its clock then starts again, as after an election. */
   stateReplaced(): void {
-    if (this.#term === undefined) return;
+    if (!this.#context.consensus.leadership.leads) return;
     this.#enter(undefined);
+    // A copy may hold the entry that opened this term, and then no apply would start the clock.
     this.#context.host.defer(() => this.#review());
   }
 
