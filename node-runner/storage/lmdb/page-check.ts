@@ -151,12 +151,12 @@ class PageCheck {
     const levels = this.#levels;
     for (let first = levels.indexOf(level); first >= 0; first = levels.indexOf(level, first)) {
       const last = levels.lastIndexOf(level, first + PIECE_PAGES - 1);
-      const piece = this.#read(first, (last + 1 - first) * PAGE_BYTES, buffer);
+      const piece = this.#readPiece(first, last, buffer);
       for (let number = first; number <= last; number += 1) {
         if (levels[number] !== level) continue;
         levels[number] = LEVEL.none;
         const start = (number - first) * PAGE_BYTES;
-        const page = piece.subarray(start, start + PAGE_BYTES);
+        const page = piece?.subarray(start, start + PAGE_BYTES) ?? this.#read(number, PAGE_BYTES);
         if (level === LEVEL.overflow) this.#overflowPage(page, number);
         else this.#page(page, number, level);
       }
@@ -286,6 +286,16 @@ class PageCheck {
     this.#check(isInFile, first, "is in use, yet outside the file");
     this.#check(!this.#pages.subarray(first, end).includes(USED), first, "is used twice");
     this.#pages.fill(USED, first, end);
+  }
+
+  /** Returns undefined for a piece with a bad sector, which may be in a page that the check doesn't need. */
+  #readPiece(first: number, last: number, buffer: Buffer): Buffer | undefined {
+    try {
+      return this.#read(first, (last + 1 - first) * PAGE_BYTES, buffer);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "EIO") return undefined;
+      throw error;
+    }
   }
 
   #read(page: number, length: number, bytes: Buffer = Buffer.allocUnsafe(length)): Buffer {

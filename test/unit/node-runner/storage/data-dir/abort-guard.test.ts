@@ -8,6 +8,7 @@ import {
   checkEngineFiles,
   openEngine,
 } from "../../../../../node-runner/storage/data-dir/engine.ts";
+import { PAGE_BYTES } from "../../../../../node-runner/storage/lmdb/page-layout.ts";
 import { NodeFiles } from "../../../../../node-runner/system/files/node-files.ts";
 import { makeTempDir, removeTempDir } from "../../../../support/processes/temp-dir.ts";
 
@@ -64,4 +65,26 @@ test("a check takes at most three reads for each MiB", () => {
   const mebibytes = fs.statSync(`${directory}/1/data.mdb`).size / 2 ** 20;
   expect(read.mock.calls.length).toBeGreaterThan(mebibytes / 4);
   expect(read.mock.calls.length).toBeLessThan(3 * mebibytes);
+});
+
+test("a bad sector fails the check only in a page that it needs", () => {
+  const content = fs.readFileSync(`${directory}/1/data.mdb`);
+  // The rest of a large value has only zeros, and the check needs only its first page.
+  let sector = content.indexOf(Buffer.alloc(PAGE_BYTES), content.length / 2) + PAGE_BYTES - 1;
+  const { readSync } = fs;
+  const failing = (...args: [number, Buffer, number, number, number]): number => {
+    const [, , , length, position] = args;
+    if (position <= sector && sector < position + length)
+      throw Object.assign(new Error("bad sector"), { code: "EIO" });
+    return readSync(...args);
+  };
+  const read = vi.spyOn(fs, "readSync").mockImplementation(failing as typeof readSync);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    read.mockRestore();
+    syncBuiltinESMExports();
+  });
+  expect(checkEngineFiles(files, directory, Infinity)).toBe(true);
+  sector -= PAGE_BYTES;
+  expect(() => checkEngineFiles(files, directory, Infinity)).toThrow("bad sector");
 });
