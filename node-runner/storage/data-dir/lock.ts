@@ -21,12 +21,7 @@ export class DirectoryLock {
 
   /** Takes the lock or throws `DirectoryLockedError` at once. The directory must exist. */
   static take(directory: string): DirectoryLock {
-    const unlock = tryLock(`${directory}/lock`);
-    if (unlock === undefined) {
-      const text = `the directory ${directory} is in use by ${holderOf(directory)}`;
-      throw new DirectoryLockedError(text);
-    }
-    const lock = new DirectoryLock(unlock);
+    const lock = new DirectoryLock(directory);
     try {
       fs.writeFileSync(`${directory}/lock.holder`, `${process.pid}\n`);
     } catch (error) {
@@ -36,8 +31,22 @@ export class DirectoryLock {
     return lock;
   }
 
-  private constructor(unlock: Unlock) {
-    this.#unlock = unlock;
+  /** Like `take`, but writes nothing. Returns undefined if the lock's file is missing or read-only. */
+  static takeToRead(directory: string): DirectoryLock | undefined {
+    try {
+      fs.accessSync(`${directory}/lock`, fs.constants.W_OK);
+    } catch {
+      return undefined;
+    }
+    return new DirectoryLock(directory);
+  }
+
+  private constructor(directory: string) {
+    this.#unlock = tryLock(`${directory}/lock`);
+    if (this.#unlock === undefined) {
+      const text = `the directory ${directory} is in use by ${holderOf(directory)}`;
+      throw new DirectoryLockedError(text);
+    }
   }
 
   release(): void {

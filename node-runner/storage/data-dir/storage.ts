@@ -219,8 +219,10 @@ function explainDamage(
   return condemnAtStart(record, { damage, hardState: receipt }, remedy);
 }
 
+export type Directories = Pick<StorageOptions, "dataDir" | "walDir">;
+
 /** The receipt and the damaged segments stay on the log's disk. */
-function logPlace(options: StorageOptions): LogPlace {
+export function logPlace(options: Directories): LogPlace {
   const home = lockedDirectories(options).at(-1) as string;
   return {
     directory: logDirectory(options),
@@ -240,7 +242,7 @@ function reportDroppedTail(files: Files, options: StorageOptions, tail: DroppedT
   }
 }
 
-function logDirectory({ dataDir, walDir }: StorageOptions): string {
+function logDirectory({ dataDir, walDir }: Directories): string {
   return walDir ?? `${memberPath(dataDir)}/wal`;
 }
 
@@ -267,7 +269,7 @@ function missingLog(directory: string, dataDir: string): string {
 }
 
 /** The lock on the member's directory also covers a log inside it. */
-function lockedDirectories(options: StorageOptions): readonly string[] {
+function lockedDirectories(options: Directories): readonly string[] {
   const member = memberPath(options.dataDir);
   const log = logDirectory(options);
   const isCovered = [member, `${member}/wal`].some((own) => resolve(own) === resolve(log));

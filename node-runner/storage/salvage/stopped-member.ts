@@ -18,14 +18,15 @@ import { engineRemnants } from "../data-dir/engine.ts";
 import { DataDirectoryError, memberPath } from "../data-dir/identity.ts";
 import { DirectoryLock } from "../data-dir/lock.ts";
 import { recordFile } from "../data-dir/record-file.ts";
+import { type Directories, logPlace } from "../data-dir/storage.ts";
 import type { StoredRemnants } from "../lmdb/remnants.ts";
 import { dumpLog, type Finding } from "../wal/dump.ts";
 import { readReceipt } from "../wal/receipt.ts";
 
-interface Directories {
-  readonly dataDir: string;
-  readonly walDir?: string | undefined;
-}
+const UNLOCKED: SalvageItem = {
+  kind: "warning",
+  text: "the directory can't be locked, because its lock file is read-only or missing: if its member was running, stop it, and salvage again",
+};
 
 const UNREPAIRED: SalvageItem = {
   kind: "warning",
@@ -39,8 +40,10 @@ export function* salvageOfDirectory(directories: Directories): SalvageSteps {
   if (!files.exists(member)) {
     throw new DataDirectoryError(`${member} doesn't exist: pass the member's own --data-dir`);
   }
-  const lock = DirectoryLock.take(member);
+  // A disk with errors is often mounted read-only.
+  const lock = DirectoryLock.takeToRead(member);
   try {
+    if (lock === undefined) yield [UNLOCKED];
     const isUnrepaired = mayBeUnderRepair(files, directories.dataDir);
     if (isUnrepaired) yield [UNREPAIRED];
     const prefixes = isUnrepaired ? setAsidePrefixes(files, `${member}/damaged`, "-db") : [];
@@ -54,7 +57,7 @@ export function* salvageOfDirectory(directories: Directories): SalvageSteps {
     yield* steps;
     yield [{ kind: "end", index }];
   } finally {
-    lock.release();
+    lock?.release();
   }
 }
 
@@ -92,35 +95,41 @@ function logAfter(
   files: Files,
   { dataDir, walDir, isUnrepaired }: Directories & { readonly isUnrepaired: boolean },
 ): SalvageItem[] {
-  const directory = walDir ?? `${memberPath(dataDir)}/wal`;
+  const { directory, receiptPath, damagedFolder } = logPlace({ dataDir, walDir });
   if (!files.exists(directory)) {
     throw new DataDirectoryError(
       `${directory} doesn't exist: pass the member's --wal-dir, or an empty directory if its log is lost`,
     );
   }
-  const home = walDir ?? memberPath(dataDir);
   const live = continuation(applied, dumpLog(files, directory));
-  const prefix = isUnrepaired
-    ? setAsidePrefixes(files, `${home}/damaged`, ".wal").at(-1)
-    : undefined;
+  const prefix = isUnrepaired ? setAsidePrefixes(files, damagedFolder, ".wal").at(-1) : undefined;
   const former =
-    prefix === undefined ? live : continuation(applied, dumpLog(files, `${home}/damaged`, prefix));
-  const { entries } = former.entries.length > live.entries.length ? former : live;
-  const hasEnd = live.ordinal >= (readReceipt(files, `${home}/receipt`)?.ordinal ?? 1);
+    prefix === undefined ? live : continuation(applied, dumpLog(files, damagedFolder, prefix));
+  const { entries, mayBeReplaced } = former.entries.length > live.entries.length ? former : live;
+  // Without a receipt, a lost last record looks like the end of the log.
+  const hasEnd = live.ordinal >= (readReceipt(files, receiptPath)?.ordinal ?? Infinity);
   const items = entries.map((entry): SalvageItem => ({ kind: "entry", entry }));
+  if (mayBeReplaced) return [...items, unreadLog(applied)];
   if (prefix === undefined && live.isWhole && hasEnd) return items;
   return [...items, unreadLog(applied + entries.length)];
 }
 
-/** Collects the entries after `applied`, up to the first hole. `ordinal` is that of the last intact record. */
-function continuation(
-  applied: number,
-  log: Iterable<Finding>,
-): { entries: Entry[]; isWhole: boolean; ordinal: number } {
+interface Continuation {
+  readonly entries: readonly Entry[];
+  readonly isWhole: boolean;
+  /** True if a damaged record may have held a new leader's entries in place of some of these. */
+  readonly mayBeReplaced: boolean;
+  /** That of the last intact record. */
+  readonly ordinal: number;
+}
+
+/** Collects the entries after `applied`, up to the first hole. */
+function continuation(applied: number, log: Iterable<Finding>): Continuation {
   const entries: Entry[] = [];
   let ordinal = 0;
   let commit = 0;
   let isWhole = true;
+  let mayBeReplaced = false;
   for (const found of log) {
     if (found.kind === "record") ({ ordinal } = found.record);
     if (found.kind === "stop" && found.damage) isWhole = false;
@@ -129,12 +138,20 @@ function continuation(
     if (item.kind === "restart") entries.length = 0;
     if (item.kind === "hardState") ({ commit } = item.hardState);
     if (item.kind !== "entry") continue;
-    // An entry replaces all later ones. So damage doesn't matter if an entry follows it without a hole.
+    // An entry replaces all later ones. So damage doesn't matter if the same term continues without a hole.
     const position = item.entry.index - applied - 1;
+    const previous = entries[position - 1];
+    if (position <= 0) mayBeReplaced = false;
+    if (!isWhole && previous !== undefined) mayBeReplaced ||= previous.term !== item.entry.term;
     isWhole = position <= entries.length;
     if (!isWhole) continue;
     entries.length = Math.max(position, 0);
     if (position >= 0) entries.push(item.entry);
   }
-  return { entries, isWhole: isWhole && commit <= applied + entries.length, ordinal };
+  return {
+    entries,
+    isWhole: isWhole && commit <= applied + entries.length,
+    mayBeReplaced,
+    ordinal,
+  };
 }
