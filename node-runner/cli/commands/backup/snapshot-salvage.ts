@@ -4,6 +4,7 @@ import { RpcError } from "../../../../shared/api/errors.ts";
 import { messageOf } from "../../../../shared/base/message-of.ts";
 import { decodeSalvage } from "../../../../shared/peer/backup/salvage-stream.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
+import { isUnknownCall } from "../../../network/client/unknown-call.ts";
 import { etcdFile } from "../../../storage/backup/replayed-state.ts";
 import { withScratchBackend } from "../../../storage/backup/scratch.ts";
 import type { Loss } from "../../../storage/salvage/loss.ts";
@@ -33,8 +34,7 @@ export async function salvageSnapshot(
       const view = await salvage(source, backend, report);
       await save({ path, stream: etcdFile({ pin: () => view }) }).finally(() => view.release());
     }).catch((cause: unknown) => {
-      const advice = cause instanceof RpcError ? `. ${OFFLINE_ADVICE}` : "";
-      throw new SaveError(messageOf(cause) + advice, { cause });
+      throw new SaveError(messageOf(cause) + adviceFor(cause), { cause });
     });
   if (parsed.isFlag("data-dir")) {
     const walDir = parsed.text("wal-dir") || undefined;
@@ -42,6 +42,16 @@ export async function salvageSnapshot(
   } else await withClient(parsed, (client) => saveFrom(received(client)));
   if (printed.size === 0) output.out("Nothing was skipped\n");
   output.out(`Snapshot saved at ${path}\n`);
+}
+
+/** Returns the sentences to append to an error. Wrong credentials are no reason to stop a member. */
+function adviceFor(error: unknown): string {
+  if (isUnknownCall(error)) return `. The server needs Quorate 0.6.0 or later. ${OFFLINE_ADVICE}`;
+  if (!(error instanceof RpcError)) return "";
+  const isRefused = ["invalidArgument", "unauthenticated", "permissionDenied"].includes(
+    error.status,
+  );
+  return isRefused ? "" : `. ${OFFLINE_ADVICE}`;
 }
 
 async function* received(client: ClusterClient): SalvageSource {

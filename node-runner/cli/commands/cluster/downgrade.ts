@@ -1,5 +1,6 @@
 /** `downgrade validate|enable|cancel` are etcd's steps before a rollback. `upgrade finalize` gives the rollback up. */
 import { DOWNGRADE_REPLY, FINALIZE_REPLY } from "../../../network/client/messages.ts";
+import { isUnknownCall } from "../../../network/client/unknown-call.ts";
 import { withClient } from "../../target/target.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";
@@ -35,7 +36,14 @@ export const cancel = actionOf("cancel");
 export const finalize: Action = async (parsed, output) => {
   if (parsed.positionals.length > 0)
     throw new CommandFailure("upgrade finalize takes no arguments");
-  const reply = await withClient(parsed, (client) => client.call("finalizeUpgrade", {}));
+  const reply = await withClient(parsed, (client) =>
+    client.call("finalizeUpgrade", {}).catch((error: unknown) => {
+      if (!isUnknownCall(error)) throw error;
+      throw new CommandFailure(
+        `${error.message}. This needs Quorate 0.6.0 or later: upgrade all members first`,
+      );
+    }),
+  );
   show(parsed, output, {
     ...messageViews(FINALIZE_REPLY, reply),
     simple: () => `Upgrade finalized, cluster version ${reply.version}\n`,
