@@ -42,6 +42,8 @@ export class Core {
   electionTimeout = 0;
   /** The ticks for which this node has waited for the flush of its vote in this election. */
   voteFlushTicks = 0;
+  /** The votes that have arrived after this node's candidacy had ended, since a leader last worked. */
+  lateVotes = 0;
 
   /** Leader: reads that wait for a confirmation. */
   readonly reads = new ReadRounds(READS_PENDING_MAX);

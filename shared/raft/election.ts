@@ -19,14 +19,26 @@ export type CampaignReason = "timeout" | "transfer";
 
 /** The election timeouts by which a slow flush may prolong an election. A longer one was a hang that is over. */
 const SLOW_VOTE_ELECTIONS_MAX = 8;
+/** The election timeouts that each late vote adds. */
+const LATE_VOTE_ELECTIONS = 4;
 
-/** The voters' disks may be as slow as the candidate's, and a vote may have to wait for another flush there. */
+/**
+ * True while the votes of this term may still be in a flush. The voters' disks may be as slow as the candidate's,
+ * and a vote may have to wait for another flush there. Only a late vote shows that they are slower still.
+ */
 export function awaitsSlowVoters(core: Core): boolean {
-  const extra = Math.min(
-    2 * core.voteFlushTicks,
-    SLOW_VOTE_ELECTIONS_MAX * core.config.electionTicks,
-  );
-  return core.role === "candidate" && core.electionElapsed < core.electionTimeout + extra;
+  if (core.role === "preCandidate") return false;
+  const { electionTicks } = core.config;
+  const flushTicks = core.role === "candidate" ? 2 * core.voteFlushTicks : 0;
+  const backoffTicks = core.lateVotes * LATE_VOTE_ELECTIONS * electionTicks;
+  const extra = Math.min(flushTicks + backoffTicks, SLOW_VOTE_ELECTIONS_MAX * electionTicks);
+  return core.electionElapsed < core.electionTimeout + extra;
+}
+
+/** Takes a response to a campaign that is over. A rejection causes no backoff, so a split vote is retried as usual. */
+export function takeLateReply(core: Core, reply: VoteReply): void {
+  learnCommit(core, reply);
+  if (reply.type === "voteReply" && !reply.reject && core.leader === undefined) core.lateVotes += 1;
 }
 
 /** Starts an election, unless this node can't lead now. */
@@ -135,8 +147,9 @@ export function tellCommit(core: Core): void {
 /** Counts a vote response, if it belongs to the current election. */
 export function takeVoteReply(core: Core, reply: VoteReply): void {
   const awaited = reply.type === "voteReply" ? "candidate" : "preCandidate";
+  if (core.role !== awaited) return takeLateReply(core, reply);
   learnCommit(core, reply);
-  if (core.role === awaited) count(core, reply.from, !reply.reject);
+  count(core, reply.from, !reply.reject);
 }
 
 /**
@@ -146,7 +159,7 @@ export function takeVoteReply(core: Core, reply: VoteReply): void {
  * it, applies the change, and then wins with the new quorum. The response's term doesn't matter: a
  * removed member never campaigns, so it may stay in an older one.
  */
-export function learnCommit(core: Core, reply: VoteReply): void {
+function learnCommit(core: Core, reply: VoteReply): void {
   if (core.role === "leader") return;
   if (reply.commitTerm > 0 && core.log.matches(reply.commit, reply.commitTerm)) {
     core.log.commitTo(reply.commit);

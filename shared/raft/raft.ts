@@ -7,7 +7,7 @@ import { Core } from "./core.ts";
 import {
   awaitsSlowVoters,
   respondToVoteRequest,
-  learnCommit,
+  takeLateReply,
   ownVoteDurable,
   replyToVote,
   startElection,
@@ -350,6 +350,7 @@ class Raft implements RaftNode {
       core.voteFlushTicks += 1;
       return;
     }
+    if (core.leader !== undefined) core.lateVotes = 0;
     core.electionElapsed += 1;
     probeSilentLeader(core);
     // Other voters forget a silent leader when they campaign.
@@ -362,6 +363,7 @@ class Raft implements RaftNode {
 
   #tickLeader(): void {
     const core = this.#core;
+    if (core.committedInTerm) core.lateVotes = 0;
     core.heartbeatElapsed += 1;
     core.electionElapsed += 1;
     if (core.electionElapsed >= core.config.electionTicks) {
@@ -409,7 +411,7 @@ class Raft implements RaftNode {
     if (message.type === "preVote") {
       replyToVote(core, message, { term: core.term, reject: true });
     } else if (message.type === "voteReply" || message.type === "preVoteReply") {
-      learnCommit(core, message);
+      takeLateReply(core, message);
     } else if (message.type === "heartbeat") {
       core.outbox.send({ ...envelope, type: "heartbeatReply", round: 0 });
     } else if (message.type === "append") {

@@ -29,6 +29,8 @@ const KNOWN_CASES: readonly (readonly Trouble[])[] = [
   ["down", 2500, 2500],
   [2500, 650, 650],
   ["hung", "hung database", 0],
+  ["down", 0, 2500],
+  ["down", 0, 4000],
 ];
 /** Seeds that cover each known case, and as many drawn ones. */
 export const SLOW_DISK_SEEDS = 2 * KNOWN_CASES.length;
@@ -89,6 +91,9 @@ function troublesOf(seed: number): readonly Trouble[] {
   if (seed % 2 === 0) return KNOWN_CASES[(seed / 2) % KNOWN_CASES.length] as readonly Trouble[];
   const prng = new Prng(seed);
   const troubles = Array.from({ length: prng.pick([1, 2, 3, 3, 3]) }, () => prng.pick(TROUBLES));
+  // Only two working disks can replace a leader that crashes.
+  const canFailOver = troubles.length === 3 && troubles.slice(1).every(works);
+  if (canFailOver && prng.chance(0.4)) return troubles.with(0, "down");
   return troubles.length === 3 && prng.chance(0.25) ? troubles.with(2, "down") : troubles;
 }
 
