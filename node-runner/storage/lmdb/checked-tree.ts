@@ -17,7 +17,7 @@
  */
 import type { Transaction } from "lmdb";
 import { type Bytes, compareBytes, concatBytes, equalBytes } from "../../../shared/base/bytes.ts";
-import { checkStored } from "../../../shared/base/storage-damage.ts";
+import { checkStored, damageOrThrow } from "../../../shared/base/storage-damage.ts";
 import { DAMAGED_VALUE, RowChecksums, STUB } from "./row-checksums.ts";
 import { lookUp, nextOf, TreeScans } from "./tree.ts";
 import type { Database, Root, Rows, StoredRow, Tree, TreeRange, TreeScan } from "./tree.ts";
@@ -46,7 +46,7 @@ export class CheckedTree implements Tree {
     this.database = root.openDB<Bytes, Bytes>(name, this.#checksums.treeOptions);
     this.#scans = new TreeScans(this.database, { values: true });
     this.#large = large;
-    this.#mayHaveLarge = large !== undefined && hasAny(large);
+    this.#mayHaveLarge = large !== undefined && mayHaveAny(large);
   }
 
   get(key: Bytes, transaction?: Transaction): Bytes | undefined {
@@ -194,11 +194,16 @@ function isPastEnd(key: Bytes, { end, reverse, inclusiveEnd }: TreeRange): boole
   return order > 0 || (order === 0 && !inclusiveEnd);
 }
 
-function hasAny({ tree, prefix }: LargeValues): boolean {
-  const scan = tree.scan(onwardsFrom(prefix, false, false, undefined), true);
+/** The result is only a hint, so damage is left to the read that needs the row. */
+function mayHaveAny({ tree, prefix }: LargeValues): boolean {
+  let scan: TreeScan | undefined;
   try {
+    scan = tree.scan(onwardsFrom(prefix, false, false, undefined), true);
     return scan.next(true)?.key[0] === prefix[0];
+  } catch (error) {
+    damageOrThrow(error);
+    return true;
   } finally {
-    scan.close();
+    scan?.close();
   }
 }

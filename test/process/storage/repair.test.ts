@@ -159,10 +159,6 @@ test("the last survivor's damaged database stays in its place, and serves its in
   const members = await start(3);
   const [member] = members;
   await clientOf(member).put({ key: utf8("spoiled"), value: utf8(PAID.repeat(1000)) });
-  // A start verifies the first and the last of the large values.
-  for (const key of ["a", "b", "x", "y"]) {
-    await clientOf(member).put({ key: utf8(key), value: new Uint8Array(5000) });
-  }
   await clientOf(member).put({ key: KEY, value: utf8("unpaid") });
   await Promise.all(members.map((each) => each.stop()));
   damage(databaseOf(member), flipBit);

@@ -280,3 +280,11 @@ test("a batch file that is missing proves damage, and one that the system won't 
   symlinkSync("batch", `${directory}/batch`);
   expect(read).toThrow("ELOOP");
 });
+
+test("a database opens although its only large value is damaged", async () => {
+  const directory = await filled(3);
+  flip(`${directory}/1/data.mdb`, "in a large value");
+  const backend = open(directory);
+  expect(readsOf(backend, keyOf(1))).not.toContain(DAMAGED);
+  expect(outcome(() => backend.get("key", utf8("big")))).toBe(DAMAGED);
+});
