@@ -99,6 +99,13 @@ class LeaseRecord implements Lease {
   }
 }
 
+/** What memory held of a lease before an entry changed it. */
+interface UndoRecord {
+  readonly id: bigint;
+  readonly record: LeaseRecord | undefined;
+  readonly deadline: number;
+}
+
 export class Lessor {
   readonly checkpoint = new LeaseCheckpoint();
   readonly counts: LeaseCounts;
@@ -123,6 +130,8 @@ export class Lessor {
   /** A shared lease without a record was last joined before this time. */
   #openedAt = 0;
   #lead: Lead | undefined;
+  /** The changes of the batch that is being applied. Deadlines aren't stored, so no reload could restore them. */
+  #undoLog: UndoRecord[] = [];
 
   /** `wallOffset` returns the wall clock less the monotonic clock. By default they are one clock. */
   constructor(backend: Backend, now: number, wallOffset: () => number = () => 0) {
@@ -145,7 +154,9 @@ export class Lessor {
     writeLease(lease, writer);
     this.counts.changed(lease, 1);
     this.#restarted(lease, writer);
-    if (this.#lead !== undefined) this.#follow(lease, now + lease.ttlSeconds * 1000, now);
+    if (this.#lead === undefined) return undefined;
+    this.#logUndo(lease.id, undefined);
+    this.#follow(lease, now + lease.ttlSeconds * 1000, now);
     return undefined;
   }
 
@@ -164,6 +175,7 @@ export class Lessor {
     const latest = this.isReplaying ? this.#deadlineOf(stored.expiresAt) : Infinity;
     const deadline = Math.min(now + stored.ttlSeconds * 1000, latest);
     const record = this.#shared.get(id);
+    if (record?.deadline !== deadline) this.#logUndo(id, record);
     if (record === undefined) this.#follow(stored, deadline, now);
     else this.#extend(record, deadline);
     if (previous !== 0n && previous !== id) removeAttachment(previous, key, writer);
@@ -207,9 +219,35 @@ export class Lessor {
     this.#released?.delete(id);
     const record = this.#record(id);
     if (record === undefined) return;
-    (record.isShared ? this.#shared : this.#renewed).delete(id);
+    this.#logUndo(id, record);
+    this.#forget(record);
+  }
+
+  #forget(record: LeaseRecord): void {
+    (record.isShared ? this.#shared : this.#renewed).delete(record.id);
     record.revoked = true;
     if (this.#lead !== undefined) this.#queueOf(record).noteRevoked();
+  }
+
+  #logUndo(id: bigint, record: LeaseRecord | undefined): void {
+    this.#undoLog.push({ id, record, deadline: record?.deadline ?? 0 });
+  }
+
+  /** The backend has taken the batch. */
+  batchApplied(): void {
+    if (this.#undoLog.length > 0) this.#undoLog = [];
+  }
+
+  /** The backend has undone the batch, so each lease has the deadline that it had before. */
+  batchUndone(now: number): void {
+    for (const { id, record, deadline } of this.#undoLog.toReversed()) {
+      const current = this.#record(id);
+      if (current !== undefined) this.#forget(current);
+      if (record !== undefined) this.#follow(record, deadline, now);
+    }
+    this.#undoLog = [];
+    this.counts.clear();
+    this.checkpoint.load(this.#backend);
   }
 
   /** The key now belongs to `next` (0n: none) instead of `previous` (0n: none). */
@@ -499,6 +537,7 @@ export class Lessor {
   }
 
   #open(now: number): void {
+    this.#undoLog = [];
     this.#shared.clear();
     this.counts.clear();
     this.#openedAt = now;

@@ -6,6 +6,8 @@
  * A duty implements the events that it needs. None of them may block, and one that throws stops the
  * member, unless it has met damage.
  */
+import type { ReloadCause } from "./state/state-machine.ts";
+
 export interface Duty {
   /** The member is complete, and may receive messages. */
   start?(): void;
@@ -18,7 +20,7 @@ export interface Duty {
   /** The member ticks again after a sleep, and has not yet handled the input that woke it. */
   woke?(): void;
   /** A snapshot has replaced the state, or it was reloaded after an undone batch. Applying resumes after this. */
-  stateReplaced?(): void;
+  stateReplaced?(cause: ReloadCause): void;
   /** A graceful shutdown begins, and the member still replicates. It may be called again. */
   leave?(): void;
   /** Ends the duty for good. Its proposals and reads in flight fail right afterwards. */

@@ -502,8 +502,8 @@ class RunningPeer implements Peer {
   }
 
   #batchUndone(): void {
-    this.#state.reload(this.#host.now());
-    this.#tellDuties((duty) => duty.stateReplaced?.());
+    this.#state.reload(this.#host.now(), "undo");
+    this.#tellDuties((duty) => duty.stateReplaced?.("undo"));
     this.#config.app?.stateReplaced?.();
   }
 
@@ -517,7 +517,7 @@ class RunningPeer implements Peer {
     // The snapshot may have removed the tokens' users.
     this.#tokens.clear();
     this.#consensus.stateReplaced();
-    this.#tellDuties((duty) => duty.stateReplaced?.());
+    this.#tellDuties((duty) => duty.stateReplaced?.("snapshot"));
     this.#config.app?.stateReplaced?.();
   }
 

@@ -201,14 +201,15 @@ export class StateMachine {
   }
 
   /** Reloads everything from the backend, after a snapshot install or an undone batch. */
-  reload(now: number): void {
+  reload(now: number, cause: ReloadCause = "snapshot"): void {
     this.replacements += 1;
     this.members.load(this.backend);
     this.users.load(this.backend);
     this.writes.load(this.backend);
     this.store.reload();
     this.trail.restart(this.appliedIndex);
-    this.lessor.reload(now);
+    if (cause === "undo") this.lessor.batchUndone(now);
+    else this.lessor.reload(now);
     this.readLeases.load();
     this.quotas.load();
     this.backup.load(this.backend);
@@ -264,6 +265,7 @@ export class StateMachine {
       this.readLeases.finishBatch(writer, now);
       this.quotas.finishBatch(writer);
     });
+    this.lessor.batchApplied();
     for (const { change, index } of authChanges) this.#authChanged(change, index);
     const events = this.#events;
     this.#events = [];
@@ -566,3 +568,6 @@ function hasPut(txn: TxnOp): boolean {
   const puts = (op: Op): boolean => op.kind === "put" || (op.kind === "txn" && hasPut(op));
   return txn.success.some(puts) || txn.failure.some(puts);
 }
+
+/** A snapshot has replaced the backend's content, or the backend has undone a batch. */
+export type ReloadCause = "snapshot" | "undo";

@@ -5,6 +5,7 @@ import type { BatchWriter } from "../../../shared/backend/backend.ts";
 import { compareBytes, hexOf, textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { Prng } from "../../../shared/base/prng.ts";
+import { StorageDamage } from "../../../shared/base/storage-damage.ts";
 import { Lessor } from "../../../shared/lease/lessor.ts";
 import { CountedBackend } from "../mvcc/support.ts";
 import { attachedKeys } from "../../support/peers/attached-keys.ts";
@@ -25,6 +26,7 @@ class Fixture {
     this.backend.apply(this.backend.visibleIndex + 1, (writer) => {
       result = run(writer);
     });
+    this.lessor.batchApplied();
     return result as Result;
   }
 
@@ -481,4 +483,31 @@ describe("the leader's clock", () => {
     }
     for (const [id, { keys }] of model) expect(leases.keys(id).length, replay).toBe(keys.size);
   });
+});
+
+test("an undone batch leaves the leases and their deadlines as they were", () => {
+  const leases = new Fixture();
+  const { lessor } = leases;
+  const joining = { key: utf8("k"), previous: 0n, lease: { id: 3n, ttlSeconds: 5 }, revision: 2 };
+  leases.promote();
+  leases.grant(1n, 5);
+  leases.grant(2n, 5);
+  leases.apply((writer) => lessor.join(joining, writer, leases.now));
+  const now = leases.now + 2000;
+  const fail = (writer: BatchWriter): void => {
+    lessor.revoke(2n, writer);
+    for (const id of [2n, 4n]) lessor.grant({ id, ttlSeconds: 60 }, writer, now);
+    lessor.join(joining, writer, now);
+    throw new StorageDamage("staged");
+  };
+  expect(() => leases.apply(fail)).toThrow("staged");
+  lessor.batchUndone(now);
+  expect([1n, 2n, 3n, 4n].map((id) => lessor.remaining(id, now))).toEqual([
+    3000,
+    3000,
+    3000,
+    undefined,
+  ]);
+  const due = { now: now + 3000, countMax: 10, retryMilliseconds: 1000 };
+  expect([lessor.expired(due), lessor.expiredShared(due)]).toEqual([[1n, 2n], [3n]]);
 });

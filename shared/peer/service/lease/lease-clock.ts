@@ -23,6 +23,7 @@ import { SHORT_LEASE_SECONDS, WALL_CLOCK_SKEW_MILLISECONDS } from "../../../leas
 import type { Duty } from "../../duty.ts";
 import { electionMillisecondsOf } from "../../peer.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
+import type { ReloadCause } from "../../state/state-machine.ts";
 import type { ServiceContext } from "../context.ts";
 import { Checkpointer } from "./checkpointer.ts";
 import { DeadlineHandover } from "./deadline-handover.ts";
@@ -141,9 +142,9 @@ export class LeaseClock implements Duty {
     this.#review();
   }
 
-  /** A leader's state is replaced only after damage. Its clock then starts again, as after an election. */
-  stateReplaced(): void {
-    if (!this.#context.consensus.leadership.leads) return;
+  /** A leader installs a snapshot only after damage. Its clock then starts again, as after an election. */
+  stateReplaced(cause: ReloadCause): void {
+    if (cause === "undo" || !this.#context.consensus.leadership.leads) return;
     this.#enter(undefined);
     // A copy may hold the entry that opened this term, and then no apply would start the clock.
     this.#context.host.defer(() => this.#review());

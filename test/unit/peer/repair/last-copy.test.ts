@@ -2,6 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
 import { checkStored, StorageDamage } from "../../../../shared/base/storage-damage.ts";
+import { Lessor } from "../../../../shared/lease/lessor.ts";
 import { wholeRange } from "../../../../shared/mvcc/types.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import { WATCH_ALL } from "../../../sim/checkers/observers.ts";
@@ -77,6 +78,18 @@ test("the writes in a batch with a refused one are applied once, and its retry s
     { header: { revision: 5 } },
   ]);
   await expect(remove()).rejects.toMatchObject({ ...DAMAGED, outcome: "none" });
+});
+
+test("a lease expires on time while a client retries a write that is refused", async () => {
+  const { member, clock, settled } = await start();
+  const { kv, lease } = member.peer.services;
+  const { id } = await settled(lease.grant({ id: 0n, ttlSeconds: 3n }, OWN_CALL));
+  const across = { ...DELETION, rangeEnd: utf8("t") };
+  for (const exists of [true, true, false]) {
+    await expect(settled(kv.deleteRange(across, OWN_CALL))).rejects.toMatchObject(DAMAGED);
+    await clock.advance(1300);
+    expect(new Lessor(member.backend, 0).lookup(id) !== undefined).toBe(exists);
+  }
 });
 
 test("a write that the backup applies halts the member, which serves reads until a new cluster is forced without it", async () => {
