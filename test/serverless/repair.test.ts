@@ -68,6 +68,17 @@ test("a sole voter with a flipped bit serves and writes the keys of all other pa
   }
 });
 
+test("a sole voter starts and writes although the page beside the reserved keys is damaged", async () => {
+  const { fault, put, fill, unreadable } = await start(1);
+  await jsonOf(await put("first", "obsolete"));
+  await fill();
+  await fault("flip/obsolete/quorate/0");
+  await jsonOf(await put("later", "value"));
+  const lost = await unreadable();
+  expect(lost).toContain(KEYS[0]);
+  expect(lost.length).toBeLessThan(10);
+});
+
 test("a voter with a flipped bit keeps the quorum while another is down, and is repaired", async () => {
   const { fault, repairs, put, fill, compact, unreadable } = await start(3);
   await jsonOf(await put(SPOILED, "obsolete"));

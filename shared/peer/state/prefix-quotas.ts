@@ -25,6 +25,7 @@ import {
   toBinaryString,
   utf8,
 } from "../../base/bytes.ts";
+import { damageOrThrow } from "../../base/storage-damage.ts";
 import type { StepMeter, Steps } from "../../mvcc/step-meter.ts";
 import type { ChangeObserver, KeyReader, MvccStore } from "../../mvcc/store.ts";
 import { type KeyValue, wholeRange } from "../../mvcc/types.ts";
@@ -50,6 +51,8 @@ const RESERVE_MIN: Usage = { bytes: 8192, keys: 64 };
 const READ_AT_START = 64;
 /** After this many lookups, reading all rows is cheaper than going on. */
 const LOOKUPS_MAX = 256;
+/** A Node member may start long after its restore, which counts as entry 1. A serverless voter starts at once. */
+const FIRST_INDEX_AFTER_RESTORE = 2;
 const UNITS = ["keys", "bytes"] as const;
 
 interface Counters {
@@ -194,6 +197,16 @@ export class PrefixQuotas implements ChangeObserver {
     const found = this.#store.range(query);
     if ("code" in found) throw new Error("the newest revision can be read");
     for (const kv of found.kvs) this.#define("put", kv);
+  }
+
+  /** Where an earlier entry has adopted all quotas, a damaged key beside their range need not stop the writes. */
+  adoptBefore(index: number): void {
+    try {
+      this.adopt();
+    } catch (error) {
+      const damage = damageOrThrow(error);
+      if (index <= FIRST_INDEX_AFTER_RESTORE) throw damage;
+    }
   }
 
   follows(key: Bytes): boolean {

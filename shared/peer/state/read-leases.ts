@@ -17,6 +17,8 @@ import type { KeyRange } from "../../base/key-value.ts";
 import { EMPTY, compareBytes, equalBytes, hexOf, prefixEnd } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { ownKeyValue } from "../../base/key-value.ts";
+import { damageOrThrow } from "../../base/storage-damage.ts";
+import { scanAttachments, STEP_LEASES, storedLeases } from "../../lease/lease-layout.ts";
 import type { Lessor } from "../../lease/lessor.ts";
 import type { MvccStore, WriteTransaction } from "../../mvcc/store.ts";
 import { wholeRange } from "../../mvcc/types.ts";
@@ -94,15 +96,41 @@ export class ReadLeases {
     for (const each of this.#held.values()) this.#end(each);
     this.#held.clear();
     this.#waiting.clear();
-    const all = wholeRange(READ_LEASES, prefixEnd(READ_LEASES) ?? EMPTY);
-    const found = this.#store.range(all);
-    if ("code" in found) throw new Error("the newest revision can be read");
+    const kvs = this.#readKeys();
     const ownerOf = this.#owners.load(
       this.#backend,
-      found.kvs.map(({ key }) => key),
+      kvs.map(({ key }) => key),
     );
-    for (const kv of found.kvs) this.#note(kv, "put", ownerOf(kv.key));
+    for (const kv of kvs) this.#note(kv, "put", ownerOf(kv.key));
     this.#collectWanted();
+  }
+
+  #readKeys(): readonly KeyValue[] {
+    try {
+      const found = this.#store.range(wholeRange(READ_LEASES, prefixEnd(READ_LEASES) ?? EMPTY));
+      if ("code" in found) throw new Error("the newest revision can be read");
+      return found.kvs;
+    } catch (error) {
+      damageOrThrow(error);
+      return this.#readAttachedKeys();
+    }
+  }
+
+  /**
+   * A scan also fails if the user's first key, which follows the range, is damaged. Every read lease is
+   * attached to an ordinary lease, so this slower search finds the same ones, and reads no other key.
+   */
+  #readAttachedKeys(): readonly KeyValue[] {
+    const keys: Bytes[] = [];
+    const take = (key: Bytes): boolean => {
+      if (!isReadLeaseKey(key)) return false;
+      keys.push(key);
+      return true;
+    };
+    for (const leases of storedLeases(this.#backend, STEP_LEASES)) {
+      for (const { id } of leases) scanAttachments(this.#backend, id, take, READ_LEASES);
+    }
+    return keys.sort(compareBytes).flatMap((key) => this.#store.get(key) ?? []);
   }
 
   /** False while the cluster has members without support for read leases. */

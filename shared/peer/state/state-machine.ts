@@ -249,7 +249,7 @@ export class StateMachine {
         assert(entry.index === expected, "entry {} where {} is due", entry.index, expected);
         assert(entry.term === (this.#unfinished ?? entry).term, "the unfinished entry continues");
         // A write that continues after a restart may have deleted a quota's key that is still visible.
-        if (!this.isMidEntry) this.quotas.adopt();
+        if (!this.isMidEntry) this.quotas.adoptBefore(entry.index);
         const command = commands[position];
         if (command === undefined && entry.kind === "membership") this.members.leaveJoint(writer);
         const batch = { writer, now, authChanges, isAwaited: isAwaited(position) };

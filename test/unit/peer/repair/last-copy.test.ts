@@ -1,10 +1,13 @@
 /** What the only copy of a database still does with one damaged key. */
 import { expect, test, vi } from "vitest";
-import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
+import { EMPTY, textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { checkStored, StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { Lessor } from "../../../../shared/lease/lessor.ts";
+import { createStore } from "../../../../shared/mvcc/mvcc-store.ts";
 import { wholeRange } from "../../../../shared/mvcc/types.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
+import { StateMachine } from "../../../../shared/peer/state/state-machine.ts";
+import { encodeReadLease, READ_LEASES } from "../../../../shared/wire/read-lease.ts";
 import { WATCH_ALL } from "../../../sim/checkers/observers.ts";
 import { MemoryBucket } from "../../../support/backup/memory-bucket.ts";
 import type {
@@ -90,6 +93,22 @@ test("a lease expires on time while a client retries a write that is refused", a
     await clock.advance(1300);
     expect(new Lessor(member.backend, 0).lookup(id) !== undefined).toBe(exists);
   }
+});
+
+test("a start finds the read leases although damage prevents a scan of their range", async () => {
+  const { settled, leader } = await startDriven({ members: 1 });
+  const member = await leader();
+  const { backend } = member;
+  const grant = member.peer.services.lease.grant({ id: 0n, ttlSeconds: 3n }, OWN_CALL);
+  const { id: lease } = await settled(grant);
+  const value = encodeReadLease({ state: "asked", key: utf8("cached"), rangeEnd: EMPTY });
+  await settled(put(member, `${textOf(READ_LEASES)}reader`, "", { value, lease }));
+  const store = createStore(backend);
+  vi.spyOn(store, "range").mockImplementation(() => {
+    throw new StorageDamage("staged");
+  });
+  const { readLeases } = new StateMachine({ backend, store, lessor: new Lessor(backend, 0) });
+  expect(readLeases.heldUnder(lease)).toMatchObject([{ key: utf8("cached") }]);
 });
 
 test("a write that the backup applies halts the member, which serves reads until a new cluster is forced without it", async () => {
