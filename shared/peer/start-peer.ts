@@ -115,6 +115,7 @@ class RunningPeer implements Peer {
       state,
       consensus,
       record,
+      hasDueLease: () => this.#leaseClock.hasDueLease,
       isReceivingSnapshot: () => this.#incoming.isReceiving,
       endStreams: (error) => this.#watches.endAll(error),
       fatal: (error) => unguarded.fatal(error),
@@ -124,6 +125,7 @@ class RunningPeer implements Peer {
       config,
       state,
       consensus,
+      healthier: () => this.#storage.healthier,
       endStreams: (error) => this.#watches.endAll(error),
     });
     const passwords = new Passwords(host, state, signIn);
@@ -445,11 +447,12 @@ class RunningPeer implements Peer {
 
   #offerDatabase(to: NodeId, copyFrom: number | undefined): PeerReply {
     const { health } = this.#storage;
+    const { appliedIndex } = this.#state;
     if (copyFrom !== undefined && health === "whole") {
-      if (this.#state.appliedIndex >= copyFrom) this.#outgoing.sendCopy(to);
+      if (appliedIndex >= copyFrom) this.#outgoing.sendCopy(to);
       else this.wake();
     }
-    return { kind: "database", health, isSending: this.#outgoing.isSendingTo(to) };
+    return { kind: "database", health, appliedIndex, isSending: this.#outgoing.isSendingTo(to) };
   }
 
   #inbox(): PeerInbox {

@@ -130,7 +130,12 @@ export type PeerReply =
   | { readonly kind: "members"; readonly members: readonly ToldMember[] }
   | { readonly kind: "snapshotStaged"; readonly chunks: number }
   /** `isSending`: a snapshot for the caller is being prepared or streamed. */
-  | { readonly kind: "database"; readonly health: DatabaseHealth; readonly isSending: boolean }
+  | {
+      readonly kind: "database";
+      readonly health: DatabaseHealth;
+      readonly isSending: boolean;
+      readonly appliedIndex: number;
+    }
   | (DiskIntroduction & {
       readonly kind: "introduce";
       /** The sender's disk, as the receiver knows it; see `shared/peer/admission`. */

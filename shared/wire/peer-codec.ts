@@ -371,7 +371,7 @@ function replyToCbor(reply: PeerReply): unknown {
     case "snapshotStaged":
       return [6, reply.chunks];
     case "database":
-      return [13, DATABASE_HEALTHS.indexOf(reply.health), reply.isSending];
+      return [13, DATABASE_HEALTHS.indexOf(reply.health), reply.isSending, reply.appliedIndex];
     case "learnersReady":
       return [7, reply.refusal];
     case "raiseVersion":
@@ -446,7 +446,7 @@ function readReplyOf(tag: number, fields: FieldReader): PeerReply {
       return { kind: "diskReport", keepsUp: fields.flag(), volunteers: fields.flag() };
     case 13: {
       const health = nameOf(fields.value(), DATABASE_HEALTHS, "health");
-      return { kind: "database", health, isSending: fields.flag() };
+      return { kind: "database", health, isSending: fields.flag(), appliedIndex: fields.count() };
     }
     default:
       throw new WireError(`unknown reply ${tag}`);

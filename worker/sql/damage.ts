@@ -5,7 +5,8 @@
 import { type DamageOptions, StorageDamage } from "../../shared/base/storage-damage.ts";
 
 const REMEDY =
-  'intact voters repair it if there are any, or else run "quorate snapshot restore" into a new store';
+  'intact voters repair it if there are any, or else run "quorate snapshot restore" into a new store, ' +
+  'if need be after "quorate snapshot save --salvage"';
 
 export class DamagedStorageError extends StorageDamage {
   constructor(proof: string, options?: DamageOptions) {

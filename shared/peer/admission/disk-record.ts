@@ -31,7 +31,7 @@ export interface Repair {
   readonly reason: string;
   /** What the member must get from the others. It abstains unless that is only the database. */
   readonly lost: "database" | "log" | "all";
-  /** The member's term and vote when it stopped. */
+  /** The last term in which the member may have voted or acknowledged, and its vote if that is known. */
   readonly term: number;
   readonly vote: string | undefined;
   /** The members at that time, if they were readable. */
@@ -56,7 +56,12 @@ interface Repairs {
   readonly history?: RepairHistory | undefined;
 }
 
-interface RecordFile extends Repairs {
+interface StoredRepairs extends Repairs {
+  /** `databaseStage` marks the repair of only a database (`toStored`). */
+  readonly repair?: (Repair & { readonly databaseStage?: Repair["stage"] }) | undefined;
+}
+
+interface RecordFile extends StoredRepairs {
   readonly format: number;
   readonly disk: number;
   readonly takesPart: boolean;
@@ -77,7 +82,7 @@ export class DiskRecord {
 
   private constructor(store: RecordStore, file: RecordFile) {
     this.#store = store;
-    this.#repairs = { repair: file.repair, history: file.history };
+    this.#repairs = fromStored(file);
     this.disk = file.disk;
     this.#takesPart = file.takesPart;
     this.#known = new Map(file.known.map(([id, disk, as]) => [BigInt(`0x${id}`), { disk, as }]));
@@ -184,13 +189,36 @@ export class DiskRecord {
       disk: this.disk,
       takesPart,
       known: [...known].map(([id, { disk, as }]) => [id.toString(16), disk, as]),
-      ...repairs,
+      ...toStored(repairs),
     };
     this.#store.write(utf8(`${JSON.stringify(file)}\n`));
     this.#takesPart = takesPart;
     this.#known = known;
     this.#repairs = repairs;
   }
+}
+
+/**
+ * Release 0.5.0 can't repair a database alone. To that release, such a repair therefore reads as an order to set
+ * everything aside. The order has the next number, because a database may be kept under the current one.
+ */
+function toStored({ repair, history }: Repairs): StoredRepairs {
+  if (repair?.lost !== "database") return { repair, history };
+  return {
+    repair: { ...repair, stage: "condemned", lost: "all", databaseStage: repair.stage },
+    history: history && { ...history, count: history.count + 1 },
+  };
+}
+
+function fromStored({ repair: stored, history }: StoredRepairs): Repairs {
+  if (stored?.databaseStage === undefined) return { repair: stored, history };
+  const { databaseStage, ...repair } = stored;
+  // When 0.5.0 has carried the order out, it changes the stage and keeps the field that it doesn't know.
+  if (repair.stage === "refilling") return { repair, history };
+  return {
+    repair: { ...repair, stage: databaseStage, lost: "database" },
+    history: history && { ...history, count: history.count - 1 },
+  };
 }
 
 function parse(bytes: Bytes): RecordFile {

@@ -87,7 +87,11 @@ class GuardedTransport implements Required<PeerTransport> {
         this.#wait(from, (passes) => passes && inbox.messages(from, messages));
         admission.noticed(from);
       },
-      call: (from, call) => inbox.call(from, call),
+      call: (from, call) => {
+        // A copy of the database may follow without any message, and a member that sleeps introduces itself on demand.
+        if (call.kind === "database" && !admission.passes(from)) admission.noticed(from);
+        return inbox.call(from, call);
+      },
       snapshot: async (from, mark, chunks) => {
         if (!admission.passes(from)) throw new Error("snapshots don't pass between the two");
         await inbox.snapshot(from, mark, chunks);

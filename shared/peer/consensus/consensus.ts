@@ -50,8 +50,8 @@ const FORWARD_AGAIN_TICKS = 5;
 /** How a member responds while it applies nothing, because its database is damaged. Raft runs as usual. */
 export interface Halt {
   readonly errorFor: (outcome: RpcError["outcome"]) => RpcError;
-  /** Nobody can have seen a later state than this member's, so its reads are linearizable as they are. */
-  readonly isStateCurrent: boolean;
+  /** True if nobody can have seen a later state, and no key is due to expire. Reads are then linearizable. */
+  readonly isStateCurrent: () => boolean;
 }
 
 export interface ConsensusListener extends DamageListener {
@@ -381,7 +381,7 @@ export class Consensus {
     if (this.#stopped) return owner.failed(rpcError("stopped"));
     if (this.#halt !== undefined) {
       const { isStateCurrent, errorFor } = this.#halt;
-      return isStateCurrent ? owner.confirmed() : owner.failed(errorFor("none"));
+      return isStateCurrent() ? owner.confirmed() : owner.failed(errorFor("none"));
     }
     this.#requested();
     this.#confirmations.join(owner, this.#deadline(this.#host.now(), timeoutMilliseconds));

@@ -1,6 +1,6 @@
 /**
- * A member's dealings with the others while its database is damaged: it learns who is healthier, hands the
- * leadership to one of those, and gets a copy. `storage-guard.ts` says which of that is due.
+ * A member's dealings with the others while its database is damaged: it learns who is healthier, and gets
+ * a copy. `storage-guard.ts` says which of that is due.
  */
 import { doubledDelay } from "../../base/time/backoff.ts";
 import type { Message, NodeId } from "../../raft/types.ts";
@@ -9,21 +9,24 @@ import { type DatabaseCopy, ProvokedCopy, RequestedCopy } from "./database-copy.
 import { HealthSurvey } from "./health-survey.ts";
 import type { MemberParts } from "./refill.ts";
 
-/** The backoff after a failed copy, in election timeouts. The member serves its intact rows meanwhile. */
+/** The backoff after a failed copy, in election timeouts. */
 const COPY_RETRY_ELECTIONS = { first: 1, max: 64 } as const;
+/** A member serves nothing during an attempt. If it has intact rows, it then serves them this many times as long. */
+const SERVICE_PER_ATTEMPT = 20;
 /** An older leader hashes its database before the first chunk, and doesn't say so. Each attempt waits longer. */
-const OLDER_LEADER_ELECTIONS = { first: 12, max: 768 } as const;
-/** A transfer that fails holds writes back for an election timeout, so the pause after each doubles. */
-const TRANSFER_RETRY_ELECTIONS = { first: 2, max: 32 } as const;
+const OLDER_LEADER_ELECTIONS = { first: 12, max: 192 } as const;
+/** Each attempt with an older leader costs the cluster an election. */
+const PROVOKED_COPIES_MAX = 5;
 
 export class DatabaseRepair {
   readonly survey: HealthSurvey;
   readonly #parts: MemberParts;
   readonly #electionMilliseconds: number;
   #copy: DatabaseCopy | undefined;
-  #failures = { count: 0, nextAt: -Infinity };
-  /** The transfers that this member has tried as the leader of `term`. */
-  #transfers = { term: 0, count: 0, nextAt: -Infinity };
+  #begunAt = 0;
+  #failures = { count: 0, nextAt: -Infinity, servesUntil: -Infinity };
+  #provokedCount = 0;
+  readonly #triedDonors = new Set<NodeId>();
 
   constructor(parts: MemberParts, others: () => readonly NodeId[]) {
     this.survey = new HealthSurvey(parts, others);
@@ -35,8 +38,15 @@ export class DatabaseRepair {
     return this.#copy !== undefined;
   }
 
-  get isBackingOff(): boolean {
-    return this.#parts.host.now() < this.#failures.nextAt;
+  /** `canServe`: the member has something to lose by another attempt. A new donor is still worth one. */
+  isBackingOff(canServe: boolean): boolean {
+    const now = this.#parts.host.now();
+    const { nextAt, servesUntil } = this.#failures;
+    return now < nextAt || (canServe && now < servesUntil && this.#untriedDonor === undefined);
+  }
+
+  get #untriedDonor(): NodeId | undefined {
+    return this.survey.those("whole").find((id) => !this.#triedDonors.has(id));
   }
 
   /** Returns whether Raft may see this message. */
@@ -51,38 +61,27 @@ export class DatabaseRepair {
     const { count } = this.#failures;
     const milliseconds = doubledDelay(count, COPY_RETRY_ELECTIONS) * this.#electionMilliseconds;
     this.#copy = undefined;
-    this.#failures = { count: count + 1, nextAt: now + milliseconds };
+    const attemptMilliseconds = now - this.#begunAt;
+    const servesUntil = now + SERVICE_PER_ATTEMPT * attemptMilliseconds;
+    this.#failures = { count: count + 1, nextAt: now + milliseconds, servesUntil };
+    this.survey.hasOlderDonors = this.#provokedCount < PROVOKED_COPIES_MAX;
     this.#parts.host.report("warn", "got no copy of another member's database", {
-      retryMilliseconds: milliseconds,
+      attemptMilliseconds,
     });
   }
 
   #beginCopy(index: number): DatabaseCopy {
     const { count } = this.#failures;
     const donors = this.survey.those("whole");
-    const donor = donors[count % Math.max(donors.length, 1)];
-    if (donor !== undefined) return new RequestedCopy(this.#parts, donor, index);
-    const timeout = doubledDelay(count, OLDER_LEADER_ELECTIONS) * this.#electionMilliseconds;
+    const donor = this.#untriedDonor ?? donors[count % Math.max(donors.length, 1)];
+    this.#begunAt = this.#parts.host.now();
+    if (donor !== undefined) {
+      this.#triedDonors.add(donor);
+      return new RequestedCopy(this.#parts, donor, index);
+    }
+    const timeout =
+      doubledDelay(this.#provokedCount, OLDER_LEADER_ELECTIONS) * this.#electionMilliseconds;
+    this.#provokedCount += 1;
     return new ProvokedCopy(this.#parts, this.survey.those("older"), timeout);
-  }
-
-  /** A leader that applies nothing can't run the leases' clock, so it hands over to a voter that does apply. */
-  handOver(now: number): void {
-    const { host, consensus } = this.#parts;
-    const { leads, term } = consensus.leadership;
-    if (!leads) return;
-    if (this.#transfers.term !== term) this.#transfers = { term, count: 0, nextAt: now };
-    const { count, nextAt } = this.#transfers;
-    const { voters } = consensus.raft.status().membership;
-    const healthier = this.survey.those("whole", "older", "applying");
-    const successors = healthier.filter((id) => voters.includes(id));
-    if (now < nextAt || successors.length === 0) return;
-    const successor = successors[count % successors.length] as NodeId;
-    const pause = doubledDelay(count, TRANSFER_RETRY_ELECTIONS) * this.#electionMilliseconds;
-    this.#transfers = { term, count: count + 1, nextAt: now + pause };
-    host.report("warn", "hands the leadership over, because its database is damaged", {
-      to: BigInt(successor).toString(16),
-    });
-    consensus.with((raft) => raft.transferLeader(successor));
   }
 }

@@ -1,22 +1,31 @@
 /** Asks the other members again and again how their databases are, for as long as this member's is damaged. */
 import type { NodeId } from "../../raft/types.ts";
-import { DATABASE_HEALTHS, type DatabaseHealth } from "../../wire/peer-call.ts";
+import { DATABASE_HEALTHS, type DatabaseHealth, type PeerReply } from "../../wire/peer-call.ts";
 import { electionMillisecondsOf } from "../peer.ts";
 import type { MemberParts } from "./refill.ts";
 
 /** `older`: a member up to 0.5.0. It gives up a damaged database at once, and sends snapshots only as the leader. */
 export type Standing = DatabaseHealth | "older";
 
+/** No member has reached this index, so a request for such a copy only makes one that sleeps catch up. */
+const CATCH_UP = { kind: "database", copyFrom: Number.MAX_SAFE_INTEGER } as const;
+
 /** The timeout of a call. A member that sleeps may have to start first. */
 export const CALL_MILLISECONDS = 2000;
 
 export class HealthSurvey {
+  /** Once this is false, a member up to 0.5.0 counts as one that only applies. */
+  hasOlderDonors = true;
   readonly #parts: MemberParts;
   readonly #others: () => readonly NodeId[];
-  /** The latest result for each member. One that doesn't respond is "unable". */
+  /** The latest result for each member. One that doesn't respond, or is behind, is "unable". */
   readonly #standings = new Map<NodeId, Standing>();
   readonly #inFlight = new Set<NodeId>();
+  /** The members whose latest reply showed them behind. */
+  readonly #behind = new Set<NodeId>();
   #askedAt = -Infinity;
+  /** The index that this member wanted in the latest round. */
+  #wantedIndex: number | undefined;
 
   constructor(parts: MemberParts, others: () => readonly NodeId[]) {
     this.#parts = parts;
@@ -37,19 +46,43 @@ export class HealthSurvey {
     return standings.flatMap((each) => others.filter((id) => this.#standings.get(id) === each));
   }
 
-  ticked(now: number): void {
+  /**
+   * Begins a round if one is due. Under load, a healthy member is often a few entries behind. So each gets the
+   * time between two rounds to reach the index at which a snapshot is wanted.
+   */
+  refresh(wantedIndex: number): void {
+    const now = this.#parts.host.now();
     if (now - this.#askedAt < electionMillisecondsOf(this.#parts.config) / 2) return;
+    const goal = this.#wantedIndex ?? wantedIndex;
     this.#askedAt = now;
-    for (const id of this.#others()) if (!this.#inFlight.has(id)) void this.#ask(id);
+    this.#wantedIndex = wantedIndex;
+    for (const id of this.#others()) if (!this.#inFlight.has(id)) void this.#ask(id, goal);
   }
 
-  async #ask(id: NodeId): Promise<void> {
-    const { transport } = this.#parts.host;
+  async #ask(id: NodeId, goal: number): Promise<void> {
+    const { host, consensus } = this.#parts;
     this.#inFlight.add(id);
     const call = { kind: "database", copyFrom: undefined } as const;
-    const reply = await transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
+    const reply = await host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
     this.#inFlight.delete(id);
-    if (reply?.kind === "database") this.#standings.set(id, reply.health);
-    else this.#standings.set(id, reply?.kind === "snapshotStaged" ? "older" : "unable");
+    const before = this.best;
+    if (reply?.kind !== "database" || reply.appliedIndex >= goal) {
+      this.#behind.delete(id);
+      this.#standings.set(id, this.#standingOf(reply));
+    } else if (this.#behind.has(id)) {
+      this.#standings.set(id, "unable");
+    } else {
+      // The next round decides, and also shows whether this call has failed.
+      this.#behind.add(id);
+      this.#standings.delete(id);
+      host.transport.call(id, CATCH_UP, CALL_MILLISECONDS).catch(() => undefined);
+    }
+    // This member may have fallen asleep, and reacts only at a tick.
+    if (before !== "unknown" && this.best !== before) consensus.wake();
+  }
+
+  #standingOf(reply: PeerReply | undefined): Standing {
+    if (reply?.kind === "snapshotStaged") return this.hasOlderDonors ? "older" : "applying";
+    return reply?.kind === "database" ? reply.health : "unable";
   }
 }

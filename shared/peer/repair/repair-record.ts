@@ -17,12 +17,14 @@ import { reactionTo } from "./damage-policy.ts";
 export const REPAIRS_PER_HOUR_MAX = 10;
 const HOUR_MILLISECONDS = 3_600_000;
 
+const SALVAGE = 'Without a current backup, "quorate snapshot save --salvage" saves what is intact';
+
 /** The ways out of damage that no majority can repair, for each kind of deployment. */
 export const REMEDIES = {
   members:
     'If another member is intact, start it with --force-new-cluster. Otherwise run "quorate backup restore" or ' +
-    '"quorate snapshot restore" into a new data directory',
-  serverless: 'Run "quorate backup restore" or "quorate snapshot restore" into a new store',
+    `"quorate snapshot restore" into a new data directory. ${SALVAGE}`,
+  serverless: `Run "quorate backup restore" or "quorate snapshot restore" into a new store. ${SALVAGE}`,
 } as const;
 
 /** The member has stopped, and its host must start it again, which begins the repair. */
@@ -59,6 +61,16 @@ export function condemn(record: DiskRecord, finding: Finding): void {
 /** Records that the database must not be served. It stays in its place until a copy replaces it. */
 export function distrust(record: DiskRecord, finding: Finding): void {
   if (record.repair === undefined) begin(record, finding, "refilling");
+}
+
+/**
+ * A member that repairs only its database goes on voting. After a rollback, 0.5.0 sets its log aside and relies on
+ * the record's term, so the member records each term before it votes or acknowledges in it.
+ */
+export function recordTerm(record: DiskRecord, term: number): void {
+  const { repair, history } = record;
+  if (repair?.lost !== "database" || term <= repair.term) return;
+  record.setRepair({ ...repair, term, vote: undefined }, history);
 }
 
 function begin(record: DiskRecord, finding: Finding, stage: Repair["stage"]): void {

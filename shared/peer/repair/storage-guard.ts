@@ -6,7 +6,7 @@
  */
 import { AdvisedError } from "../../api/advised-error.ts";
 import { RpcError, rpcError } from "../../api/errors.ts";
-import { findDamage, StorageDamage } from "../../base/storage-damage.ts";
+import { damageOrThrow, findDamage, StorageDamage } from "../../base/storage-damage.ts";
 import { LogLostError } from "../../raft/log-lost-error.ts";
 import type { Entry, Message, NodeId } from "../../raft/types.ts";
 import type { Command } from "../../wire/command.ts";
@@ -20,7 +20,7 @@ import { DatabaseRepair } from "./database-repair.ts";
 import { Refill, type MemberParts } from "./refill.ts";
 import { readKeysOf, RefusedEntries } from "./refused-entries.ts";
 import { condemn, distrust, endRepair, type Finding, mayRepair } from "./repair-record.ts";
-import { RestartForRepair, withoutMajority } from "./repair-record.ts";
+import { recordTerm, RestartForRepair, withoutMajority } from "./repair-record.ts";
 import { remedyFor } from "./repair-start.ts";
 import { describeStorage, storageStateOf, type StorageState } from "./storage-state.ts";
 
@@ -29,12 +29,14 @@ const UNAIDED_ELECTIONS = 8;
 const REPORT_MILLISECONDS = 30_000;
 /** A small database is replaced within this time, so requests wait that long before they are refused. */
 const GRACE_MILLISECONDS = 1000;
+const NOBODY: readonly NodeId[] = [];
 
 export const REPAIRED = "this member's storage is repaired: it serves and votes again";
 
 export interface GuardParts extends MemberParts {
   readonly record: DiskRecord;
   isReceivingSnapshot(): boolean;
+  hasDueLease(): boolean;
   /** Ends the clients' watch streams, so that they open them at another member. */
   endStreams(error: RpcError): void;
   /** Tells the host that the member has stopped. */
@@ -88,6 +90,12 @@ export class StorageGuard implements Duty {
     return this.#reaction === "serveAll" && this.#parts.state.appliedIndex > 0 ? "whole" : "unable";
   }
 
+  /** While this member has halted in favour of others, those that could lead in its place (`../stall`). */
+  get healthier(): readonly NodeId[] {
+    if (!this.#parts.consensus.isHalted || this.#reaction === "serveReads") return NOBODY;
+    return this.#repair?.survey.those("whole", "older", "applying") ?? NOBODY;
+  }
+
   /** False if rows may be wrong although their checksums are right. Such a database must not be copied. */
   get isTrusted(): boolean {
     return this.#damage?.extent !== "content";
@@ -108,9 +116,10 @@ export class StorageGuard implements Duty {
     return this.#reaction === "replaceDatabase" || this.#repair?.survey.best === "unknown";
   }
 
-  /** A member that sleeps must wake to try again after a failed copy. */
+  /** A member that sleeps must wake to try again after a failed copy, and to seek a donor while it stands by. */
   dueAt(_now: number, wallClock: number): number {
-    return this.#repair?.survey.best === "whole" ? wallClock + REPORT_MILLISECONDS : Infinity;
+    const isWaiting = this.#reaction === "standBy" || this.#repair?.survey.best === "whole";
+    return isWaiting ? wallClock + REPORT_MILLISECONDS : Infinity;
   }
 
   /** Resolves once the member is not refilling. */
@@ -126,7 +135,10 @@ export class StorageGuard implements Duty {
   /** Returns the error for a client's request if the member must not serve it. */
   refusal(): RpcError | undefined {
     const { kind } = this.#state;
-    return kind === "healthy" || kind === "unrepairable" ? undefined : this.#referral();
+    if (kind === "healthy" || kind === "unrepairable") return undefined;
+    // A refused request doesn't wake a member that sleeps, but its retry should find the member repaired.
+    this.#survey();
+    return this.#referral();
   }
 
   /** If a refusal may end in a moment, returns a promise for the time to ask again. */
@@ -175,7 +187,7 @@ export class StorageGuard implements Duty {
     if (endsRun(this.#reaction)) return;
     // No read would find this damage again after a restart.
     if (!this.isTrusted) this.#record(() => distrust(record, this.#finding(damage)));
-    this.#repair.survey.ticked(host.now());
+    this.#survey();
     host.defer(() => consensus.wake());
   }
 
@@ -227,6 +239,11 @@ export class StorageGuard implements Duty {
     this.#repaired();
   }
 
+  leadershipChanged(): void {
+    const { record, consensus } = this.#parts;
+    this.#record(() => recordTerm(record, consensus.raft.term));
+  }
+
   ticked(now: number): void {
     this.refusedEntries.ticked();
     if (this.#refill?.advance(now) === true) {
@@ -242,15 +259,17 @@ export class StorageGuard implements Duty {
   #advance(repair: DatabaseRepair, now: number): void {
     const { consensus } = this.#parts;
     const elapsed = now - this.#enteredAt;
-    repair.survey.ticked(now);
+    this.#survey();
     if (elapsed >= GRACE_MILLISECONDS) this.#endGrace();
-    if (this.#reaction === "standBy") repair.handOver(now);
     if (this.#reaction !== "replaceDatabase") return;
     // A snapshot has no results for the requests in flight, so they get a moment to end.
     if (consensus.hasRequests && elapsed < GRACE_MILLISECONDS / 2) return;
     this.#halt();
     if (!this.#parts.isReceivingSnapshot()) repair.copy(this.wantedIndex as number, now);
-    repair.handOver(now);
+  }
+
+  #survey(): void {
+    if (!endsRun(this.#reaction)) this.#repair?.survey.refresh(this.wantedIndex as number);
   }
 
   /** The membership that a member under repair knows may be old, or empty. */
@@ -271,12 +290,13 @@ export class StorageGuard implements Duty {
     const hasSpareVoter = voters.length > 2 || !voters.includes(String(config.memberId));
     // A copy in progress knows better than the survey whether its donor is still there.
     const best = repair?.isCopying === true ? "whole" : (repair?.survey.best ?? "unknown");
+    const canServe = this.#damage?.extent === "rows";
     return {
       extent: this.#damage?.extent,
       hasLostLog,
       others: isAlone ? "none" : best,
       isDispensable: hasLostLog || (!isAlone && hasSpareVoter),
-      mayCopy: repair?.isBackingOff === false && mayRepair(record, host.wallClock()),
+      mayCopy: repair?.isBackingOff(canServe) === false && mayRepair(record, host.wallClock()),
       canRefuseEntry: false,
     };
   }
@@ -312,8 +332,18 @@ export class StorageGuard implements Duty {
     const damage = this.#damage as StorageDamage;
     this.#parts.consensus.setHalt({
       errorFor: (outcome) => this.errorFor(damage, outcome),
-      isStateCurrent: this.#reaction === "serveReads" && this.refusedEntries.isStateCurrent,
+      isStateCurrent: () => this.#isStateCurrent(),
     });
+  }
+
+  #isStateCurrent(): boolean {
+    if (this.#reaction !== "serveReads" || !this.refusedEntries.isStateCurrent) return false;
+    try {
+      return !this.#parts.hasDueLease();
+    } catch (error) {
+      this.noticeDamage(damageOrThrow(error));
+      return false;
+    }
   }
 
   #endGrace(): void {

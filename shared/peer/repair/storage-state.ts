@@ -39,7 +39,9 @@ export function storageStateOf(reaction: Reaction, details: StorageDetails): Sto
     case "serveIntact":
       return serving("only its intact keys");
     case "serveReads":
-      return serving("only serializable reads, because it can't apply a write");
+      return serving(
+        "only reads, and perhaps only serializable ones, because it can't apply a write",
+      );
     case "standBy":
       return { kind: "refilling", reason, step: "waiting for an intact database" };
     case "replaceDatabase":

@@ -1,6 +1,7 @@
 /**
  * The owner of a member's reaction to a slow or hung disk. It gathers the facts about its own disk and the
- * others', and does what `stall-rules.ts` decides. Damage is the subject of `../repair`.
+ * others', and does what `stall-rules.ts` decides. Damage is the subject of `../repair`, which leaves
+ * only the hand-over of a halted leader to this class.
  */
 import { AdvisedError } from "../../api/advised-error.ts";
 import type { RpcError } from "../../api/errors.ts";
@@ -26,6 +27,8 @@ export interface StallParts {
   readonly config: PeerConfig;
   readonly state: StateMachine;
   readonly consensus: Consensus;
+  /** While damage has halted this member, the others that apply entries. */
+  healthier(): readonly NodeId[];
   /** Ends the clients' watch streams, so that they open them at another member. */
   endStreams(error: RpcError): void;
 }
@@ -37,8 +40,10 @@ export class StallGuard implements Duty {
   refusal: RpcError | undefined;
   readonly #parts: StallParts;
   readonly #own: WriteDeadlines;
-  /** The other voters. It is empty while no write is in flight. */
+  /** The other voters. It is empty while no write is in flight, unless this member is a halted leader. */
   #others: readonly OtherDisk[] = [];
+  /** For how long this member has been a halted leader while it was awake. */
+  #haltedMilliseconds = 0;
   /** The transfers that this member has tried as the leader of `term`. */
   #transfers = { term: 0, count: 0, nextAt: -Infinity };
 
@@ -54,6 +59,15 @@ export class StallGuard implements Duty {
     return `${STORAGE_PROBLEM}stalled: a disk write has been pending for ${seconds} s`;
   }
 
+  /** A halted leader needs a few ticks to time the others before it may sleep. */
+  get isBusy(): boolean {
+    return this.#isHaltedLeader && this.#haltedMilliseconds < this.#own.electionMilliseconds;
+  }
+
+  get #isHaltedLeader(): boolean {
+    return this.#parts.healthier().length > 0 && this.#parts.consensus.leadership.leads;
+  }
+
   /** Returns whether Raft may see this message. */
   admits(message: Message): boolean {
     return message.type !== "timeoutNow" || !this.#reaction().declinesLeadership;
@@ -67,10 +81,13 @@ export class StallGuard implements Duty {
 
   ticked(now: number): void {
     this.#own.ticked(now);
-    this.#observeOthers();
+    const isHalted = this.#isHaltedLeader;
+    if (isHalted) this.#haltedMilliseconds += this.#parts.config.tickMilliseconds;
+    else this.#haltedMilliseconds = 0;
+    this.#observeOthers(isHalted);
     this.#noteStall();
     this.refusal = undefined;
-    if (this.milliseconds === 0) return;
+    if (this.milliseconds === 0 && !isHalted) return;
     const { successors, shedsClients } = this.#reaction();
     if (successors.length > 0) this.#handOver(successors, now);
     if (!shedsClients) return;
@@ -80,17 +97,23 @@ export class StallGuard implements Duty {
 
   #reaction(): StallReaction {
     const { config, state } = this.#parts;
+    const halt = { milliseconds: this.#haltedMilliseconds, healthier: this.#parts.healthier() };
     return reactToStall({
       electionMilliseconds: electionMillisecondsOf(config),
       isVoter: state.members.membership.voters.includes(String(config.memberId)),
       own: this.#own,
       others: this.#others,
+      halt: this.#isHaltedLeader ? halt : undefined,
     });
   }
 
-  #observeOthers(): void {
+  #observeOthers(isHalted: boolean): void {
     const { host, config, consensus } = this.#parts;
-    if (host.log.writeInFlight === undefined && host.backend.writeInFlight === undefined) {
+    if (
+      !isHalted &&
+      host.log.writeInFlight === undefined &&
+      host.backend.writeInFlight === undefined
+    ) {
       this.#others = [];
       return;
     }
@@ -101,7 +124,7 @@ export class StallGuard implements Duty {
     for (const other of this.#others) {
       const match = mayRespond(host, other.id) ? progress.get(other.id)?.match : undefined;
       other.ticked(match, config.tickMilliseconds);
-      if (this.#own.isSlow) other.ask(this.#own.blocksRequests);
+      if (this.#own.isSlow || isHalted) other.ask(this.#own.blocksRequests);
     }
   }
 
@@ -127,7 +150,8 @@ export class StallGuard implements Duty {
     const successor = successors[count % successors.length] as NodeId;
     const pause = doubledDelay(count, RETRY_ELECTIONS) * this.#own.electionMilliseconds;
     this.#transfers = { term, count: count + 1, nextAt: now + pause };
-    host.report("warn", "hands the leadership over, because its disk is stalled", {
+    const cause = this.#isHaltedLeader ? "its database is damaged" : "its disk is stalled";
+    host.report("warn", `hands the leadership over, because ${cause}`, {
       to: BigInt(successor).toString(16),
     });
     consensus.with((raft) => raft.transferLeader(successor));

@@ -2,6 +2,8 @@
  * Decides what a member does about its slow or hung disk. Every step has a price: a transfer holds writes
  * back, an election may fail, and a refusal ends watches. So **a member steps aside only for others that
  * are known to do better**, and otherwise carries on. `stall-guard.ts` gathers the facts.
+ *
+ * The same rule chooses the successor of a leader that has halted because of damage (`../repair`).
  */
 import type { NodeId } from "../../raft/types.ts";
 
@@ -17,6 +19,8 @@ const PROMPT_ELECTIONS = 1 / 2;
 const HOPELESS_ELECTIONS = 0.7;
 /** Disks that share a fault don't fail or recover at the same instant, so one good report isn't enough. */
 const GOOD_REPORTS_MIN = 2;
+/** No key expires under a halted leader. After this many election timeouts, that outweighs a slow election. */
+const HALT_ELECTIONS_MAX = 8;
 
 export interface OwnDisk {
   /** A write to the log has missed its deadline. */
@@ -48,6 +52,10 @@ export interface StallFacts {
   readonly isVoter: boolean;
   readonly own: OwnDisk;
   readonly others: readonly OtherVoter[];
+  /** Defined while this member leads and applies nothing, whereas the `healthier` members do. */
+  readonly halt?:
+    | { readonly milliseconds: number; readonly healthier: readonly NodeId[] }
+    | undefined;
 }
 
 export interface StallReaction {
@@ -76,13 +84,17 @@ export function reactToStall(facts: StallFacts): StallReaction {
 }
 
 function successorsOf(facts: StallFacts): readonly NodeId[] {
-  const { own, others, electionMilliseconds } = facts;
-  if (!own.isLogStalled && !own.isDatabaseStalled) return [];
-  const limit = PROMPT_ELECTIONS * electionMilliseconds;
+  const { own, others, halt, electionMilliseconds } = facts;
+  if (!own.isLogStalled && !own.isDatabaseStalled && halt === undefined) return [];
+  const isOverdue = (halt?.milliseconds ?? 0) >= HALT_ELECTIONS_MAX * electionMilliseconds;
+  const limit = isOverdue ? Infinity : PROMPT_ELECTIONS * electionMilliseconds;
   const prompt = others.filter((other) => other.acknowledgeMilliseconds < limit);
-  // This member may be unable to store a vote, so the others must win without it.
-  if (!isMajority(prompt.length, facts)) return [];
-  return prompt.filter((other) => !other.declines).map(({ id }) => id);
+  const willing = prompt.filter((other) => !other.declines).map(({ id }) => id);
+  // A stalled member may be unable to store a vote, so the others must win without it.
+  if (halt === undefined) return isMajority(prompt.length, facts) ? willing : [];
+  // A halted leader may have no entry to time, and then only its report shows that a voter is slow.
+  const votes = willing.length + Number(limit > own.flushMilliseconds);
+  return isMajority(votes, facts) ? willing.filter((id) => halt.healthier.includes(id)) : [];
 }
 
 /** Another member is better for a client only if writes can commit there. */

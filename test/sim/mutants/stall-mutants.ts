@@ -38,7 +38,7 @@ export const STALL_MUTANTS: readonly Mutant[] = [
     "handOverWithoutMajority",
     "a stalled leader hands over although its own vote is needed",
     { race: "renewalsDuringStall", failsWith: /expected the same leader/ },
-    [RULES, "!isMajority(prompt.length, facts)", "false"],
+    [RULES, "isMajority(prompt.length, facts)", "true"],
   ),
   mutant(
     "leadershipCircles",

@@ -85,6 +85,8 @@ export class LeaseClock implements Duty {
   #scannedAt = Number.NEGATIVE_INFINITY;
   #isTakingOver = false;
   #backlog: Backlog | undefined;
+  /** The latest expiry can't have taken effect before this index is applied. */
+  #expiryIndex = 0;
   /** The last entry of `dropEarly`. */
   #drop = { term: 0, index: 0 };
 
@@ -112,6 +114,14 @@ export class LeaseClock implements Duty {
     if (this.#term === consensus.raft.term) return this.#backlog !== undefined;
     // After a sleep, entries that aren't applied yet may hold expired keys too.
     return sleepTraits(host).expiresOnWake || state.lessor.firstStoredDeadline <= host.now();
+  }
+
+  /** True if the state may hold a lease that has expired. Without the clock, only stored deadlines are known. */
+  get hasDueLease(): boolean {
+    const { lessor, appliedIndex } = this.#context.state;
+    const now = this.#context.host.now();
+    if (!this.active) return lessor.hasUndatedLease || lessor.firstStoredDeadline <= now;
+    return appliedIndex < this.#expiryIndex || lessor.nextDeadline(now) <= now;
   }
 
   /** Proposes the expiries that are late. Returns the log index of the last such entry, or 0. */
@@ -321,6 +331,7 @@ export class LeaseClock implements Duty {
       );
       if (isTaken) index = consensus.raft.lastIndex;
     }
+    this.#expiryIndex = index ?? consensus.raft.lastIndex + 1;
     return index;
   }
 }

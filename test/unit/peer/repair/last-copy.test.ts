@@ -14,7 +14,7 @@ import type {
   InProcessMember,
   InProcessOptions,
 } from "../../../support/peers/in-process-cluster.ts";
-import { deleteOp, put, startDriven } from "../driven-cluster.ts";
+import { deleteOp, get, put, startDriven, valueOf } from "../driven-cluster.ts";
 
 const DAMAGED = { code: "storageDamaged" };
 const DELETION = deleteOp("spoiled");
@@ -25,12 +25,17 @@ function verify(value: Uint8Array | undefined): Uint8Array | undefined {
 }
 
 function damage({ backend }: InProcessMember): void {
-  const get = backend.get.bind(backend);
+  const read = backend.get.bind(backend);
   const scan = backend.scan.bind(backend);
-  vi.spyOn(backend, "get").mockImplementation((table, key) => verify(get(table, key)));
+  vi.spyOn(backend, "get").mockImplementation((table, key) => verify(read(table, key)));
   vi.spyOn(backend, "scan").mockImplementation((table, options, visit) =>
     scan(table, options, (key, value) => visit(key, verify(value) ?? EMPTY)),
   );
+}
+
+function newBackup() {
+  const sizes = { objectBytes: 100_000, logBytesPerBase: 100_000 };
+  return { bucket: new MemoryBucket(), sizes, retentionMilliseconds: 86_400_000 };
 }
 
 async function start(options: InProcessOptions = {}) {
@@ -112,9 +117,7 @@ test("a start finds the read leases although damage prevents a scan of their ran
 });
 
 test("a write that the backup applies halts the member, which serves reads until a new cluster is forced without it", async () => {
-  const sizes = { objectBytes: 100_000, logBytesPerBase: 100_000 };
-  const backup = { bucket: new MemoryBucket(), sizes, retentionMilliseconds: 86_400_000 };
-  const { member, remove, settled } = await start({ config: { backup } });
+  const { member, remove, settled } = await start({ config: { backup: newBackup() } });
   await expect(remove()).rejects.toMatchObject(DAMAGED);
   await expect(settled(put(member, "intact", "later"))).rejects.toMatchObject(DAMAGED);
   const read = member.peer.services.kv.range(
@@ -132,6 +135,25 @@ test("a write that the backup applies halts the member, which serves reads until
   member.start();
   expect((await settled(put(member, "intact", "later"))).header.revision).toBe(4);
 });
+
+test.for([false, true])(
+  "a halted member's linearizable reads end when a lease is due (sleeps: %s)",
+  async (sleeps) => {
+    const { member, remove, settled, clock } = await start({
+      sleeps,
+      config: { backup: newBackup() },
+    });
+    await settled(member.peer.services.lease.grant({ id: 7n, ttlSeconds: 3n }, OWN_CALL));
+    await settled(put(member, "lock", "held", { lease: 7n }));
+    await expect(remove()).rejects.toMatchObject(DAMAGED);
+    expect(valueOf(await settled(get(member, "lock")))).toBe("held");
+    for (const milliseconds of [3100, 1000, 8000]) {
+      await clock.advance(milliseconds);
+      await expect(settled(get(member, "lock"))).rejects.toMatchObject(DAMAGED);
+    }
+    expect(valueOf(await settled(get(member, "intact", { serializable: true })))).toBe("value");
+  },
+);
 
 test("a member that is removed while it waits for a copy stops, although it can't apply its removal", async () => {
   const { cluster, clock, settled, leader } = await startDriven({ members: 3 });

@@ -24,6 +24,7 @@ const HEALTHY: OwnDisk = {
 const STALLED = { isLogStalled: true };
 const HUNG = { isLogStalled: true, blocksRequests: true };
 const HUNG_DATABASE = { isDatabaseStalled: true, blocksRequests: true };
+const HALT = { milliseconds: 100, healthier: ["0"] };
 const DOWN = { acknowledgeMilliseconds: Infinity, goodReports: 0 };
 
 interface Case {
@@ -31,6 +32,7 @@ interface Case {
   readonly own: Partial<OwnDisk>;
   readonly others: readonly Partial<OtherVoter>[];
   readonly isVoter?: boolean;
+  readonly halt?: rules.StallFacts["halt"];
   readonly expected: Partial<StallReaction>;
   readonly mutant: readonly [find: string, replace: string];
 }
@@ -77,6 +79,38 @@ const CASES: readonly Case[] = [
     others: [{ declines: true }, {}],
     expected: { successors: ["1"] },
     mutant: ["!other.declines", "true"],
+  },
+  {
+    rule: "a halted leader hands over to a healthier member",
+    own: {},
+    others: [{}, {}],
+    halt: HALT,
+    expected: { successors: ["0"] },
+    mutant: ["halt.healthier.includes(id)", "true"],
+  },
+  {
+    rule: "a halted leader's prompt vote counts",
+    own: {},
+    others: [{}],
+    halt: HALT,
+    expected: { successors: ["0"] },
+    mutant: ["limit > own.flushMilliseconds", "false"],
+  },
+  {
+    rule: "a halted leader stays while most votes are slow",
+    own: { flushMilliseconds: 2500 },
+    others: [{}, { declines: true }],
+    halt: HALT,
+    expected: { successors: [] },
+    mutant: ["isMajority(votes, facts)", "true"],
+  },
+  {
+    rule: "a long halt is worth a slow election",
+    own: { flushMilliseconds: 2500 },
+    others: [{}, DOWN],
+    halt: { ...HALT, milliseconds: 8000 },
+    expected: { successors: ["0"] },
+    mutant: ["isOverdue ?", "false ?"],
   },
   {
     rule: "a disk that was slow declines",
@@ -158,10 +192,11 @@ const CASES: readonly Case[] = [
   },
 ];
 
-test.for(CASES)("$rule", async ({ own, others, isVoter = true, expected, mutant }) => {
+test.for(CASES)("$rule", async ({ own, others, halt, isVoter = true, expected, mutant }) => {
   const facts = {
     electionMilliseconds: 1000,
     isVoter,
+    halt,
     own: { ...HEALTHY, ...own },
     others: others.map((other, id) => ({
       id: String(id),
