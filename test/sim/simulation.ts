@@ -192,7 +192,7 @@ async function runCluster(
   });
   history.seen = (events) => {
     leases.seen(events);
-    ttl.seen(events);
+    ttl.seen(events, history.mayLag(cluster));
   };
   cluster.started = ({ name }, peer) => history.observe(cluster, name, peer);
   for (const member of cluster.members) cluster.start(member);

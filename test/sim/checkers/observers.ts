@@ -58,15 +58,26 @@ export class EventHistory {
   /** Called for each revision when any member first reports it. */
   seen: (events: readonly ObservedEvent[]) => void = () => {};
   readonly #world: World;
+  /** The members that have ended their watch, as one with a hung disk does. */
+  readonly #unwatched = new WeakSet<Peer>();
 
   constructor(world: World) {
     this.#world = world;
+  }
+
+  /** If a leader has no watch, a slow follower may be the first to report what the leader has long applied. */
+  mayLag({ members }: SimCluster): boolean {
+    return members.some(
+      ({ peer }) =>
+        peer !== undefined && this.#unwatched.has(peer) && peer.raftStatus().role === "leader",
+    );
   }
 
   /** Watches all keys on this member while it runs. */
   observe(cluster: SimCluster, name: string, peer: Peer, from = 2): void {
     if (peer.services.storage?.refusal() !== undefined)
       return this.#observeLater(cluster, name, peer);
+    this.#unwatched.delete(peer);
     let next = from;
     // A watch could start at the compacted revision itself, but that revision's deletions are gone.
     const alive = (): boolean => cluster.members.some((member) => member.peer === peer);
@@ -94,6 +105,7 @@ export class EventHistory {
         },
         end: (error) => {
           if (!alive()) return;
+          this.#unwatched.add(peer);
           this.#world.note(`${name}: watch ended: ${error.message}`);
           if (peer.counts().storage.kind !== "healthy") this.#observeLater(cluster, name, peer);
         },

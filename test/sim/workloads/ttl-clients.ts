@@ -95,8 +95,8 @@ export class TtlClients {
     if ((await asked).outcome !== "unknown") this.#inFlight.delete(write);
   }
 
-  /** Must be called for every revision as soon as any member shows it. */
-  seen(events: readonly ObservedEvent[]): void {
+  /** Must be called for every revision as soon as any member shows it. If that may lag, TTLs count from the send. */
+  seen(events: readonly ObservedEvent[], mayLag = false): void {
     const { world } = this.#cluster;
     for (const { type, kv } of events) {
       const { key, lease } = kv;
@@ -125,7 +125,7 @@ export class TtlClients {
       const put = {
         lease,
         sentAt,
-        shownAt: world.now,
+        shownAt: mayLag ? sentAt : world.now,
         milliseconds: trustedMilliseconds(ttlSeconds),
       };
       this.#shown.set(key, isCounter && shown !== undefined ? shown : put);
