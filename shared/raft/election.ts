@@ -27,7 +27,8 @@ const LATE_VOTE_ELECTIONS = 4;
  * and a vote may have to wait for another flush there. Only a late vote shows that they are slower still.
  */
 export function awaitsSlowVoters(core: Core): boolean {
-  if (core.role === "preCandidate") return false;
+  // Without pre-vote, a stale candidate keeps resetting the timers of those that refuse it, so they must not back off.
+  if (core.role === "preCandidate" || core.vote === undefined) return false;
   const { electionTicks } = core.config;
   const flushTicks = core.role === "candidate" ? 2 * core.voteFlushTicks : 0;
   const backoffTicks = core.lateVotes * LATE_VOTE_ELECTIONS * electionTicks;

@@ -256,3 +256,7 @@ test(
     expect(reads).toBeGreaterThan(runs);
   },
 );
+
+test("a node that has backed off still campaigns beside a stale candidate without pre-vote", () => {
+  expect(runSeed(212_520_071).cluster.leader()).toBeDefined();
+});
