@@ -58,11 +58,15 @@ function compile(project) {
   if (!isLenient || run.status !== ERRORS_BUT_EMITTED) process.exit(1);
 }
 
-const DISPOSABLES = /\b(Async)?Disposable\b|Symbol\.(asyncD|d)ispose\b/;
+/** Each `lib` that an app's older settings may lack, with the names that need it. */
+const NEWER_LIBS = [
+  { name: "esnext.disposable", uses: /\b(Async)?Disposable\b|Symbol\.(asyncD|d)ispose\b/ },
+  { name: "es2022.error", uses: /\bErrorOptions\b/ },
+];
 
 /**
  * Rewrites `.ts` imports in declarations to `.js`, which consumers can resolve, and references the
- * `lib` of `using`, which an app's older settings may lack.
+ * newer `lib`s that each one needs.
  */
 function finishDeclarations(folder) {
   for (const entry of readdirSync(folder, { withFileTypes: true, recursive: true })) {
@@ -70,7 +74,9 @@ function finishDeclarations(folder) {
     const path = join(entry.parentPath, entry.name);
     const text = readFileSync(path, "utf8");
     const renamed = text.replace(/((?:from|import\()\s*"\.{1,2}\/[^"]+)\.ts"/g, '$1.js"');
-    const lib = DISPOSABLES.test(text) ? '/// <reference lib="esnext.disposable" />\n' : "";
+    const lib = NEWER_LIBS.filter(({ uses }) => uses.test(text))
+      .map(({ name }) => `/// <reference lib="${name}" />\n`)
+      .join("");
     if (lib + renamed !== text) writeFileSync(path, lib + renamed);
   }
 }
