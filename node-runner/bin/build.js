@@ -62,6 +62,8 @@ function compile(project) {
 const NEWER_LIBS = [
   { name: "esnext.disposable", uses: /\b(Async)?Disposable\b|Symbol\.(asyncD|d)ispose\b/ },
   { name: "es2022.error", uses: /\bErrorOptions\b/ },
+  // In older compilers, `es2022.error` uses `AggregateError` without referencing its `lib`.
+  { name: "es2021.promise", uses: /\bErrorOptions\b/ },
 ];
 
 /**
