@@ -158,7 +158,8 @@ class RunningPeer implements Peer {
     const checkState = (receiver?: bigint): Promise<void> =>
       this.#corruption.checkBeforeCopy(receiver);
     this.#outgoing = new OutgoingSnapshots({
-      damaged: (damage) => this.#storage.noticeDamage(damage),
+      damaged: (damage) => this.#storage.snapshotFailed(damage),
+      isBlocked: () => this.#storage.blocksSnapshots,
       host,
       state,
       consensus,

@@ -37,6 +37,8 @@ export interface OutgoingParts {
   readonly clusterId: bigint;
   /** Called if a snapshot meets a damaged row. Its stream fails. */
   damaged(damage: StorageDamage): void;
+  /** Whether another snapshot would only meet the same damage. */
+  isBlocked(): boolean;
   /** Rejects if the other members dispute the state, which must not spread then. */
   readonly checkState: (receiver: bigint) => Promise<void>;
 }
@@ -61,9 +63,9 @@ export class OutgoingSnapshots implements Duty {
     this.#parts = parts;
   }
 
-  /** False before the first entry is applied, and while the limit of concurrent streams is reached. */
+  /** False before the first entry is applied, after damage, and at the limit of concurrent streams. */
   get canSend(): boolean {
-    if (this.#parts.state.appliedIndex === 0) return false;
+    if (this.#parts.state.appliedIndex === 0 || this.#parts.isBlocked()) return false;
     return this.#sending.size < LIMITS.snapshotStreamsMax;
   }
 
@@ -101,6 +103,7 @@ export class OutgoingSnapshots implements Duty {
       await observed(host.observer?.snapshot("send", to), this.#stream(to, leaderTerm));
     } catch (error) {
       outcome = "failed";
+      this.#reportDamage(error);
       host.report("warn", "sending a snapshot failed", { to, error });
     }
     this.#sending.delete(to);
@@ -146,10 +149,14 @@ export class OutgoingSnapshots implements Duty {
     try {
       yield* chunks;
     } catch (error) {
-      const damage = findDamage(error);
-      if (damage !== undefined) this.#parts.damaged(damage);
+      this.#reportDamage(error);
       throw error;
     }
+  }
+
+  #reportDamage(error: unknown): void {
+    const damage = findDamage(error);
+    if (damage !== undefined) this.#parts.damaged(damage);
   }
 
   #takeBroken(to: NodeId): Outgoing | undefined {

@@ -29,6 +29,8 @@ const UNAIDED_ELECTIONS = 8;
 const REPORT_MILLISECONDS = 30_000;
 /** A small database is replaced within this time, so requests wait that long before they are refused. */
 const GRACE_MILLISECONDS = 1000;
+/** After a snapshot has met the damage, the next one waits this long. It would read as far, and fail again. */
+const SNAPSHOT_PAUSE_MILLISECONDS = 10_000;
 const NOBODY: readonly NodeId[] = [];
 
 export const REPAIRED = "this member's storage is repaired: it serves and votes again";
@@ -58,6 +60,7 @@ export class StorageGuard implements Duty {
   #waiting: (() => void)[] | undefined;
   #state: StorageState = { kind: "healthy" };
   #reportedAt = -Infinity;
+  #snapshotFailedAt = -Infinity;
   readonly #observers: { readonly isMet: () => boolean; readonly resolve: () => void }[] = [];
 
   constructor(parts: GuardParts) {
@@ -90,10 +93,18 @@ export class StorageGuard implements Duty {
     return this.#reaction === "serveAll" && this.#parts.state.appliedIndex > 0 ? "whole" : "unable";
   }
 
-  /** While this member has halted in favour of others, those that could lead in its place (`../stall`). */
+  /** While damage keeps this member from a leader's work, the members that could do it (`../stall`). */
   get healthier(): readonly NodeId[] {
-    if (!this.#parts.consensus.isHalted || this.#reaction === "serveReads") return NOBODY;
-    return this.#repair?.survey.those("whole", "older", "applying") ?? NOBODY;
+    const survey = this.#repair?.survey;
+    if (survey === undefined || this.#reaction === "serveReads") return NOBODY;
+    if (this.#parts.consensus.isHalted) return survey.those("whole", "older", "applying");
+    return this.blocksSnapshots ? survey.those("whole", "older") : NOBODY;
+  }
+
+  /** Whether a snapshot for another member has just met the damage. */
+  get blocksSnapshots(): boolean {
+    if (this.#damage === undefined) return false;
+    return this.#parts.host.now() - this.#snapshotFailedAt < SNAPSHOT_PAUSE_MILLISECONDS;
   }
 
   /** False if rows may be wrong although their checksums are right. Such a database must not be copied. */
@@ -189,6 +200,11 @@ export class StorageGuard implements Duty {
     if (!this.isTrusted) this.#record(() => distrust(record, this.#finding(damage)));
     this.#survey();
     host.defer(() => consensus.wake());
+  }
+
+  snapshotFailed(damage: StorageDamage): void {
+    this.#snapshotFailedAt = this.#parts.host.now();
+    this.noticeDamage(damage);
   }
 
   /** Takes an entry that can't be applied. Returns the error for its client if it is refused, and else halts. */

@@ -27,7 +27,7 @@ export interface StallParts {
   readonly config: PeerConfig;
   readonly state: StateMachine;
   readonly consensus: Consensus;
-  /** While damage has halted this member, the others that apply entries. */
+  /** While damage has halted this member's applying or its snapshots, the others that could do that work. */
   healthier(): readonly NodeId[];
   /** Ends the clients' watch streams, so that they open them at another member. */
   endStreams(error: RpcError): void;

@@ -3,10 +3,11 @@
  *
  * @module-tag slow
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
 import { type Extent, StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { DiskRecord } from "../../../../shared/peer/admission/disk-record.ts";
+import { DatabaseRepair } from "../../../../shared/peer/repair/database-repair.ts";
 import * as repairRecord from "../../../../shared/peer/repair/repair-record.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import { startPeer } from "../../../../shared/peer/start-peer.ts";
@@ -54,6 +55,26 @@ test("nobody halts for a member that can't catch up", async () => {
     await settled(put(first, "key", "last"));
   }
   expect(first.peer.raftStatus().term).toBe(term);
+});
+
+test("a leader that waits for its next copy hands over once a follower needs a snapshot", async () => {
+  const config = { compactLogEvery: 10, catchUpEntries: 2 };
+  const { first, second, third, clock, settled } = await start({ members: 3, config });
+  third.crash();
+  await clock.advance(5000);
+  for (let count = 0; count < 40; count += 1) await settled(put(first, "key", "later"));
+  using _ = vi.spyOn(DatabaseRepair.prototype, "isBackingOff").mockReturnValue(true);
+  const pin = vi.spyOn(first.backend, "pin").mockImplementation(() => {
+    throw new StorageDamage("staged", { extent: "rows" });
+  });
+  damage(first);
+  await clock.advance(3000);
+  expect(first.peer.raftStatus().leader).toBe(String(first.id));
+  third.start();
+  await clock.advance(5000);
+  expect(first.peer.raftStatus().leader).toBe(String(second.id));
+  expect(valueOf(await settled(get(third, "key")))).toBe("later");
+  expect(pin.mock.calls.length).toBeLessThan(5);
 });
 
 test.for(["current", "behind"])(
