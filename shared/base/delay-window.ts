@@ -107,6 +107,12 @@ export class DelayWindow {
     return Math.floor(this.#size);
   }
 
+  /** Whether the window is limited, or one more step of the latency would limit it. */
+  get suspectsQueue(): boolean {
+    const state = this.#state;
+    return state.kind === "limited" || state.steps + 1 >= LONG_CLIMB.steps;
+  }
+
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
     if (startedAt < this.#resizedAt) return;
@@ -132,7 +138,7 @@ export class DelayWindow {
    */
   waiting(startedAt: number, inFlight: number, now: number): void {
     const state = this.#state;
-    if (state.kind !== "open" || state.steps + 1 < LONG_CLIMB.steps) return;
+    if (state.kind !== "open" || !this.suspectsQueue) return;
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
@@ -151,6 +157,8 @@ export class DelayWindow {
     const state = this.#state;
     const samples = this.#samples.sort((a, b) => a - b);
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
+    // An interval that has run out of time may have seen only the front of a convoy.
+    const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
     this.#latency = latency;
     this.#startInterval();
     if (state.kind === "open") {
@@ -166,7 +174,7 @@ export class DelayWindow {
     if (latency > target) return this.#shrink(state, { latency, isProven }, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const hasSeenQueue = state.provenAt > -Infinity;
-    const factor = hasSeenQueue ? Math.max(GROW.min, Math.sqrt(target / latency)) : GROW.max;
+    const factor = hasSeenQueue ? Math.max(GROW.min, Math.sqrt(target / latencyMax)) : GROW.max;
     if (hasQueue) this.#resize(this.#size * Math.min(GROW.max, factor), now);
     else if (latency < target / TOLERANCE) this.open(latency);
   }

@@ -7,6 +7,7 @@ import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule, WaitBounds } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
 import { isEndpointFailure } from "./caller.ts";
+import type { EndpointHealth } from "./endpoint-health.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
 import { endpointsOf, type Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";
@@ -15,13 +16,6 @@ import type { Endpoint } from "./platform.ts";
 const TURN_MILLISECONDS_MIN = 1500;
 /** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
 const PROBE_DELAY = { factor: 1.5, decay: 0.9 };
-
-/** What other calls have recently heard from an endpoint. */
-interface EndpointHealth {
-  readonly isBusy: boolean;
-  readonly isSilent: boolean;
-  heard(): void;
-}
 
 export interface AttemptPlan<Each extends Endpoint> {
   readonly ring: Ring<Each>;

@@ -19,7 +19,8 @@ import { limit } from "../base/time/timers.ts";
 import { isRelease } from "../wire/is-release.ts";
 import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
 import { cancelledError } from "./caller.ts";
-import type { ClientPlatform } from "./platform.ts";
+import { WindowHealth } from "./endpoint-health.ts";
+import type { ClientPlatform, Endpoint } from "./platform.ts";
 import { isOutage } from "./signals.ts";
 import type { Lanes } from "./write-lanes.ts";
 
@@ -67,9 +68,19 @@ class CallWindow {
   prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   isUnanswered = false;
+  readonly #health = new Map<string, WindowHealth>();
+  readonly #now: () => number;
 
-  constructor(kind: CallKind) {
+  constructor(kind: CallKind, now: () => number) {
     this.isSizedByDelay = kind !== "function";
+    this.#now = now;
+  }
+
+  /** Returns nothing while there is no sign of a queue. */
+  healthOf({ name }: Endpoint): WindowHealth | undefined {
+    if (!this.limit.suspectsQueue) return undefined;
+    if (!this.#health.has(name)) this.#health.set(name, new WindowHealth(this.limit, this.#now));
+    return this.#health.get(name);
   }
 
   update(now: number): void {
@@ -133,7 +144,7 @@ export class CallAdmission {
       return request.method === "leaseRevoke" ? this.#afterWrites(bounds) : undefined;
     let window = this.#windows.get(kind);
     if (window === undefined) {
-      window = new CallWindow(kind);
+      window = new CallWindow(kind, this.#now);
       this.#windows.set(kind, window);
     }
     const now = this.#now();

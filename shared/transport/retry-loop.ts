@@ -87,11 +87,10 @@ export async function callWithRetries(
   let deadline = options.deadline?.() ?? platform.now() + timeoutMilliseconds;
   const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
-  let ticket: Ticket | undefined;
   let finalError: unknown;
   try {
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
-    ticket = entering instanceof Promise ? await entering : entering;
+    attempts.ticket = entering instanceof Promise ? await entering : entering;
     for (let attempt = 1; ; attempt += 1) {
       attempts.check(signal);
       try {
@@ -107,7 +106,7 @@ export async function callWithRetries(
         deadline = options.deadline?.() ?? deadline;
         let latest = deadline;
         if (isBackpressure(failure)) {
-          admission?.refused(ticket);
+          admission?.refused(attempts.ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
           latest -= timeoutMilliseconds / 4;
@@ -125,7 +124,7 @@ export async function callWithRetries(
     throw error;
   } finally {
     attempts.end();
-    admission?.leave(ticket, finalError);
+    admission?.leave(attempts.ticket, finalError);
   }
 }
 
@@ -150,6 +149,8 @@ const DECISIVE: readonly ErrorCode[] = [
 export class Attempts {
   readonly write: boolean;
   readonly request: LinkRequest;
+  /** The call's place in its window, which it keeps through all attempts. */
+  ticket: Ticket | undefined;
   readonly #lanes: Lanes;
   #identity: WriteIdentity | undefined;
   /** False if the caller has given the idempotency key, which is then never replaced. */

@@ -77,18 +77,21 @@ export class UnaryCaller implements Caller {
       if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;
       const turns = count - ((attempt - 1) % count);
+      const window = attempts.ticket?.window;
       try {
         const milliseconds = Math.max(1, bounds.deadline - platform.now());
-        return await withToken(token, milliseconds, (presented) =>
+        const response = await withToken(token, milliseconds, (presented) =>
           this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
         );
+        window?.healthOf(endpoint)?.served();
+        return response;
       } catch (error) {
         // A proxy in front of one member may refuse what the others serve.
         const isBlocked = error instanceof ResponseError && [403, 404].includes(error.httpStatus);
         if (!isEndpointFailure(error) && !(isBlocked && attempt < count)) throw error;
         const { status, outcome, code } = error as RpcError;
         const late = status === "deadlineExceeded";
-        endpoints.leave(endpoint, error);
+        if (!late || !window?.healthOf(endpoint)?.isServingQueue) endpoints.leave(endpoint, error);
         reasons = [...reasons, reasonAt(endpoint.name, error as RpcError)].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.
         if (late ? attempts.uncertain || outcome === "unknown" : isReportedByMember(error))
@@ -176,6 +179,7 @@ export class UnaryCaller implements Caller {
         left: Math.max(1, deadline - platform.now()),
         turns,
         shareMax,
+        health: attempts.ticket?.window.healthOf(endpoint),
         probe: (each, bounds) => exchangeFrames(each, [], { ...how, ...bounds, write: false }),
         now: () => platform.now(),
       });

@@ -2,6 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
+import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
@@ -54,6 +55,14 @@ test.for(RUNS)(
     expect(unknown / calls).toBeLessThan(0.02);
   },
 );
+
+test("busy POST clients stay with their members, although half of them use one", async () => {
+  using leave = vi.spyOn(FixedRing.prototype, "leave");
+  const setting = { servers: "members", count: 3, callers: "post", readShare: 0.5 } as const;
+  const { phases } = await simulatePeak(setting, 842_282);
+  expect(leave).not.toHaveBeenCalled();
+  expect(phases[1]?.goodput).toBeGreaterThan(0.9);
+});
 
 test.for([
   { name: "member's", window: ProposalWindow, callers: "gRPC", readShare: 0.1 },

@@ -1,6 +1,7 @@
 /** The client's admission control must limit a modelled store's queue, and nothing that only looks like one. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
+import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { CallAdmission } from "../../../shared/transport/call-admission.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
@@ -100,6 +101,32 @@ test("the window closes between two convoys of responses", async () => {
     3.5,
   );
   expect(waited).toBeGreaterThan(0);
+});
+
+test("the front of a convoy doesn't double a window", () => {
+  const window = new DelayWindow();
+  let now = 0;
+  const respond = (count: number, latency: number): void => {
+    for (let each = 0; each < count; each += 1) window.responded(now, now + latency);
+    now += latency;
+    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
+  };
+  for (const latency of [10, 200, 600, 1800, 900]) respond(40, latency);
+  const { size } = window;
+  respond(2, 150);
+  expect(window.size).toBeLessThan(1.2 * size);
+});
+
+test("a timeout counts as a queue's only while the endpoint serves calls, and not just probes", async () => {
+  const { admission } = await offer(queueOf(20), 10);
+  const entering = admission.enter(PUT, { timeoutMilliseconds: 60_000, flow: 1 });
+  await vi.advanceTimersByTimeAsync(500);
+  const health = (await entering)?.window.healthOf(untyped({ name: "a" }));
+  health?.served();
+  expect(health?.isServingQueue).toBe(true);
+  vi.setSystemTime(Date.now() + 3000);
+  health?.heard();
+  expect(health).toMatchObject({ isBusy: true, isSilent: false, isServingQueue: false });
 });
 
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {

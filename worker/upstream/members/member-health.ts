@@ -11,6 +11,10 @@
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
+import {
+  SILENCE_MILLISECONDS,
+  type EndpointHealth,
+} from "../../../shared/transport/endpoint-health.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import { DialWindow } from "./dial-window.ts";
 import { isRecent } from "./is-recent.ts";
@@ -18,15 +22,13 @@ import type { Members } from "./members.ts";
 
 /** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
-/** A member counts as silent after this time, which is less than any socket waits before it starts a race. */
-const SILENCE_MILLISECONDS = 900;
 const RACES_APART_MILLISECONDS = 1000;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 /** Consecutive hedges that a member may lose before other members are asked first. */
 export const HEDGE_LOSSES_MAX = 3;
 
-export class HealthRecord {
+export class HealthRecord implements EndpointHealth {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
