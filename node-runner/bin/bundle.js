@@ -53,8 +53,11 @@ const OPTIONS = {
  * process.
  */
 export function buildOnce(options) {
-  process.env["ESBUILD_WORKER_THREADS"] = "0";
-  return createRequire(import.meta.url)("esbuild").buildSync(options);
+  // If esbuild is loaded already, only its thread would see the variable, and exit while the build waits for it.
+  const require = createRequire(import.meta.url);
+  const isLoaded = require.resolve("esbuild") in require.cache;
+  if (!isLoaded) process.env["ESBUILD_WORKER_THREADS"] = "0";
+  return require("esbuild").buildSync(options);
 }
 
 /** Returns the bundle's text and the paths of its input files. */
