@@ -24,7 +24,10 @@ export function openUndamaged<Storage>(
   { sql, record, wallClock }: { sql: Sql; record: RecordStore; wallClock: number },
   open: () => Storage,
 ): Storage {
-  setAsideCondemned(record, { wallClock, isAttended: false }, (order) => setAside(sql, order));
+  const hasLogAside = (number: number): boolean =>
+    tableNames(sql).some((name) => name.startsWith(`damaged${number}_log`));
+  const start = { wallClock, isAttended: false, hasLogAside };
+  setAsideCondemned(record, start, (order) => setAside(sql, order));
   try {
     return open();
   } catch (error) {

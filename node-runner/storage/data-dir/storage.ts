@@ -42,7 +42,9 @@ import { findDamage, StorageDamage } from "../../../shared/base/storage-damage.t
 import type { Host } from "../../../shared/peer/host.ts";
 import {
   condemnAtStart,
+  type HasLogAside,
   hasLostLog,
+  hasUnrecordedLogLoss,
   isUnderRepair,
   REMEDIES,
   setAsideCondemned,
@@ -52,7 +54,13 @@ import {
 import { readReceipt, type Receipt } from "../wal/receipt.ts";
 import { LostTailError, type DroppedTail } from "../wal/recovery.ts";
 import { WalDamageError } from "../wal/replay.ts";
-import { keepTail, setDatabaseAside, setLogAside, type LogPlace } from "./damaged-files.ts";
+import {
+  keepTail,
+  setAsidePrefixes,
+  setDatabaseAside,
+  setLogAside,
+  type LogPlace,
+} from "./damaged-files.ts";
 import { type CheckOptions, guardAgainstAborts, type NoteCleanEnd } from "./abort-guard.ts";
 
 const DROPPED_TAIL = "dropped an incomplete record at the end of the write-ahead log";
@@ -185,7 +193,8 @@ export async function openStorage(options: StorageOptions): Promise<Storage> {
 function setDamagedAside(files: Files, record: RecordStore, options: StorageOptions): void {
   const { isAttended = true } = options;
   const member = memberPath(options.dataDir);
-  setAsideCondemned(record, { wallClock: Date.now(), isAttended }, (order) => {
+  const hasLogAside = logAsideCheck(files, options);
+  setAsideCondemned(record, { wallClock: Date.now(), isAttended, hasLogAside }, (order) => {
     const place = logPlace(options);
     if (order.lost !== "database") setLogAside(files, place, order);
     if (order.lost !== "log") setDatabaseAside(files, member, order);
@@ -194,6 +203,11 @@ function setDamagedAside(files: Files, record: RecordStore, options: StorageOpti
       ...(order.lost !== "log" && { database: `${member}/damaged` }),
     });
   });
+}
+
+function logAsideCheck(files: Files, options: Directories): HasLogAside {
+  const { damagedFolder } = logPlace(options);
+  return (number) => setAsidePrefixes(files, damagedFolder, ".wal").includes(`${number}-`);
 }
 
 /** Begins a repair if damage has caused `error`. Returns the error for the caller. */
@@ -252,7 +266,9 @@ function checkLogIsThere(files: Files, options: StorageOptions): void {
   const directory = logDirectory(options);
   if (!files.exists(recordPath(dataDir)) || hasSegments(files, directory)) return;
   const wasSetAside = files.exists(logPlace(options).damagedFolder);
-  if (wasSetAside && hasLostLog(recordFile(files, dataDir))) return;
+  const record = recordFile(files, dataDir);
+  if (wasSetAside && hasLostLog(record)) return;
+  if (wasSetAside && hasUnrecordedLogLoss(record, logAsideCheck(files, options))) return;
   throw new DataDirectoryError(missingLog(directory, dataDir));
 }
 

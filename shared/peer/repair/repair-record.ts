@@ -8,7 +8,7 @@
  * A crash at any point repeats the current step, so a member never forgets that it has forgotten.
  * Damaged rows need none of this, because their checksums show the damage again after a restart.
  */
-import type { StorageDamage } from "../../base/storage-damage.ts";
+import { StorageDamage } from "../../base/storage-damage.ts";
 import type { HardState } from "../../raft/types.ts";
 import { DiskRecord, type RecordStore, type Repair } from "../admission/disk-record.ts";
 import { reactionTo } from "./damage-policy.ts";
@@ -73,6 +73,22 @@ export function recordTerm(record: DiskRecord, term: number): void {
   record.setRepair({ ...repair, term, vote: undefined }, history);
 }
 
+/** Returns whether the host has any part of a log that was set aside under this number. */
+export type HasLogAside = (number: number) => boolean;
+
+/**
+ * After a rollback, 0.5.0 sets the log aside under the next number, and only then records that. If it crashes
+ * in between, the record still describes the repair of only a database, although the member's votes are gone.
+ */
+export function hasUnrecordedLogLoss(store: RecordStore, hasLogAside: HasLogAside): boolean {
+  const record = DiskRecord.stored(store);
+  return record !== undefined && isLogLossUnrecorded(record, hasLogAside);
+}
+
+function isLogLossUnrecorded({ repair, history }: DiskRecord, hasLogAside: HasLogAside): boolean {
+  return repair?.lost === "database" && hasLogAside(history.count + 1);
+}
+
 function begin(record: DiskRecord, finding: Finding, stage: Repair["stage"]): void {
   const { repair: unfinished, history } = record;
   const { hardState = { term: 0, vote: undefined } } = finding;
@@ -118,7 +134,7 @@ function recentTimes({ history }: DiskRecord, wallClock: number): readonly numbe
 
 /**
  * Handles damage that keeps a member from starting, and returns the error to throw. The membership may be
- * unreadable, so the members that the record knows stand in for it.
+ * unreadable, so the decision uses the members that the record knows.
  */
 export function condemnAtStart(store: RecordStore, finding: Finding, remedy: string): Error {
   const record = DiskRecord.stored(store);
@@ -145,17 +161,29 @@ export interface SetAside {
   readonly keptNumbers: readonly number[];
 }
 
+interface Start {
+  readonly wallClock: number;
+  readonly isAttended: boolean;
+  /** A host whose storage 0.5.0 can't have opened may omit it. */
+  readonly hasLogAside?: HasLogAside;
+}
+
 /**
  * A host calls this before it opens the log and the backend. Throws `UnrepairableError` after too many
  * repairs, unless `isAttended` says that an operator or a supervisor has started the member.
  */
 export function setAsideCondemned(
   store: RecordStore,
-  start: { readonly wallClock: number; readonly isAttended: boolean },
+  start: Start,
   setAside: (order: SetAside) => void,
 ): void {
   const record = DiskRecord.stored(store);
-  if (record?.repair?.stage !== "condemned") return;
+  if (record === undefined) return;
+  if (start.hasLogAside !== undefined && isLogLossUnrecorded(record, start.hasLogAside)) {
+    const reason = "release 0.5.0 has set the log aside during the repair of the database";
+    condemn(record, { damage: new StorageDamage(reason, { extent: "log" }), hardState: undefined });
+  }
+  if (record.repair?.stage !== "condemned") return;
   const { repair, history } = record;
   const recent = start.isAttended ? [] : recentTimes(record, start.wallClock);
   if (recent.length >= REPAIRS_PER_HOUR_MAX) {

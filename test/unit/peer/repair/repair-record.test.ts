@@ -9,6 +9,9 @@ import {
   setAsideCondemned,
   type SetAside,
 } from "../../../../shared/peer/repair/repair-record.ts";
+import { openUndamaged } from "../../../../worker/sql/set-aside.ts";
+import { consume } from "../../../../worker/sql/sql.ts";
+import { NodeSql } from "../../../support/disks/node-sql.ts";
 
 function newDisk() {
   let stored: Bytes | undefined;
@@ -16,6 +19,7 @@ function newDisk() {
   const record = (): DiskRecord => DiskRecord.open(store, { disk: () => 1, takesPart: true });
   const orders: SetAside[] = [];
   return {
+    store,
     record,
     orders,
     text: () => textOf(stored ?? EMPTY),
@@ -77,4 +81,16 @@ test("the record has a format that 0.4.0 refuses only during a repair", () => {
   expect(disk.text()).toContain('"format":2');
   disk.finish();
   expect(disk.text()).toContain('"format":1');
+});
+
+test.for([
+  { table: "damaged2_log", lost: "all" },
+  { table: "log", lost: "database" },
+])("a voter whose log 0.5.0 has left in $table has lost $lost", ({ table, lost }) => {
+  const disk = newDisk();
+  const sql = new NodeSql();
+  disk.damage(7);
+  consume(sql.exec(`CREATE TABLE ${table} (entry BLOB)`));
+  openUndamaged({ sql, record: disk.store, wallClock: 0 }, () => undefined);
+  expect(disk.record().repair).toMatchObject({ stage: "refilling", lost, term: 7 });
 });

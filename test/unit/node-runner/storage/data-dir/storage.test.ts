@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { open as openLmdb } from "lmdb";
@@ -20,6 +20,9 @@ import type {
   StorageOptions,
 } from "../../../../../node-runner/storage/data-dir/storage.ts";
 import { EMPTY, utf8 } from "../../../../../shared/base/bytes.ts";
+import { StorageDamage } from "../../../../../shared/base/storage-damage.ts";
+import { DiskRecord } from "../../../../../shared/peer/admission/disk-record.ts";
+import { condemn, distrust } from "../../../../../shared/peer/repair/repair-record.ts";
 import { entriesFrom, hardState, write } from "../wal/wal-fixture.ts";
 
 const IDENTITY = { clusterId: 0xabcn, memberId: 7n };
@@ -269,3 +272,25 @@ describe("log and database together", () => {
     );
   });
 });
+
+test.for([
+  { begin: distrust, number: 2, lost: "all" },
+  { begin: condemn, number: 2, lost: "all" },
+  { begin: condemn, number: undefined, lost: "database" },
+])(
+  "a repair has lost $lost after 0.5.0 crashed with the log set aside as $number",
+  async ({ begin, number, lost }) => {
+    const storage = await open();
+    await fill(storage, 3);
+    const record = DiskRecord.open(storage.record, { disk: () => 1, takesPart: true });
+    begin(record, { damage: new StorageDamage("bad"), hardState: { term: 7, vote: "2" } });
+    const member = join(dataDir, "member");
+    await mkdir(`${member}/damaged`);
+    for (const name of number === undefined ? [] : await readdir(`${member}/wal`)) {
+      await rename(`${member}/wal/${name}`, `${member}/damaged/${number}-${name}`);
+    }
+    const { repair } = DiskRecord.stored((await open()).record) ?? {};
+    expect(repair).toMatchObject({ stage: "refilling", lost, term: 7, vote: "2" });
+    expect(await readdir(`${member}/damaged`)).toContain(`${number ?? 1}-db`);
+  },
+);
