@@ -56,10 +56,18 @@ export class CheckedTree implements Tree {
     if (value === STUB) return this.largeValue(key, transaction);
     if (value !== undefined) return value;
     // A scan moves on to the next leaf, so it may find a key that a damaged branch hides from a lookup.
-    const scan = this.scan(onwardsFrom(key, false, false, transaction), true);
+    // It ends at the key, because a damaged value in the next row hides nothing.
+    const range = {
+      start: key,
+      end: key,
+      reverse: false,
+      exclusiveStart: false,
+      inclusiveEnd: true,
+      transaction,
+    };
+    const scan = this.scan(range, true);
     try {
-      const next = scan.next(true);
-      checkStored(next === undefined || compareBytes(next.key, key) > 0, OUT_OF_ORDER);
+      checkStored(scan.next(true) === undefined, OUT_OF_ORDER);
     } finally {
       scan.close();
     }

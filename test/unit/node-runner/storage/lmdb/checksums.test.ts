@@ -288,3 +288,11 @@ test("a database opens although its only large value is damaged", async () => {
   expect(readsOf(backend, keyOf(1))).not.toContain(DAMAGED);
   expect(outcome(() => backend.get("key", utf8("big")))).toBe(DAMAGED);
 });
+
+test("a key is known to be absent although the values beside it are damaged", async () => {
+  const directory = await filled(3);
+  for (const text of ["value 1", "value 2"]) flip(`${directory}/1/data.mdb`, text);
+  const backend = open(directory);
+  expect(backend.get("key", utf8(`${keyOf(1)}+`))).toBeUndefined();
+  expect(outcome(() => backend.get("key", utf8(keyOf(2))))).toBe(DAMAGED);
+});
