@@ -51,7 +51,7 @@ const RESERVE_MIN: Usage = { bytes: 8192, keys: 64 };
 const READ_AT_START = 64;
 /** After this many lookups, reading all rows is cheaper than going on. */
 const LOOKUPS_MAX = 256;
-/** A Node member may start long after its restore, which counts as entry 1. A serverless voter starts at once. */
+/** A Node member's restore counts as entry 1. A serverless restore leaves nothing to adopt (`writeRestoredQuota`). */
 const FIRST_INDEX_AFTER_RESTORE = 2;
 const UNITS = ["keys", "bytes"] as const;
 
@@ -115,6 +115,8 @@ export class PrefixQuotas implements ChangeObserver {
     this.#isLoaded = false;
     this.#lookups = 0;
     this.#readRows(this.#backend.sizeOf === undefined ? Infinity : READ_AT_START);
+    // After a restore, all quotas wait for their counts.
+    if (this.#uncounted.size > 0) this.#readRows();
   }
 
   #readRows(most = Infinity): void {
@@ -364,6 +366,19 @@ export class PrefixQuotas implements ChangeObserver {
 }
 
 const NONE: readonly Entry[] = [];
+
+/** Writes the row that `adopt` would give a restored key, if that key sets a quota. */
+export function writeRestoredQuota(
+  { key, value, createRevision }: KeyValue,
+  writer: BatchWriter,
+): void {
+  const prefix = after(QUOTAS, key);
+  if (prefix === undefined || prefixFault(prefix) !== undefined) return;
+  const limits = decodeLimits(value);
+  if (typeof limits !== "object") return;
+  const counters = { limits, createRevision, isCounted: false, bytes: 0, keys: 0 };
+  writer.put("meta", concatBytes(ROWS, prefix), encodeCounters(counters));
+}
 
 function encodeCounters(counters: Counters): Bytes {
   const { limits, createRevision, isCounted, bytes, keys, overLimitAt } = counters;

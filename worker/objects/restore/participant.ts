@@ -23,6 +23,7 @@ import { coordinatorOf } from "./restore-calls.ts";
 import type { CallVoter, RestoreOutcome, RestorePoint } from "./restore-calls.ts";
 import { clearRestore, readRestore, readUndo, writeRestore } from "./restore-record.ts";
 import type { RestoreRecord } from "./restore-record.ts";
+import { RestoredQuotas } from "./restored-quotas.ts";
 import { seatAt } from "../../cluster/voter-ids.ts";
 
 export interface RunningVoter {
@@ -63,6 +64,7 @@ interface Upload {
   readonly session: string;
   readonly node: RunningVoter;
   readonly shadow: ShadowBackend;
+  readonly quotas: RestoredQuotas;
   pieces: number;
   cancelExpiry: () => void;
 }
@@ -103,7 +105,7 @@ export class Participant {
     this.discard(this.#upload?.session);
     const shadow = node.backend.shadow();
     const cancelExpiry = this.#expiryOf(session);
-    this.#upload = { session, node, shadow, pieces: 0, cancelExpiry };
+    this.#upload = { session, node, shadow, quotas: new RestoredQuotas(), pieces: 0, cancelExpiry };
   }
 
   /** Returns the running voter. Throws 503 once a restore has stopped it. */
@@ -125,6 +127,7 @@ export class Participant {
     assertEmpty(node.backend);
     try {
       putRows(upload.shadow, rows);
+      upload.quotas.add(rows);
     } catch (error) {
       this.discard(session);
       throw new HttpError(409, `${INTERRUPTED} (${messageOf(error)})`);
@@ -180,6 +183,9 @@ export class Participant {
       record = { session, state, formerIndex: node.backend.visibleIndex };
       const undo = state === "prepared" ? piecesOf(node.backend) : [];
       putRows(shadow, decodePiece(clusterRows));
+      if (new MemberTable(node.backend).supports("quotas")) {
+        shadow.apply((writer) => upload.quotas.write(writer));
+      }
       await shadow.install(point.index, () => writeRestore(sql, record, undo));
     } catch (error) {
       restart();
