@@ -13,8 +13,8 @@ import type { NodeId } from "../../raft/types.ts";
  */
 const PROMPT_ELECTIONS = 1 / 2;
 /**
- * A leader of 0.5.0 doesn't check that, so its successor does. This bound is wider, because it also
- * applies to an operator's transfer: with slower flushes, most such elections fail.
+ * With slower flushes than this, most such elections fail, so a member doesn't volunteer. It still accepts a
+ * transfer, because that may be an operator's.
  */
 const HOPELESS_ELECTIONS = 0.7;
 /** Disks that share a fault don't fail or recover at the same instant, so one good report isn't enough. */
@@ -71,15 +71,15 @@ export interface StallReaction {
 
 export function reactToStall(facts: StallFacts): StallReaction {
   const { own, electionMilliseconds } = facts;
-  const cannotWin = own.flushMilliseconds >= HOPELESS_ELECTIONS * electionMilliseconds;
-  const declinesLeadership = own.wasSlow || cannotWin;
+  const mayLose = own.flushMilliseconds >= HOPELESS_ELECTIONS * electionMilliseconds;
+  const declinesLeadership = own.wasSlow;
   // The log's deadline is the shorter one, so the leader asks before a database that hangs counts as slow.
   const mayHang = own.commitMilliseconds >= electionMilliseconds;
   return {
     successors: successorsOf(facts),
     shedsClients: own.blocksRequests && othersCanServe(facts),
     declinesLeadership,
-    volunteers: !declinesLeadership && !mayHang,
+    volunteers: !declinesLeadership && !mayLose && !mayHang,
   };
 }
 

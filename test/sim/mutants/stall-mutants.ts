@@ -44,7 +44,7 @@ export const STALL_MUTANTS: readonly Mutant[] = [
     "leadershipCircles",
     "a member with a slow disk takes the leadership over",
     { race: "equallySlowDisks", failsWith: /expected the same term/ },
-    [RULES, "own.wasSlow || cannotWin", "cannotWin"],
+    [RULES, "= own.wasSlow", "= false"],
   ),
   mutant(
     "handOverToSlowVoters",

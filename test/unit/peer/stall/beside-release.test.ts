@@ -12,8 +12,8 @@ import { get, put, startDriven } from "../driven-cluster.ts";
 const HUNG = 60_000;
 const released = hasLastRelease() ? await releasedPeer() : undefined;
 
-/** Writes for 15 seconds while flushes take that long. Member 1 leads at first. */
-async function endure(older: readonly bigint[], flushes: readonly number[]) {
+/** Starts three members whose flushes take that long. Member 1 leads. */
+async function start(older: readonly bigint[], flushes: readonly number[]) {
   const { cluster, clock, settled, leader } = await startDriven({
     members: 3,
     explicitFlush: true,
@@ -40,8 +40,14 @@ async function endure(older: readonly bigint[], flushes: readonly number[]) {
   const first = cluster.member(0);
   await settled((await leader()).peer.services.maintenance.moveLeader(first.id, OWN_CALL));
   await clock.advance(1000);
-  const { term } = first.peer.raftStatus();
   delays = flushes;
+  return { cluster, clock, settled, first };
+}
+
+/** Writes for 15 seconds. */
+async function endure(older: readonly bigint[], flushes: readonly number[]) {
+  const { cluster, clock, first } = await start(older, flushes);
+  const { term } = first.peer.raftStatus();
   let hasRefused = false;
   first.peer.services.watch.open({ send: () => true, end: () => (hasRefused = true) }, OWN_CALL);
   for (let round = 0; round < 5; round += 1) {
@@ -55,7 +61,8 @@ async function endure(older: readonly bigint[], flushes: readonly number[]) {
 describe.skipIf(released === undefined)("beside 0.5.0", () => {
   test.for([
     { older: [2n, 3n], flushes: [2500, 1200, 1200], elections: 0, hasRefused: false },
-    { older: [1n], flushes: [2500, 1200, 1200], elections: 0, hasRefused: false },
+    // The successor can't tell this hand-over from an operator's, so it accepts, and wins at once.
+    { older: [1n], flushes: [2500, 1200, 1200], elections: 1, hasRefused: false },
     { older: [2n, 3n], flushes: [HUNG, HUNG, HUNG], elections: 0, hasRefused: false },
     { older: [2n, 3n], flushes: [HUNG, 5, 5], elections: 1, hasRefused: true },
     { older: [1n], flushes: [HUNG, 5, 5], elections: 1, hasRefused: true },
@@ -63,6 +70,18 @@ describe.skipIf(released === undefined)("beside 0.5.0", () => {
     "members $older are older, and flushes take $flushes ms",
     async ({ older, flushes, ...expected }) => {
       expect(await endure(older, flushes)).toEqual(expected);
+    },
+  );
+
+  test.for([{ older: [1n, 2n, 3n] }, { older: [1n] }, { older: [] }])(
+    "an operator moves the leadership to a member with slow flushes (members $older are older)",
+    async ({ older }) => {
+      const { cluster, clock, settled, first } = await start(older, [5, 900, 5]);
+      const slow = cluster.member(1);
+      await settled(put(first, "key", "value"));
+      await clock.advance(2000);
+      await settled(first.peer.services.maintenance.moveLeader(slow.id, OWN_CALL));
+      expect(slow.peer.raftStatus().role).toBe("leader");
     },
   );
 });

@@ -117,14 +117,14 @@ const CASES: readonly Case[] = [
     own: { wasSlow: true },
     others: [{}, {}],
     expected: { declinesLeadership: true },
-    mutant: ["own.wasSlow || ", ""],
+    mutant: ["= own.wasSlow", "= false"],
   },
   {
-    rule: "a member that can't win declines",
+    rule: "a member with slow flushes doesn't volunteer, but accepts an operator's transfer",
     own: { flushMilliseconds: 1200 },
     others: [{}, {}],
-    expected: { declinesLeadership: true },
-    mutant: [" || cannotWin", ""],
+    expected: { volunteers: false, declinesLeadership: false },
+    mutant: [" && !mayLose", ""],
   },
   {
     rule: "a member that declines says so",
