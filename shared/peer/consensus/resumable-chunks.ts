@@ -17,6 +17,8 @@ export class ResumableChunks {
   #first = 0;
   #pulling: Promise<void> | undefined;
   #ended = false;
+  /** A source that has thrown yields nothing more, so its snapshot can never be completed. */
+  #hasFailed = false;
 
   constructor(source: AsyncGenerator<Bytes, void, undefined>) {
     this.#source = source;
@@ -29,7 +31,7 @@ export class ResumableChunks {
 
   /** Returns whether a stream can start at this chunk. */
   canResumeAt(number: number): boolean {
-    return number >= this.#first && number <= this.made;
+    return !this.#hasFailed && number >= this.#first && number <= this.made;
   }
 
   /**
@@ -63,7 +65,10 @@ export class ResumableChunks {
   }
 
   async #take(): Promise<void> {
-    const { done, value } = await this.#source.next();
+    const { done, value } = await this.#source.next().catch((error: unknown) => {
+      this.#hasFailed = true;
+      throw error;
+    });
     if (done === true) this.#ended = true;
     else this.#kept.push(value);
     if (this.#kept.length <= KEPT_CHUNKS) return;

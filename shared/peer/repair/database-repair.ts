@@ -40,6 +40,7 @@ export class DatabaseRepair {
 
   /** `canServe`: the member has something to lose by another attempt. A new donor is still worth one. */
   isBackingOff(canServe: boolean): boolean {
+    if (this.isCopying) return false;
     const now = this.#parts.host.now();
     const { nextAt, servesUntil } = this.#failures;
     return now < nextAt || (canServe && now < servesUntil && this.#untriedDonor === undefined);

@@ -7,6 +7,7 @@ import { describe, expect, test, vi } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
 import { type Extent, StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { DiskRecord } from "../../../../shared/peer/admission/disk-record.ts";
+import { RequestedCopy } from "../../../../shared/peer/repair/database-copy.ts";
 import { DatabaseRepair } from "../../../../shared/peer/repair/database-repair.ts";
 import * as repairRecord from "../../../../shared/peer/repair/repair-record.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
@@ -55,6 +56,19 @@ test("nobody halts for a member that can't catch up", async () => {
     await settled(put(first, "key", "last"));
   }
   expect(first.peer.raftStatus().term).toBe(term);
+});
+
+test("after a failed copy, the attempt with the last donor runs to its end", async () => {
+  const { third, clock } = await start({ members: 3 });
+  let ticks = 0;
+  // Each attempt takes ten ticks, and fails.
+  using _ = vi.spyOn(RequestedCopy.prototype, "advance").mockImplementation(() => {
+    ticks += 1;
+    return ticks % 10 !== 0;
+  });
+  damage(third);
+  await clock.advance(5000);
+  expect(ticks).toBe(20);
 });
 
 test("a leader that waits for its next copy hands over once a follower needs a snapshot", async () => {
