@@ -255,7 +255,7 @@ function repeatedly(world: World, run: () => void): void {
 
 /**
  * The liveness phase, for all remaining members. Returns true if the cluster is stuck as
- * `isOrphaned` describes.
+ * `isOrphaned` or `hasNoDonor` describes.
  */
 async function demandProgress(
   cluster: SimCluster,
@@ -288,7 +288,7 @@ async function demandProgress(
   };
   demand().catch((error: unknown) => world.fail(textOfError(error)));
   await world.run(until, () => done);
-  if (!done && cluster.isOrphaned) return true;
+  if (!done && (cluster.isOrphaned || cluster.hasNoDonor)) return true;
   if (!done) world.fail(`no progress after everything had healed: ${missing}`);
   return false;
 }

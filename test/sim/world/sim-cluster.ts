@@ -210,6 +210,16 @@ export class SimCluster {
     });
   }
 
+  /** Whether every whole database is behind all damaged members' logs, so that no current copy exists or can arise. */
+  get hasNoDonor(): boolean {
+    const left = this.members.filter(({ id }) => !this.#former.has(id));
+    const starts = left.filter(({ disk }) => disk.isDamaged).map(({ log }) => log?.firstIndex ?? 0);
+    const ends = left
+      .filter(({ disk }) => !disk.isDamaged)
+      .map(({ log }) => log?.lastIndex ?? Infinity);
+    return starts.length > 1 && Math.max(...ends) + 1 < Math.min(...starts);
+  }
+
   /** The member's next start is on an empty disk, with the same flags. */
   swapDisk(member: SimMember): void {
     this.crash(member);
