@@ -210,14 +210,15 @@ export class SimCluster {
     });
   }
 
-  /** Whether every whole database is behind all damaged members' logs, so that no current copy exists or can arise. */
+  /** Whether every whole database needs a snapshot from a damaged leader. That takes a salvage (`repair.md`). */
   get hasNoDonor(): boolean {
     const left = this.members.filter(({ id }) => !this.#former.has(id));
-    const starts = left.filter(({ disk }) => disk.isDamaged).map(({ log }) => log?.firstIndex ?? 0);
-    const ends = left
-      .filter(({ disk }) => !disk.isDamaged)
-      .map(({ log }) => log?.lastIndex ?? Infinity);
-    return starts.length > 1 && Math.max(...ends) + 1 < Math.min(...starts);
+    const leader = left.find(({ id, peer }) => peer?.raftStatus().leader === String(id));
+    if (leader?.disk.isDamaged !== true) return false;
+    const firstIndex = leader.log?.firstIndex ?? 0;
+    return left.every(
+      ({ disk, log }) => disk.isDamaged || (log?.lastIndex ?? Infinity) + 1 < firstIndex,
+    );
   }
 
   /** The member's next start is on an empty disk, with the same flags. */
