@@ -4,6 +4,7 @@
  */
 import { messageOf } from "../base/message-of.ts";
 import { shortened } from "../base/shortened.ts";
+import { framesOf } from "../base/stack-frames.ts";
 import type { LoggedError } from "../sdk/client/functions/admin.ts";
 
 /** Keeps errors while a host is evicted. */
@@ -63,10 +64,4 @@ export class ErrorLog {
     }
     return history;
   }
-}
-
-function framesOf(error: unknown): string {
-  const lines = error instanceof Error ? String(error.stack).split("\n") : [];
-  const frames = lines.map((line) => line.trim()).filter((line) => line.startsWith("at "));
-  return shortened(frames.join("\n"));
 }

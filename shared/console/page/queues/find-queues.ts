@@ -70,6 +70,6 @@ function splitAfter(last: KeyName, { folder, cost }: Unread): Unread[] {
 
 /** Whether a folder is within the jobs or markers of a known queue, which may be millions. */
 function isStateFolder(folder: KeyName, queues: ReadonlySet<KeyName>): boolean {
-  const queue = /^(.+)\/(?:ready|later|dead|held|ids|debounce)\//s.exec(folder)?.[1];
+  const queue = /^(.+)\/(?:ready|later|dead|stacks|held|ids|debounce)\//s.exec(folder)?.[1];
   return queue !== undefined && queues.has(queue);
 }

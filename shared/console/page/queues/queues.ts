@@ -3,6 +3,7 @@ import { parseJobName } from "../../../sdk/client/jobs/job-layout.ts";
 import type { JobName } from "../../../sdk/client/jobs/job-layout.ts";
 import { DeadLetter, JobQueue } from "../../../sdk/client/jobs/job-queue.ts";
 import type { JobCounts } from "../../../sdk/client/jobs/job-queue.ts";
+import { readStacks } from "../../../sdk/client/jobs/job-scan.ts";
 import { bytesOf, decoded } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 import type { Bytes, Entry, Store } from "../store.ts";
@@ -64,11 +65,13 @@ export class QueueModel {
     const limit = state === "dead" ? 2 * count : count;
     const { entries } = await this.#keys.list({ prefix: FOLDERS[state] }, { limit });
     const values = new Map(entries.map(({ key, bytes }) => [key, bytes]));
+    const stacks = await readStacks(this.#keys, state === "dead" ? entries : []);
     return entries.flatMap((entry) => {
       const name = parseName(entry.key);
       if (name === undefined) return [];
       const error = values.get(`${entry.key}/error`) ?? new Uint8Array(0);
-      const letter = state === "dead" ? new DeadLetter(this.#keys, entry, error) : undefined;
+      const stack = stacks.get(entry.key);
+      const letter = state === "dead" ? new DeadLetter(this.#keys, entry, error, stack) : undefined;
       return [{ ...name, entry, letter }];
     });
   }

@@ -8,6 +8,7 @@
  *   emails/later/JOB           not before TIME: a delayed job, or the next attempt
  *   emails/held/WORKER/JOB     a worker runs it
  *   emails/dead/JOB            a dead letter; `JOB/error` next to it says why
+ *   emails/stacks/JOB          the stack of a dead letter's error, if it has one
  *   emails/workers/WORKER      a worker that may hold jobs
  *   emails/alive/WORKER        the same with the worker's lease, so it is deleted when that dies
  *   emails/ids/ID              the key under which the job with this `id` was added; has a TTL
@@ -144,6 +145,14 @@ export function readyStart(priority: number): string {
 
 export function readyKey(job: JobName): string {
   return readyPrefix(job.priority) + formatJobName(job);
+}
+
+/**
+ * Returns the key of a dead letter's stack. It is outside `dead/`, because every release counts dead
+ * letters by halving the number of keys there.
+ */
+export function stackKey(deadKey: string): string {
+  return `stacks/${deadKey.slice("dead/".length)}`;
 }
 
 /** Moves a job if it is unchanged since it was read; without `to` it is deleted. Also puts `more`. */

@@ -23,8 +23,10 @@ import {
   nextTime,
   parseJobName,
   readyKey,
+  stackKey,
 } from "./job-layout.ts";
 import type { JobName } from "./job-layout.ts";
+import { readStacks } from "./job-scan.ts";
 import { JobWorker } from "./job-worker.ts";
 import { MemberClock } from "./member-clock.ts";
 import { uniqueName } from "../../../transport/signals.ts";
@@ -280,10 +282,17 @@ export class JobQueue<Value> extends Opaque {
    */
   async *deadLetters(options: CallOptions = {}): AsyncGenerator<DeadLetter<Value>, void, void> {
     let job: Entry<Value> | undefined;
-    for await (const entry of this.#jobs.entries({ prefix: "dead/" }, options)) {
-      if (isJobKey(entry.key)) job = entry;
-      else if (job !== undefined && entry.key === `${job.key}/error`) {
-        yield new DeadLetter(this.#jobs, job, entry.bytes);
+    let stack: string | undefined;
+    const pages = this.#jobs.pages({ prefix: "dead/" }, { ...options, skipsCount: true });
+    for await (const { entries } of pages) {
+      const stacks = await readStacks(this.#jobs, entries, pickCallOptions(options));
+      for (const entry of entries) {
+        if (isJobKey(entry.key)) {
+          job = entry;
+          stack = stacks.get(entry.key);
+        } else if (job !== undefined && entry.key === `${job.key}/error`) {
+          yield new DeadLetter(this.#jobs, job, entry.bytes, stack);
+        }
       }
     }
   }
@@ -318,8 +327,9 @@ export class DeadLetter<Value> extends Opaque {
   readonly error: string;
   readonly #jobs: Store<Value>;
   readonly #entry: Entry<Value>;
+  readonly #stack: string | undefined;
 
-  constructor(jobs: Store<Value>, entry: Entry<Value>, error: Bytes) {
+  constructor(jobs: Store<Value>, entry: Entry<Value>, error: Bytes, stack?: string) {
     super();
     const { id, attempts } = parseJobName(entry.key);
     this.id = id;
@@ -327,6 +337,16 @@ export class DeadLetter<Value> extends Opaque {
     this.error = textOf(error);
     this.#jobs = jobs;
     this.#entry = entry;
+    this.#stack = stack;
+  }
+
+  /**
+   * The frames of the last attempt's error, one on each line, and at most 2000 characters. It is
+   * undefined if the handler threw no `Error`, its worker died, or the quota had no room. The
+   * letter's JSON leaves it out.
+   */
+  get stack(): string | undefined {
+    return this.#stack;
   }
 
   /** The job's value. */
@@ -350,9 +370,12 @@ export class DeadLetter<Value> extends Opaque {
 
   async #move(to: string | undefined): Promise<boolean> {
     const { if: unchanged, do: moves = [] } = moveJob(this.#entry, to);
+    const { key } = this.#entry;
+    const details = [remove(`${key}/error`)];
+    if (this.#stack !== undefined) details.push(remove(stackKey(key)));
     const { succeeded } = await this.#jobs
       .as(bytes)
-      .txn({ if: unchanged, do: [...moves, remove(`${this.#entry.key}/error`)] });
+      .txn({ if: unchanged, do: [...moves, ...details] });
     return succeeded;
   }
 }

@@ -14,6 +14,7 @@ import { EMPTY, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { errorJson } from "../../../base/log-json.ts";
+import { framesOf } from "../../../base/stack-frames.ts";
 import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
 import { limit, pause, within } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, put, remove } from "../data/operations.ts";
@@ -33,6 +34,7 @@ import {
   nextTime,
   parseJobName,
   readyKey,
+  stackKey,
 } from "./job-layout.ts";
 import type { StoredJob } from "./job-layout.ts";
 import { folder, scanQueue } from "./job-scan.ts";
@@ -474,13 +476,21 @@ export class JobWorker<Value> implements AsyncDisposable {
     const key = `dead/${formatJobName({ ...parseJobName(held.key), time: nextTime() })}`;
     const value = utf8(why.text.slice(0, JOB_ERROR_CHARACTERS_MAX));
     const error = { key: `${key}/error`, value };
-    const { succeeded } = await cleanUp(() => this.#keys.txn(moveJob(held, key, [error]))).catch(
-      (refusal: unknown) => {
+    const stack = { key: stackKey(key), value: utf8(framesOf(why.cause)) };
+    const moveWith = (details: readonly (typeof error)[]): Promise<{ succeeded: boolean }> =>
+      cleanUp(() => this.#keys.txn(moveJob(held, key, details)));
+    const { succeeded } = await moveWith(stack.value.length > 0 ? [error, stack] : [error])
+      .catch((refusal: unknown) => {
+        // A quota or a role may admit the error, but not the stack's key.
+        const isDenied = refusal instanceof RpcError && refusal.status === "permissionDenied";
+        if (!isDenied && !isFull(refusal)) throw refusal;
+        return moveWith([error]);
+      })
+      .catch((refusal: unknown) => {
         // A full quota lets the job move, but has no room for the text of its error.
         if (!isFull(refusal)) throw refusal;
-        return this.#keys.txn(moveJob(held, key, [{ ...error, value: EMPTY }]));
-      },
-    );
+        return moveWith([{ ...error, value: EMPTY }]);
+      });
     if (succeeded)
       this.#reportFailure(held, "dead", { ...why, text: `${why.text}; it is a dead letter` });
   }

@@ -233,6 +233,28 @@ describe("a job that fails", () => {
     expect(await queue.counts()).toEqual(none);
   });
 
+  test("keeps its stack apart from its error and its JSON, until it is removed", async () => {
+    const store = connect();
+    const queue = new JobQueue(store, "q");
+    function deliver({ value }: Job<string>): Promise<never> {
+      const error = new Error("bounced\n    at forged (a.js:1:1)");
+      if (value === "deep") error.stack = "Error\n" + "    at deep (b.js:2:2)\n".repeat(500);
+      return Promise.reject(value === "text" ? value : error);
+    }
+    for (const value of ["error", "text", "deep"]) await queue.add(value);
+    await queue.work(deliver, { attempts: 1, onError: noted().onError, untilEmpty: true }).done;
+    expect(await queue.counts()).toEqual({ ...none, dead: 3 });
+    const letters = [];
+    for await (const letter of queue.deadLetters()) letters.push(letter);
+    const [thrown, text, deep] = letters;
+    expect(thrown?.stack).toMatch(/^at \S*deliver .*jobs\.test\.ts:\d+/);
+    expect(JSON.stringify(thrown)).not.toContain("deliver");
+    expect(text?.stack).toBeUndefined();
+    expect(deep?.stack?.split("\n")).toEqual(Array(105).fill("at deep (b.js:2:2)"));
+    for (const letter of letters) await letter.remove();
+    expect(await store.count({ prefix: "q/" })).toBe(0);
+  });
+
   test("because its value is invalid is a dead letter, with the reason", async () => {
     const store = connect();
     const queue = new JobQueue(store.as(json<number>()), "q");
