@@ -150,6 +150,7 @@ const client = (
 ): Command => ({ name, takes, help, load, flags, isClient: true, ...(more && { more }) });
 
 const keys = () => import("./commands/keys/keys.ts");
+const jobs = () => import("./commands/app/jobs.ts");
 const leases = () => import("./commands/leases/leases.ts");
 const voters = () => import("./commands/cluster/voters.ts");
 const stores = () => import("./commands/cluster/stores.ts");
@@ -255,8 +256,62 @@ const MODULE = flag(
   "a file that exports the collection, if the store doesn't declare it",
 );
 
+const YES = flag("yes", "boolean", "delete without asking", { short: "y" });
+const WITHOUT_JOBS = flag(
+  "without-jobs",
+  "boolean",
+  "leave out jobs, dead letters and schedules, so that a copy doesn't run them",
+);
+const ALL_QUEUES = "Without QUEUE, it reads the names of all keys to find the queues.\n";
+
 export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
   "Your project": PROJECT_COMMANDS,
+  "Your app's functions, jobs and data": [
+    client(
+      "run",
+      "[NAME [JSON]]",
+      "calls a function and prints its result, or lists the functions",
+      async () => (await import("./commands/app/run.ts")).run,
+      [],
+      "JSON is an array of the arguments, or else the only argument: quorate run pay '[\"ada\", 10]'\n" +
+        "It waits a minute, unless --command-timeout is set. Node members need the --edge that has the functions.\n",
+    ),
+    client(
+      "jobs list",
+      "[QUEUE]",
+      "counts each queue's jobs by state",
+      async () => (await jobs()).list,
+      [],
+      ALL_QUEUES,
+    ),
+    client(
+      "jobs dead",
+      "[QUEUE]",
+      "lists dead letters, grouped by error",
+      async () => (await jobs()).dead,
+      [],
+      ALL_QUEUES,
+    ),
+    client(
+      "jobs retry",
+      "[QUEUE]",
+      "retries all dead letters",
+      async () => (await jobs()).retry,
+      [flag("error", "text", "only those whose error contains this text")],
+      ALL_QUEUES,
+    ),
+    {
+      ...client(
+        "reset",
+        "",
+        "deletes all data and jobs of a store, after asking",
+        async () => (await import("./commands/app/reset.ts")).reset,
+        [YES],
+        "Schedules, workers, quotas, users and the history stay.\n",
+      ),
+      needsFullName: true,
+    },
+  ],
   "Keys and leases": [
     GET,
     { ...PUT, flags: [...PUT.flags, RAW] },
@@ -351,8 +406,8 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
     ),
     client(
       "collection check",
-      "PREFIX",
-      "checks a collection's indexes against its records",
+      "[PREFIX]",
+      "checks a collection's indexes against its records, or records against new code",
       async () => (await import("./commands/keys/collections.ts")).check,
       [
         flag(
@@ -360,9 +415,11 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
           "text",
           "a file that exports the collection, whose functions are checked too",
         ),
+        flag("records-only", "boolean", "only check that --module can read and index the records"),
       ],
       "It only reads, and writes may go on. It exits with 1 if it finds a problem. Without --module,\n" +
-        "it expects the entries that each record had when it was written.\n",
+        "it expects the entries that each record had when it was written.\n" +
+        "Before a deploy, pass --module without PREFIX: that is --records-only for all its collections.\n",
     ),
     client(
       "collection repair",
@@ -655,9 +712,19 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
     client(
       "export",
       `[${RANGE}]`,
-      "writes keys as JSON lines, all of one revision",
+      "writes keys or a collection's records as JSON lines, all of one revision",
       async () => (await import("./commands/import-export/export.ts")).exportKeys,
-      [PREFIX, flag("rev", "integer", "export at this revision")],
+      [
+        PREFIX,
+        flag("rev", "integer", "export at this revision"),
+        WITHOUT_JOBS,
+        flag("collection", "text", "export the records of the collection with this name or prefix"),
+        flag(
+          "module",
+          "text",
+          "a file that exports the collection, whose codec decodes the records",
+        ),
+      ],
       "Bytes that aren't UTF-8 are base64. Leases are written too, with the time that they have left.\n",
     ),
     client(
@@ -667,6 +734,13 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
       async () => (await import("./commands/import-export/import.ts")).importKeys,
       [
         flag("dry-run", "boolean", "only count what would be written"),
+        flag(
+          "replace",
+          "boolean",
+          "delete the store's other data, or the other records of --collection, after asking",
+        ),
+        YES,
+        WITHOUT_JOBS,
         flag("deno-kv-database", "text", "import Deno KV's file into /deno-kv/NAME (default)"),
         flag(
           "kv-namespace",

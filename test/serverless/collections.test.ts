@@ -173,3 +173,29 @@ test("an export imports whole, and over newer records it asks for a repair", asy
   expect((await quorate("collection", "repair", "teams/a/tasks/"))[0]).toBe(0);
   await untilSound("teams/a/");
 });
+
+test("`run` prints a function's result or its error", async () => {
+  const [, before] = await quorate("run", "countSlugs");
+  expect(await quorate("run", "save", '["run", "From a shell"]')).toEqual([0, ""]);
+  expect(await quorate("run", "countSlugs")).toEqual([0, `${Number(before) + 1}\n`]);
+  expect(await quorate("run", "fail", '"boom"')).toEqual([1, expect.stringContaining("boom")]);
+  expect(await quorate("run", "absent")).toEqual([1, expect.stringContaining("absent")]);
+  expect(await quorate("run")).toEqual([0, "save\ncountSlugs (read-only)\nfail\n"]);
+});
+
+test("a copy from older code gets this release's indexes, and the app works after a reset", async () => {
+  const source = oldTasks.in(store.namespace("source/"));
+  await source.put("first", { title: "First" });
+  await Promise.all(
+    Array.from({ length: 150 }, (_, id) => source.put(`${id}`, { title: `T${id}` })),
+  );
+  const [, text] = await quorate("export", "source/", "--prefix");
+  const file = fileWith(...(text.replaceAll("source/", "").match(/^\{.*/gm) ?? []));
+  expect((await quorate("import", file, "--replace", "--without-jobs", "--yes"))[0]).toBe(0);
+  await untilSound("");
+  expect(await quorate("run", "countSlugs")).toEqual([0, "151\n"]);
+  await quorate("reset", "--yes");
+  expect(await quorate("run", "countSlugs")).toEqual([0, "0\n"]);
+  await quorate("run", "save", '["1", "First"]');
+  expect(await quorate("run", "countSlugs")).toEqual([0, "1\n"]);
+});

@@ -152,7 +152,21 @@ export const snapshotRestore = fileCommand(async (path, parsed, output) => {
   await withSnapshot(path, { checkHash }, (source) =>
     restoreFrom(source, `${basename(path)} (${source.kind}'s format)`),
   );
+  await warnOfUnchangedStore(parsed, output);
 });
+
+/** Other commands use a project's local store if they name no target, so a user may expect that of a restore. */
+async function warnOfUnchangedStore(parsed: ParsedArgs, output: CommandOutput): Promise<void> {
+  if (isToEdge(parsed) || MEMBER_FLAGS.some((flag) => parsed.has(flag))) return;
+  const { findLocalStore } = await import("../../project/local-store.ts");
+  const local = findLocalStore(".");
+  if (local === undefined) return;
+  output.err(
+    "Warning: that is a new data directory for a Node member. This project's local store is unchanged.\n" +
+      "To copy data into it, use `quorate export` and `quorate import --replace --without-jobs`.\n" +
+      `An empty store also takes this snapshot, and runs its jobs: pass --edge=${local.url ?? "URL"} and --token.\n`,
+  );
+}
 
 /** Checks the flags of the target, and returns a function that restores to it and prints the result. */
 export async function prepareRestore(

@@ -4,8 +4,8 @@
  */
 import { NULL_CELLS } from "../../../../shared/sdk/client/collections/edits.ts";
 import type { Reporter, Row, Table } from "./csv-table.ts";
-import { areIdentifiers, isRounded } from "./exact-numbers.ts";
-import { parseLossless } from "./json-values.ts";
+import { areIdentifiers, isRounded } from "../../input/exact-numbers.ts";
+import { parseLossless } from "../../input/json-values.ts";
 import { RecordError } from "./json-records.ts";
 
 export const CELL_TYPES = ["text", "number", "boolean", "json"] as const;

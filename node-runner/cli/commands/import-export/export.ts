@@ -7,8 +7,14 @@ import { ProgressLine } from "../../output/progress.ts";
 import { sizeText } from "../../output/show.ts";
 import { withClient } from "../../target/target.ts";
 import { rangeOf, revisionOf } from "../../input/values.ts";
+import { queueKeyOf } from "../app/queue-keys.ts";
 
-export const exportKeys: Action = (parsed, output) => {
+export const exportKeys: Action = async (parsed, output) => {
+  if (parsed.has("collection")) {
+    const { exportCollection } = await import("./export-collection.ts");
+    return exportCollection(parsed, output);
+  }
+  if (parsed.has("module")) throw new CommandFailure("--module needs --collection");
   const { positionals } = parsed;
   if (positionals.length > 2) throw new CommandFailure("export takes a key and the end of a range");
   const isPrefix = parsed.boolean("prefix") || positionals.length === 0;
@@ -23,8 +29,11 @@ export const exportKeys: Action = (parsed, output) => {
     let bytes = 0;
     let revision = 0;
     for await (const page of pagesOf(client, range, at)) {
-      for (const { key, value } of page.kvs) bytes += key.length + value.length;
-      output.out(Buffer.from(await lines.of(page.kvs)));
+      const kvs = parsed.boolean("without-jobs")
+        ? page.kvs.filter((entry) => queueKeyOf(entry) === undefined)
+        : page.kvs;
+      for (const { key, value } of kvs) bytes += key.length + value.length;
+      output.out(Buffer.from(await lines.of(kvs)));
       await output.drained?.();
       ({ revision } = page);
       progress.show(() => `${lines.count} keys, ${sizeText(bytes)}`);

@@ -8,9 +8,12 @@ import { shortened } from "../../../../shared/base/shortened.ts";
 import { atomically } from "../../../../shared/sdk/client/transactions/stm.ts";
 import { applyEdits } from "../../../../shared/sdk/client/collections/edits.ts";
 import type { EditResult, Edits } from "../../../../shared/sdk/client/collections/edits.ts";
+import { RECORDS } from "../../../../shared/sdk/client/collections/layout.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
+import { storeOf } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";
+import { confirmDeletion } from "../../target/confirm.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { withClient } from "../../target/target.ts";
 import {
@@ -24,6 +27,7 @@ import { WAITING_NOTE } from "./input-pieces.ts";
 import { RecordError } from "./json-records.ts";
 import { readInput, readRecords, recordOptionsOf } from "./record-file.ts";
 import type { FileRecord } from "./record-file.ts";
+import { EMPTY_REPLACEMENT } from "./replacement.ts";
 
 /** A batch keeps other calls of the store waiting, and its index entries multiply its size. */
 const BATCH_RECORDS_MAX = 200;
@@ -37,6 +41,7 @@ const RECORD_STATUSES: readonly unknown[] = [
 ];
 
 interface Destination {
+  readonly place: string;
   readonly hasSchema: boolean;
   apply(edits: Edits): Promise<EditResult>;
 }
@@ -44,6 +49,7 @@ interface Destination {
 export const importCollection: Action = async (parsed, output) => {
   const options = recordOptionsOf(parsed);
   const isDryRun = parsed.boolean("dry-run");
+  const replaces = parsed.boolean("replace");
   const input = await readInput(parsed.positionals[0] ?? "-", () =>
     output.err(`${WAITING_NOTE}\n`),
   );
@@ -56,6 +62,7 @@ export const importCollection: Action = async (parsed, output) => {
     const destination = await destinationOf(client, parsed);
     const checker = new RecordImporter(destination, true);
     const importer = isDryRun ? checker : new RecordImporter(destination, false);
+    const deleter = new RecordImporter(destination, isDryRun);
     try {
       const records = await readRecords(input, {
         ...options,
@@ -67,13 +74,25 @@ export const importCollection: Action = async (parsed, output) => {
         progress.show(() => `${checker.done} of ${records.length} records checked`);
         await checker.tryNextBatch(records);
       }
+      const deletions = replaces ? await deletionsFor(records, client, destination) : [];
+      if (replaces && !isDryRun) {
+        progress.end();
+        const what = `the ${deletions.length} records of ${destination.place} that the input lacks`;
+        await confirmDeletion(parsed, output, what);
+      }
       while (importer.done < records.length) {
         progress.show(
           () => `${importer.done} of ${records.length} records, ${importer.written} written`,
         );
         await importer.tryNextBatch(records);
       }
+      // Only the writes find a duplicate in a unique index, so the deletions come last.
+      while (deleter.done < deletions.length) {
+        progress.show(() => `${deleter.done} of ${deletions.length} records deleted`);
+        await deleter.tryNextBatch(deletions);
+      }
     } catch (error) {
+      if (error instanceof CommandFailure) throw error;
       throw explained(error, isDryRun ? 0 : importer.done);
     } finally {
       progress.end();
@@ -84,6 +103,7 @@ export const importCollection: Action = async (parsed, output) => {
     }
     const verb = isDryRun ? "would be written" : "written";
     output.out(`${written} records ${verb}, ${done - written} as they were\n`);
+    if (replaces) output.out(`${deleter.done} records ${isDryRun ? "would be " : ""}deleted\n`);
     return EXIT.done;
   });
 };
@@ -92,19 +112,41 @@ async function destinationOf(client: ClusterClient, parsed: ParsedArgs): Promise
   const wanted = parsed.text("collection");
   if (!parsed.has("module")) {
     const { admin, info, place } = await declaredCollection(client, parsed, wanted);
-    return { hasSchema: info.hasSchema, apply: (edits) => admin["quorate.edit"](place, edits) };
+    return {
+      place,
+      hasSchema: info.hasSchema,
+      apply: (edits) => admin["quorate.edit"](place, edits),
+    };
   }
   const { collection, namespace } = await writableCollection(parsed.text("module"), wanted);
   const declared = declarationOf(collection);
   const store = await linkStoreOf(client);
-  const keys = store.namespace(namespace + declared.prefix);
+  const place = namespace + declared.prefix;
+  const keys = store.namespace(place);
   return {
+    place,
     hasSchema: declared.codec.schema !== undefined,
     async apply(edits) {
       const { result } = await atomically(keys, (run) => applyEdits(declared, run, edits));
       return result;
     },
   };
+}
+
+/** Returns an edit that deletes each stored record that is not among `records`. */
+async function deletionsFor(
+  records: readonly FileRecord[],
+  client: ClusterClient,
+  { place }: Destination,
+): Promise<FileRecord[]> {
+  if (records.length === 0) throw new CommandFailure(EMPTY_REPLACEMENT, EXIT.badInput);
+  const kept = new Set(records.map(({ edit }) => edit.id));
+  const stored = (await storeOf(client)).namespace(place + RECORDS);
+  const deletions: FileRecord[] = [];
+  for await (const { key: id } of stored.entries({ all: true }, { keysOnly: true })) {
+    if (!kept.has(id)) deletions.push({ edit: { id }, line: undefined, hints: undefined });
+  }
+  return deletions;
 }
 
 function explained(cause: unknown, imported: number): unknown {
@@ -170,6 +212,6 @@ function refusalOf({ line, edit, hints = {} }: FileRecord, cause: unknown): Reco
   const message = messageOf(cause);
   // A schema's message begins with its field.
   const hint = Object.entries(hints).find(([field]) => message.startsWith(`${field}:`))?.[1];
-  const record = shortened(JSON.stringify(edit.value));
+  const record = shortened(JSON.stringify(edit.value ?? edit.id));
   return new RecordError(`${message}. ${hint ?? `The record is ${record}`}`, { line, cause });
 }

@@ -20,8 +20,10 @@ import type { KeyGroup } from "./import-deno-kv.ts";
 import { isWorkersRecord, readRecord } from "./import-formats.ts";
 import type { Imported, ImportedKey } from "./import-formats.ts";
 import { KV_NOTE, readKvRecord, WorkersKvImporter } from "./import-workers-kv.ts";
+import { ImportedJobs } from "./imported-jobs.ts";
 import { inputPieces, WAITING_NOTE } from "./input-pieces.ts";
 import { jsonRecords, RecordError } from "./json-records.ts";
+import { Replacement } from "./replacement.ts";
 import { RereadableInput } from "./rereadable-input.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { leaseText } from "../../output/show.ts";
@@ -42,7 +44,9 @@ const RECORD_FLAGS = [
   "encoding",
   "top-level",
 ];
-const KEY_FLAGS = ["kv-namespace", "deno-kv-database", "raw", "stream"];
+const KEY_FLAGS = ["kv-namespace", "deno-kv-database", "raw", "stream", "without-jobs"];
+/** `--replace` must check its whole input first, and would delete more than these flags' part of the store. */
+const PARTIAL_FLAGS = ["stream", "kv-namespace", "deno-kv-database"];
 
 export const importKeys: Action = async (parsed, output) => {
   const [path, ...rest] = parsed.positionals;
@@ -54,6 +58,10 @@ export const importKeys: Action = async (parsed, output) => {
   if (unused !== undefined) {
     throw new CommandFailure(`--${unused} ${isCollection ? "excludes" : "needs"} --collection`);
   }
+  const replaces = parsed.boolean("replace");
+  const partial = PARTIAL_FLAGS.find((flag) => parsed.isFlag(flag));
+  if (replaces && partial !== undefined)
+    throw new CommandFailure(`--${partial} excludes --replace`);
   if (isCollection) {
     const { importCollection } = await import("./import-collection.ts");
     return importCollection(parsed, output);
@@ -71,9 +79,10 @@ export const importKeys: Action = async (parsed, output) => {
       progress.end();
       output.err(text);
     };
+    const replacement = replaces ? new Replacement(client, parsed, output) : undefined;
     const write = parsed.boolean("stream") ? writeAsRead : checkThenWrite;
     try {
-      await write({ input, parsed, importer, guard, progress, warn });
+      await write({ input, parsed, importer, guard, replacement, progress, warn });
     } catch (cause) {
       if (cause instanceof RpcError && importer.written > 0 && !isDryRun) {
         const text = `${cause.message}\nRun the import again: it resumes where it stopped.`;
@@ -92,7 +101,8 @@ export const importKeys: Action = async (parsed, output) => {
     const verb = isDryRun ? "would be written" : "written";
     const skipped = expired === 0 ? "" : `, ${expired} expired`;
     output.out(`${written} keys ${verb}, ${read - written - expired} as they were${skipped}\n`);
-    if (!isDryRun) await guard.checkTouched(output);
+    // A replacement mixes no old keys with new ones, and the store may be building its indexes by now.
+    if (!isDryRun && !replaces) await guard.checkTouched(output);
     return EXIT.done;
   });
 };
@@ -105,24 +115,29 @@ interface ImportRun {
   readonly parsed: ParsedArgs;
   readonly importer: Importer | WorkersKvImporter;
   readonly guard: CollectionGuard;
+  readonly replacement: Replacement | undefined;
   readonly progress: ProgressLine;
   readonly warn: (text: string) => void;
 }
 
 async function checkThenWrite(run: ImportRun): Promise<void> {
-  const { input, importer, progress, warn } = run;
+  const { input, importer, replacement, progress, warn } = run;
   const onOpenPipe = (): void => warn(`${WAITING_NOTE} --stream writes keys as they arrive.\n`);
   let checked = 0;
   for await (const item of itemsOf(input.read(onOpenPipe), run)) {
     await checkItem(item, run);
+    for (const each of "group" in item ? item.group : [item]) replacement?.note(each);
     checked += "group" in item ? item.group.length : Number("key" in item);
     progress.show(() => `${checked} keys checked`);
   }
+  progress.end();
+  await replacement?.deleteOldData();
   for await (const item of itemsOf(input.read(), { ...run, warn: () => undefined })) {
     await importer.add(item);
     progress.show(() => `${importer.read} of ${checked} keys, ${importer.written} written`);
   }
   await importer.flush();
+  await replacement?.requestIndexReviews();
 }
 
 /** Writes what has arrived before it waits for more. After a fault, exactly the keys before it are written. */
@@ -160,6 +175,7 @@ async function* itemsOf(
   { input, parsed, warn }: ImportRun,
 ): AsyncGenerator<Imported | KeyGroup, void, undefined> {
   const { path } = input;
+  const jobs = new ImportedJobs(parsed.boolean("without-jobs"), warn);
   let line = 0;
   const skipped = new Set<string>();
   const onSkipped = (field: string): void => {
@@ -181,7 +197,11 @@ async function* itemsOf(
     for await (const record of jsonRecords(savedPieces(pieces))) {
       const isFirst = line === 0;
       ({ line } = record);
-      yield* (parsed.has("kv-namespace") ? readKvRecord : readRecord)(record.text, onSkipped);
+      const items = (parsed.has("kv-namespace") ? readKvRecord : readRecord)(
+        record.text,
+        onSkipped,
+      );
+      yield* items.filter((item) => !("key" in item) || jobs.admits(item));
       if (isFirst && !parsed.has("kv-namespace") && isWorkersRecord(record)) warn(KV_NOTE);
     }
   } catch (cause) {

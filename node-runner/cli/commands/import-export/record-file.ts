@@ -16,7 +16,7 @@ import type { CellOptions, CellType, TypedRow } from "./csv-cells.ts";
 import { readTable } from "./csv-table.ts";
 import { inputPieces } from "./input-pieces.ts";
 import { RecordError, jsonRecords } from "./json-records.ts";
-import { fromMongo, parseLossless } from "./json-values.ts";
+import { fromMongo, parseLossless } from "../../input/json-values.ts";
 
 export interface RecordOptions extends CellOptions {
   /** The field with each record's ID; `id` or `_id` in any case by default. */
@@ -46,6 +46,9 @@ interface Parsed extends Partial<TypedRow> {
   /** A row's cells by column. Unlike its value, they depend neither on other rows nor on flags. */
   readonly cells?: Fields;
 }
+
+/** `export --collection` writes each ID in this field. It isn't `id`, because a record may have that field itself. */
+export const EXPORTED_ID = "$recordId";
 
 /** Its records take about ten times as much memory. */
 const INPUT_BYTES_MAX = 128 * 1024 * 1024;
@@ -128,7 +131,10 @@ export async function readRecords(input: Bytes, given: RecordOptions): Promise<F
       throw new RecordError(`${other} has the same ID, ${JSON.stringify(id)}`, { line });
     }
     lines.set(id, line);
-    return { line, hints, edit: { id, value, alternatives, idField } };
+    const isExported = idField === EXPORTED_ID && options.idField === undefined;
+    if (!isExported) return { line, hints, edit: { id, value, alternatives, idField } };
+    const { [EXPORTED_ID]: _id, ...fields } = value;
+    return { line, hints, edit: { id, value: fields, alternatives } };
   });
 }
 
@@ -259,6 +265,7 @@ function idFieldAmong(
 ): string | undefined {
   if (generatesIds) return undefined;
   if (idField !== undefined) return names.find((name) => name === idField);
+  if (names.includes(EXPORTED_ID)) return EXPORTED_ID;
   return names.find((name) => name === "id") ?? names.find((name) => /^_?id$/i.test(name));
 }
 

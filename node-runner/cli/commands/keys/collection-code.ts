@@ -1,13 +1,14 @@
 /** Finds the app's code for a collection: in the store's declaration, or in the file that `--module` names. */
-import { resolve } from "node:path";
-import { pathToFileURL } from "node:url";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { messageOf } from "../../../../shared/base/message-of.ts";
 import type { Admin, CollectionInfo } from "../../../../shared/sdk/client/functions/admin.ts";
 import { functionsOf } from "../../../../shared/sdk/client/functions/client.ts";
 import type { FunctionClient } from "../../../../shared/sdk/client/functions/client.ts";
-import type { Collection } from "../../../../shared/sdk/client/collections/collection.ts";
+import type { Functions } from "../../../../shared/sdk/client/functions/functions.ts";
+import type {
+  Collection,
+  CollectionDefinition,
+} from "../../../../shared/sdk/client/collections/collection.ts";
 import type { Declaration } from "../../../../shared/sdk/client/collections/declaration.ts";
 import { Places } from "../../../../shared/sdk/client/collections/places.ts";
 import type { Store } from "../../../../shared/sdk/client/store/store.ts";
@@ -15,12 +16,25 @@ import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { storeOf, storeOn } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { ParsedArgs } from "../../command.ts";
+import { loadAppModule } from "../../input/app-module.ts";
 import { targetOf } from "../../target/target.ts";
 
 const REMEDY =
   "add it to defineFunctions and deploy, or pass --module with the file that exports it";
 /** A call may write hundreds of records, or wait for an index. */
 const CALL_MILLISECONDS = 60_000;
+
+export function functionCallOptions(parsed: ParsedArgs): { timeoutMilliseconds: number } {
+  const isSet = parsed.has("command-timeout");
+  return {
+    timeoutMilliseconds: isSet ? parsed.milliseconds("command-timeout") : CALL_MILLISECONDS,
+  };
+}
+
+export function noCollectionAt(prefix: string): CommandFailure {
+  const text = `there is no collection at ${JSON.stringify(prefix)}: pass its whole prefix, such as tasks/`;
+  return new CommandFailure(text, EXIT.failed);
+}
 
 /** `wanted` is the collection's name in the declaration, or its whole prefix. */
 export async function declaredCollection(
@@ -34,10 +48,7 @@ export async function declaredCollection(
       "members don't know a collection's indexes: pass --edge with your Worker's URL, or --module with the file that exports the collection",
     );
   }
-  const timeoutMilliseconds = parsed.has("command-timeout")
-    ? parsed.milliseconds("command-timeout")
-    : CALL_MILLISECONDS;
-  const admin = functionsOf<Admin>(await storeOf(client), { timeoutMilliseconds });
+  const admin = functionsOf<Admin>(await storeOf(client), functionCallOptions(parsed));
   const collections = await admin["quorate.collections"]().catch((error: unknown) => {
     if (error instanceof RpcError && error.status === "unimplemented") return [];
     throw error;
@@ -64,10 +75,7 @@ export async function exportedCollection(
   path: string,
   wanted: string,
 ): Promise<{ collection: Collection<unknown>; namespace: string }> {
-  const exports = (await import(pathToFileURL(resolve(path)).href).catch((cause: unknown) => {
-    const advice = /\.[mc]?tsx?$/.test(path) ? " (TypeScript needs Node 22.18 or newer)" : "";
-    throw new CommandFailure(`--module can't be loaded${advice}: ${messageOf(cause)}`);
-  })) as Record<string, unknown>;
+  const exports = await loadAppModule(path);
   const named = exports[wanted];
   if (isCollection(named)) return { collection: named, namespace: "" };
   const collections = Object.values(exports).filter(isCollection);
@@ -78,6 +86,29 @@ export async function exportedCollection(
     return { collection: longest, namespace: wanted.slice(0, -longest.prefix.length) };
   const others = collections.map((each) => each.prefix).join(", ") || "none";
   throw new CommandFailure(`${path} exports no collection for ${wanted}; it has: ${others}`);
+}
+
+/** Returns all collections that a module exports, by themselves or in the result of `defineFunctions`. */
+export async function exportedDefinitions(path: string): Promise<CollectionDefinition[]> {
+  const definitions = Object.values(await loadAppModule(path)).flatMap(
+    (value): CollectionDefinition[] => {
+      if (isCollection(value)) {
+        return [
+          {
+            kind: "collection",
+            declared: declarationOf(value),
+            places: new Places("", value.prefix),
+          },
+        ];
+      }
+      const { upkeep } = Object(value) as Partial<Functions>;
+      return upkeep?.collections instanceof Map ? [...upkeep.collections.values()] : [];
+    },
+  );
+  if (definitions.length > 0) return definitions;
+  throw new CommandFailure(
+    `${path} exports no collection: name the file with your collections or with defineFunctions`,
+  );
 }
 
 /** Like `exportedCollection`, for a command that writes: `subtasks/` must not pass for `tasks/`. */

@@ -12,17 +12,22 @@ import { jsonText } from "../../output/go-text.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { formatOf, show } from "../../output/show.ts";
 import { withClient } from "../../target/target.ts";
+import { checkRecords } from "./check-records.ts";
 import {
   declaredCollection,
   exportedCollection,
   linkStoreOf,
+  noCollectionAt,
   writableCollection,
 } from "./collection-code.ts";
 
 export const check: Action = async (parsed, output) => {
   formatOf(parsed);
   const [prefix, ...rest] = parsed.positionals;
-  if (!prefix || rest.length > 0) throw new CommandFailure("collection check needs one prefix");
+  const isWholeModule = prefix === undefined && parsed.has("module");
+  if (isWholeModule || parsed.boolean("records-only")) return checkRecords(parsed, output);
+  if (!prefix || rest.length > 0)
+    throw new CommandFailure("collection check needs one prefix, or --module");
   const declared = parsed.has("module")
     ? await exportedCollection(parsed.text("module"), prefix)
     : undefined;
@@ -95,9 +100,4 @@ export async function damagedAmong(
   }
   progress.end();
   return damaged;
-}
-
-function noCollectionAt(prefix: string): CommandFailure {
-  const text = `there is no collection at ${JSON.stringify(prefix)}: pass its whole prefix, such as tasks/`;
-  return new CommandFailure(text, EXIT.failed);
 }

@@ -9,6 +9,7 @@ import { flagsOf } from "../../../../../node-runner/cli/command-table.ts";
 import { calledBy, runCommand } from "../../../../../node-runner/cli/commands.ts";
 import { readArguments } from "../../../../../node-runner/cli/input/arguments.ts";
 import { findLocalStore } from "../../../../../node-runner/cli/project/local-store.ts";
+import { confirmDeletion } from "../../../../../node-runner/cli/target/confirm.ts";
 import { freePorts } from "../../../../support/processes/ports.ts";
 import { TOML, folder, init, read, useProjectFolder, write } from "./project-folder.ts";
 
@@ -64,6 +65,18 @@ test("the local store is chosen only if it runs, no member does, and no target i
   await listen(member);
   expect(await errorsOfGet()).not.toContain("local store");
   expect(credentials).toEqual(["Bearer local"]);
+});
+
+test("--yes doesn't apply to a member that answers in place of the local store", async () => {
+  await init();
+  const cwd = vi.spyOn(process, "cwd").mockReturnValue(folder);
+  onTestFinished(() => cwd.mockRestore());
+  const reset = calledBy(["reset"])?.commands[0] as Command;
+  const output = { out: () => undefined, err: () => undefined, draw: () => undefined };
+  const confirm = (...args: string[]): Promise<void> =>
+    confirmDeletion(readArguments(reset, flagsOf(reset), args), output, "all");
+  await expect(confirm("--yes")).rejects.toThrow("not this project's store");
+  await confirm("--yes", "--endpoints=127.0.0.1:2379");
 });
 
 test("a new Worker's store is below its base path, unless the Worker calls members", async () => {

@@ -1,5 +1,5 @@
 /** Parses the JSON of records without a silent loss, and unwraps the values of MongoDB's exports. */
-import { kindOf } from "../../../../shared/api/arguments.ts";
+import { kindOf } from "../../../shared/api/arguments.ts";
 import { isRounded } from "./exact-numbers.ts";
 
 /** A string, with a colon if it is a field's name; a number; or a brace. */
