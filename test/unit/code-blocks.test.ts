@@ -95,9 +95,12 @@ const blocks = allBlocks.filter(({ file }) => file === undefined);
 
 const example = (language: string, code: string): Block => ({ path: "x", line: 0, language, code });
 const isProgram = ({ language }: Block): boolean => ["ts", "tsx", "js"].includes(language);
-/** The tutorial's files import each other. They are checked as `examples/board`, which they must equal. */
+/**
+ * The tutorial's files import each other. They are checked as `examples/board`, which they must equal.
+ * `test/package/day-two.ts` compiles and runs those that its page adds to them.
+ */
 const standsAlone = (block: Block): boolean =>
-  isProgram(block) && block.path !== "docs/tutorial.md";
+  isProgram(block) && !["docs/tutorial.md", "docs/day-two.md"].includes(block.path);
 const isWorker = ({ code }: Block): boolean =>
   /"quorate\/(edge|workers-kv)"|\benv\.STORE\b/.test(code);
 
@@ -179,9 +182,9 @@ test("the tutorial's programs are the files of examples/board", () => {
   const files = globSync("*/*.{ts,tsx,css}", { cwd }).map((path) => path.replaceAll("\\", "/"));
   const example = new Map(files.map((path) => [path, readFileSync(join(cwd, path), "utf8")]));
   expect(tutorialFiles()).toEqual(example);
-  expect(blocks.filter((block) => isProgram(block) && !standsAlone(block))).toHaveLength(
-    files.filter((path) => !path.endsWith(".css")).length,
-  );
+  expect(
+    blocks.filter((block) => isProgram(block) && block.path === "docs/tutorial.md"),
+  ).toHaveLength(files.filter((path) => !path.endsWith(".css")).length);
 });
 
 test("the frameworks' examples are files of the tested apps", () => {

@@ -89,7 +89,13 @@ test("source files that documents and comments name are in the tree", () => {
     ].map(([, named = ""]) => ({ path, named })),
   );
   expect(mentions.length).toBeGreaterThan(200);
-  const foreign = ["Next.js", "cloudflare.config.ts", "page.server.ts"];
+  const foreign = [
+    "Next.js",
+    "cloudflare.config.ts",
+    "page.server.ts",
+    "migrations.ts",
+    "worker/migrations.ts",
+  ];
   const missing = mentions.filter(({ named }) => !known.has(named) && !foreign.includes(named));
   expect(missing.map(({ path, named }) => `${path}: ${named}`)).toEqual([]);
 });
