@@ -25,6 +25,7 @@ import { CLUSTER_NAME } from "./settings/variables.ts";
 import { wantsSocket } from "./http/upgrade.ts";
 import { PROGRESS_PATH } from "../shared/peer/progress.ts";
 import { RESTORE_PATH } from "../shared/peer/backup/restore-protocol.ts";
+import { APP_METRICS_PATH, serveAppMetrics } from "./api/operate/app-metrics-route.ts";
 import { serveRestore } from "./api/operate/restore-route.ts";
 import { memberRoute, serveVersion } from "./api/gateway/member-routes.ts";
 import { commitTxn } from "./api/kv/json-txn.ts";
@@ -225,6 +226,12 @@ export const PASSED_ON: readonly Pick<Route, "path" | "summary" | "handler" | "l
   {
     ...memberRoute("/metrics", "admin"),
     summary: "A member's metrics, in Prometheus' format. It needs an administrator's token",
+  },
+  {
+    path: APP_METRICS_PATH,
+    summary:
+      "The health of the app's queues and records, in Prometheus' format. It needs an administrator's token",
+    handler: serveAppMetrics,
   },
   {
     path: "/version",

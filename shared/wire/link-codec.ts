@@ -34,7 +34,7 @@
  * [client, sequence, floor or null, tenant?, isPooled?], 16 the last item, or the one before that key, is a
  * `traceparent`, 32 the item before those two is `resultBytesMax`, 64 the item before those three is
  * the key's `after` [client, sequence], 128 the key's `isOrdered`, 256 the item before those four is the
- * request's origin [tenant|null, function|null].
+ * request's origin [tenant|null, function|null, label?].
  * The items of `run` are its name, its arguments, and [subject, tenant, isAdmin] or null.
  * For watchCreate: 1 progressNotify, 2 noPut, 4 noDelete, 8 previousKv, 16 fragment, 32 resumable,
  * 64 eagerProgress, 128 promptProgress.
@@ -208,7 +208,7 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
     request.liveAt,
     request.sharedPart,
     fresh && [fresh.atLeastRevision ?? 0, fresh.maxAgeMilliseconds ?? null],
-    origin && [originItem(origin.tenant), originItem(origin.functionName)],
+    origin && originItems(origin),
     after && [after.client, after.sequence],
     resultBytesMax,
     traceparent || undefined,
@@ -232,8 +232,14 @@ function callItems(frame: LinkCallFrame & { kind: "call" }): unknown[] {
 }
 
 /** Members keep the names of an origin in memory. */
-const ORIGIN_LENGTH_MAX = 128;
+export const ORIGIN_LENGTH_MAX = 128;
 const FLAGS_AFTER_ORIGIN = [4, 16, 32, 64];
+
+function originItems({ tenant, functionName, label }: CallOrigin): (string | null)[] {
+  const items = [originItem(tenant), originItem(functionName)];
+  if (label !== undefined) items.push(originItem(label));
+  return items;
+}
 
 /** The cut must not leave half of a surrogate pair, which is no valid text. */
 function originItem(name: string | undefined): string | null {
@@ -247,8 +253,9 @@ function originIndex(fields: Fields, flags: number): number {
 }
 
 function originOf(fields: Fields, flags: number): CallOrigin {
-  const [tenant, functionName] = listOf(fields[originIndex(fields, flags)], "origin");
-  return { tenant: originNameOf(tenant), functionName: originNameOf(functionName) };
+  const [tenant, functionName, label] = listOf(fields[originIndex(fields, flags)], "origin");
+  const origin = { tenant: originNameOf(tenant), functionName: originNameOf(functionName) };
+  return label === undefined ? origin : { ...origin, label: originNameOf(label) };
 }
 
 function originNameOf(item: unknown): string | undefined {

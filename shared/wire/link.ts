@@ -206,11 +206,13 @@ export interface CallOrigin {
   readonly tenant?: string | undefined;
   /** The function whose read or commit this is. */
   readonly functionName?: string | undefined;
+  /** The part of an app or of the store that calls, such as "jobs". Releases up to 0.5.0 ignore it. */
+  readonly label?: string | undefined;
 }
 
 export type LinkRequestOf<Method extends LinkMethod> = {
   readonly method: Method;
-  /** The edge sets it, whatever its caller has sent. Releases up to 0.4.0 ignore it. */
+  /** The edge sets it, and keeps only an administrator's label. Releases up to 0.4.0 ignore it. */
   readonly origin?: CallOrigin | undefined;
 } & LinkMethods[Method]["request"];
 
@@ -417,5 +419,5 @@ export function isLinkWrite(request: LinkRequest): boolean {
 
 /** Returns the origin of a function's reads and of its commit. A live run has only its `caller`. */
 export function originOfRun({ origin, caller, name }: LinkRequestOf<"run">): CallOrigin {
-  return { tenant: origin?.tenant ?? caller?.tenant, functionName: name };
+  return { tenant: origin?.tenant ?? caller?.tenant, functionName: name, label: origin?.label };
 }

@@ -50,7 +50,7 @@ const RETYPED: Readonly<Record<string, readonly string[]>> = {
 const NEWEST_RELEASE = "0.5.0";
 
 /** The members that the newest release's types have gained for apps. An internal one is tagged instead. */
-const ADDED = new Set<string>(["clusterId", "share", "stack"]);
+const ADDED = new Set<string>(["clusterId", "label", "share", "stack"]);
 
 /** Returns the members of the graph's named types, as `[type, member]`. */
 function membersOf({ shapes }: TypeGraph): (readonly [string, string])[] {

@@ -33,7 +33,14 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "shared/transport": ["shared/base", "shared/api", "shared/wire"],
   "shared/sdk/client": ["shared/base", "shared/api", "shared/wire", "shared/transport"],
-  "shared/console": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
+  "shared/app-health": ["shared/base", "shared/api", "shared/sdk/client"],
+  "shared/console": [
+    "shared/base",
+    "shared/api",
+    "shared/transport",
+    "shared/sdk/client",
+    "shared/app-health",
+  ],
   "shared/sdk/adapters": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
   "shared/sdk/react": ["shared/base", "shared/api", "shared/transport", "shared/sdk/client"],
   "shared/functions": [

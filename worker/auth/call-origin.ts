@@ -7,9 +7,14 @@ export function originName(grant: Grant): string {
   return grant.tenant?.name ?? grant.caller;
 }
 
-/** An origin that the caller has sent is always replaced, so nobody can pass for another. */
+/**
+ * An origin that the caller has sent is replaced, so nobody can pass for another. Only an administrator
+ * without a name, such as the holder of the secret, keeps its label.
+ */
 export function withOrigin(grant: Grant, request: LinkRequest): LinkRequest {
   const tenant = originName(grant);
   if (tenant !== "") return { ...request, origin: { tenant } };
-  return request.origin === undefined ? request : { ...request, origin: undefined };
+  if (request.origin === undefined) return request;
+  const label = grant.admin ? request.origin.label : undefined;
+  return { ...request, origin: label === undefined ? undefined : { label } };
 }

@@ -4,6 +4,7 @@
  */
 import { storeNameFault, storePath } from "../../../shared/api/stores.ts";
 import { hidePasswords } from "../../../shared/base/hide-passwords.ts";
+import { OWN_LABELS } from "../../../shared/transport/labeled-caller.ts";
 import type { ClusterClient } from "../../network/client/cluster-client.ts";
 import { userAndPassword } from "../../network/client/credentials.ts";
 import type { Credentials } from "../../network/client/credentials.ts";
@@ -179,7 +180,11 @@ export async function edgeTarget(
   const endpoints = edgeEndpoints(parsed, urls, side, store);
   const { EdgeClient } = await import("../../network/client/edge-client.ts");
   const token = tokenOf(parsed, side);
-  const options = { ...(await transportOf(parsed, side, endpoints)), token };
+  const options = {
+    ...(await transportOf(parsed, side, endpoints)),
+    token,
+    label: OWN_LABELS.commands,
+  };
   const name = endpoints.map((each) => each.name).join(",");
   const edge = { name, connect: () => Promise.resolve(new EdgeClient(options)) };
   return {

@@ -5,6 +5,7 @@
 import type { ConnectionOptions } from "node:tls";
 import type { Caller } from "../../../shared/transport/caller.ts";
 import { endpointsAt } from "../../../shared/transport/endpoints.ts";
+import { labeledCaller } from "../../../shared/transport/labeled-caller.ts";
 import { UnaryCaller } from "../../../shared/transport/unary-caller.ts";
 import type { Token } from "../../../shared/transport/token.ts";
 import { WriteLanes } from "../../../shared/transport/write-lanes.ts";
@@ -33,6 +34,8 @@ export interface LinkOptions {
   /** The edge's secret or a JWT; empty for an edge that needs neither. */
   readonly token: Token;
   readonly callMilliseconds: number;
+  /** Members count the calls under this name. */
+  readonly label?: string;
 }
 
 type Methods = {
@@ -45,9 +48,9 @@ export class LinkClient implements Link, Transport {
   #clusterId = 0n;
   #memberId = 0n;
 
-  constructor({ endpoints, tls, token, callMilliseconds }: LinkOptions) {
+  constructor({ endpoints, tls, token, callMilliseconds, label }: LinkOptions) {
     const platform = platformWith(tls);
-    this.caller = new UnaryCaller({
+    const caller = new UnaryCaller({
       lanes: new WriteLanes((count) => platform.randomBytes(count)),
       endpoints: endpointsAt(endpoints.map(urlOf), platform),
       platform,
@@ -60,6 +63,7 @@ export class LinkClient implements Link, Transport {
         if (welcome.server === "member") this.#memberId = welcome.memberId;
       },
     });
+    this.caller = labeledCaller(caller, label);
     this.#methods = this.#methodsOf(this.caller);
   }
 

@@ -8,6 +8,7 @@
 import { RANKS_MAX, leading, mergeActivity } from "../../api/activity.ts";
 import type { Activity, Load, NotableCall } from "../../api/activity.ts";
 import type { Op } from "../../wire/command.ts";
+import type { CallOrigin } from "../../wire/link.ts";
 import type { Host } from "../host.ts";
 import type { CallContext } from "../services.ts";
 import { keyName, oneLine, prefixesOf, rangeName, readable } from "./key-names.ts";
@@ -210,16 +211,24 @@ export class CallMeter {
   }
 
   /**
-   * Any link can name a tenant. Without users, whoever may open one is an administrator. With users, the
+   * Any link can name a tenant or a label. Without users, whoever may open one is an administrator. With users, the
    * verified name comes first, so that nobody can pass for another.
    */
   #callerOf(call: CallContext): string {
     const user = this.#options.userOf(call);
     const tenant = call.origin?.tenant;
-    if (user !== undefined) return tenant ? `user ${user} for ${tenant}` : `user ${user}`;
-    if (tenant) return `tenant ${tenant}`;
-    return call.from === undefined ? "unnamed" : `address ${call.from.replace(/:\d+$/, "")}`;
+    if (tenant) return user === undefined ? `tenant ${tenant}` : `user ${user} for ${tenant}`;
+    const label = call.origin && labelOf(call.origin);
+    const suffix = label ? ` (${label})` : "";
+    if (user !== undefined) return `user ${user}${suffix}`;
+    if (call.from === undefined) return label || "unnamed";
+    return `address ${call.from.replace(/:\d+$/, "")}${suffix}`;
   }
+}
+
+/** A function's reads and commits count for its caller, if that has a label. */
+function labelOf({ label, functionName }: CallOrigin): string | undefined {
+  return label ?? (functionName === undefined ? undefined : "functions");
 }
 
 function firstRangeOf({ target }: MeasuredCall): string {

@@ -2,7 +2,8 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { readFolder } from "../../../shared/console/page/keys/folder-page.ts";
-import type { Child, PageLimits, ReadKeys } from "../../../shared/console/page/keys/folder-page.ts";
+import type { ReadKeys } from "../../../shared/app-health/key-reader.ts";
+import type { Child, PageLimits } from "../../../shared/console/page/keys/folder-page.ts";
 import { parseSearch, readMatches } from "../../../shared/console/page/keys/key-pattern.ts";
 
 function storeOf(names: readonly string[]) {

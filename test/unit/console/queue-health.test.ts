@@ -1,11 +1,9 @@
 /** Tests what the console's health says about job queues, on an in-memory cluster. */
 import { afterEach, expect, test, vi } from "vitest";
-import type { ReadKeys } from "../../../shared/console/page/keys/folder-page.ts";
+import type { ReadKeys } from "../../../shared/app-health/key-reader.ts";
 import { bytesOf, nameOf } from "../../../shared/console/page/key-name.ts";
-import {
-  QueueMonitor,
-  findQueueProblems,
-} from "../../../shared/console/page/queues/queue-health.ts";
+import { QueueMonitor } from "../../../shared/app-health/queue-health.ts";
+import { findQueueProblems } from "../../../shared/console/page/cluster/app-findings.ts";
 import { JobQueue, RpcError, bytes } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
@@ -27,7 +25,7 @@ function watch(store: Store<string>, readable?: string) {
   const start = Date.now();
   return async (seconds: number): Promise<string[]> => {
     vi.useFakeTimers({ toFake: ["Date"], now: start + 1000 * seconds });
-    const queues = await monitor.survey(read, readable === undefined ? [] : [readable]);
+    const { queues } = await monitor.survey(read, readable === undefined ? [] : [readable]);
     vi.useRealTimers();
     return findQueueProblems(queues).map(({ text }) => text);
   };
@@ -72,7 +70,7 @@ test("dead letters are found within a token's prefix, also in a namespace that i
 });
 
 test("many troubled queues make a few findings", () => {
-  const counts = { dead: 2, ready: 0, later: 0, running: 0, workers: 0 };
+  const counts = { dead: 2, hasMoreDead: false, isOrphaned: false };
   const queues = ["a", "b", "c", "d", "e"].map((name) => ({
     name,
     ...counts,

@@ -102,6 +102,25 @@ test("the edge replaces the origin that a caller has sent", () => {
   expect(withOrigin(restricted, request).origin).toBeUndefined();
 });
 
+test("the edge keeps only the label of an administrator without a name", () => {
+  const request = { method: "status", origin: { tenant: "other", label: "jobs" } } as const;
+  expect(withOrigin(EVERYTHING, request).origin).toEqual({ label: "jobs" });
+  expect(withOrigin({ ...EVERYTHING, caller: "ann" }, request).origin).toEqual({ tenant: "ann" });
+  expect(withOrigin({ ...EVERYTHING, admin: false }, request).origin).toBeUndefined();
+});
+
+test.each([
+  ["jobs", undefined, { origin: { label: "jobs", functionName: "pay" } }],
+  ["functions", undefined, { origin: { functionName: "pay" } }],
+  ["address 127.0.0.1 (console)", undefined, { origin: { label: "console" }, from: "127.0.0.1:5" }],
+  ["user bob (jobs)", "bob", { origin: { label: "jobs" } }],
+  ["unnamed", undefined, {}],
+])("a label never hides a user or an address: %s", (name, user, call) => {
+  const { meter, count } = openMeter(user);
+  count("a", { call: { ...OWN_CALL, ...call } });
+  expect(meter.report().callers).toMatchObject([{ name }]);
+});
+
 test("an origin travels beside a call's other items, and keeps no calls from being merged", () => {
   const write = { client: utf8("c"), sequence: 1 };
   const frameOf = (name: string, origin?: CallOrigin) =>
@@ -120,6 +139,8 @@ test("an origin travels beside a call's other items, and keeps no calls from bei
     mergeKeyOf({ batch: batchOf(name, origin), tenant: 0 });
   expect(decodeCallBatch(batchOf("f", { tenant: "a" }))).toEqual([frameOf("f", { tenant: "a" })]);
   expect(decodeCallBatch(batchOf("f", { tenant: `a${"😀".repeat(99)}` }))).toHaveLength(1);
+  expect(decodeCallBatch(batchOf("f", { label: "a" }))).toEqual([frameOf("f", { label: "a" })]);
+  expect(keyOf("f", { label: "a" })).toBe(keyOf("f"));
   expect(keyOf("f", { tenant: "a" })).toBe(keyOf("f", { tenant: "b" }));
   expect(keyOf("f", { tenant: "a" })).not.toBe(keyOf("g", { tenant: "a" }));
 });

@@ -6,12 +6,13 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { clientTimeoutMilliseconds } from "../../../shared/base/link-limits.ts";
-import { checkOptions } from "../../../shared/api/arguments.ts";
+import { checkOptions, refuse } from "../../../shared/api/arguments.ts";
 import { ClientCache } from "../../../shared/sdk/client/store/cache/client-cache.ts";
 import { rootStore } from "../../../shared/sdk/client/store/connect.ts";
 import type { ConnectOptions } from "../../../shared/sdk/client/store/connect.ts";
 import type { Store } from "../../../shared/sdk/client/store/store.ts";
 import type { CallOptions } from "../../../shared/transport/caller.ts";
+import { labeledCaller } from "../../../shared/transport/labeled-caller.ts";
 import type { Functions } from "../../../shared/sdk/client/functions/functions.ts";
 import type {
   LinkResponseOf,
@@ -20,6 +21,7 @@ import type {
   LinkRequestOf,
   WatchCreate,
 } from "../../../shared/wire/link.ts";
+import { ORIGIN_LENGTH_MAX } from "../../../shared/wire/link-codec.ts";
 import { UnaryCaller, type WatchLink } from "../../../shared/transport/unary-caller.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { LiveSocket, ownHost } from "../../upstream/live-functions.ts";
@@ -48,6 +50,8 @@ export type OpenStoreOptions = Pick<
 > & {
   /** The app's functions. In front of Node members they run here; a serverless store runs its own. */
   readonly functions?: Functions | undefined;
+  /** Names this client's calls in `quorate top` and the console, such as "checkout". It has 1 to 128 characters. */
+  readonly label?: string | undefined;
 };
 
 /**
@@ -70,7 +74,9 @@ export type OpenStoreOptions = Pick<
  * `invalidArgument` for an unknown option.
  */
 export function openStore(env: StoreEnv, options: OpenStoreOptions = {}): Store<string> {
-  checkOptions(options, ["store", "namespace", "sessionToken", "functions"]);
+  checkOptions(options, ["store", "namespace", "sessionToken", "functions", "label"]);
+  const label = options.label ?? undefined;
+  checkLabel(label);
   checkFunctions(options.functions);
   const bindings = checkedEnv(env);
   // A client that was opened once per module must outlive a store that is deleted and created again.
@@ -92,7 +98,14 @@ export function openStore(env: StoreEnv, options: OpenStoreOptions = {}): Store<
   const route = new CallRoute(config, EVERYTHING, origin, client);
   // Each request opens its own client, and those of one store share their write lanes.
   const cache = new ClientCache(() => config.platform.now(), config.lanes);
-  return rootStore({ ...route.client.core(new RoutedCaller(route)), cache }, options);
+  const caller = labeledCaller(new RoutedCaller(route), label);
+  return rootStore({ ...route.client.core(caller), cache }, options);
+}
+
+function checkLabel(label: unknown): void {
+  if (label === undefined) return;
+  if (typeof label === "string" && label !== "" && label.length <= ORIGIN_LENGTH_MAX) return;
+  refuse("label", `a string of 1 to ${ORIGIN_LENGTH_MAX} characters`, label);
 }
 
 export function checkedEnv(env: StoreEnv): EdgeEnv {

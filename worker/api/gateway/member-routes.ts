@@ -7,14 +7,21 @@ import { HttpError } from "../../http/problem.ts";
 import { sendToPeer } from "../../upstream/peer-request.ts";
 import { configForMember } from "./one-member.ts";
 
-/** Returns the handler of one such route. `access`: who may call it, once authenticated. */
-export function memberRoute(path: string, access: "anyone" | "admin") {
+/** Who may call a route, once authenticated. */
+type Access = "anyone" | "admin";
+
+/** Throws unless the request only reads, and its caller has the access. */
+export function checkReader({ request, grant }: Exchange, path: string, access: Access): void {
+  if (request.method !== "GET" && request.method !== "HEAD") {
+    throw new HttpError(405, `${path} accepts only GET`, { allow: "GET, HEAD" });
+  }
+  if (access === "admin" && grant?.admin !== true) throw rpcError("permissionDenied");
+}
+
+/** Returns the handler of one such route. */
+export function memberRoute(path: string, access: Access) {
   const handler = async (exchange: Exchange): Promise<Response> => {
-    const { request, grant } = exchange;
-    if (request.method !== "GET" && request.method !== "HEAD") {
-      throw new HttpError(405, `${path} accepts only GET`, { allow: "GET, HEAD" });
-    }
-    if (access === "admin" && grant?.admin !== true) throw rpcError("permissionDenied");
+    checkReader(exchange, path, access);
     const config = await configForMember(exchange);
     return sendToPeer(config, { method: "GET", path, headers: {}, body: EMPTY, write: false });
   };

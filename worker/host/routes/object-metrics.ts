@@ -4,9 +4,9 @@ import { backupMetrics, COUNT_METRICS, STATUS_METRICS } from "../../../shared/pe
 import type { Metric } from "../../../shared/peer/metrics.ts";
 import type { Peer } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
+import { gaugeText, headOf } from "../../http/metrics-text.ts";
+import type { GaugeSample } from "../../http/metrics-text.ts";
 import type { RowCounts } from "../../sql/row-meter.ts";
-
-export const METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 const ROW_METRICS: readonly Metric<RowCounts>[] = [
   {
@@ -44,18 +44,17 @@ export async function metricsText(
   const status = await peer.services.maintenance.status(OWN_CALL);
   const counts = peer.counts();
   const clusterVersion = ETCD_CLUSTER_VERSION.replace(/\.0$/, "");
-  const alarms = status.alarms.map(
-    ({ alarm, member }) => `alarm_type="${alarm.toUpperCase()}",server_id="${member.toString(16)}"`,
-  );
+  const alarms = status.alarms.map(({ alarm, member }) => ({
+    alarm_type: alarm.toUpperCase(),
+    server_id: member.toString(16),
+  }));
   return [
-    labelled("etcd_server_version", "The etcd API's version.", [
-      `server_version="${ETCD_VERSION}"`,
-    ]),
+    labelled("etcd_server_version", "The etcd API's version.", [{ server_version: ETCD_VERSION }]),
     labelled("etcd_cluster_version", "The cluster's version.", [
-      `cluster_version="${clusterVersion}"`,
+      { cluster_version: clusterVersion },
     ]),
     labelled("etcd_server_id", "This member.", [
-      `server_id="${status.header.memberId.toString(16)}"`,
+      { server_id: status.header.memberId.toString(16) },
     ]),
     labelled("etcd_debugging_server_alarms", "Alarms that are raised.", alarms),
     ...STATUS_METRICS.map((metric) => sampled(metric, status)),
@@ -71,11 +70,10 @@ function sampled<Source>(metric: Metric<Source>, source: Source): string {
 }
 
 /** A gauge that is 1 for each set of labels. */
-function labelled(name: string, help: string, labelSets: readonly string[]): string {
-  const samples = labelSets.map((labels) => `${name}{${labels}} 1\n`);
-  return headOf({ type: "gauge", name, help }) + samples.join("");
-}
-
-function headOf({ type, name, help }: Omit<Metric<never>, "read">): string {
-  return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
+function labelled(name: string, help: string, labelSets: readonly GaugeSample["labels"][]): string {
+  return gaugeText(
+    name,
+    help,
+    labelSets.map((labels) => ({ labels, value: 1 })),
+  );
 }

@@ -9,7 +9,8 @@ import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { HttpError } from "../../http/problem.ts";
 import type { LinkRoom } from "../link/link-room.ts";
 import { ObjectGateway } from "./object-gateway.ts";
-import { METRICS_TYPE, metricsText } from "./object-metrics.ts";
+import { METRICS_TYPE } from "../../http/metrics-text.ts";
+import { metricsText } from "./object-metrics.ts";
 import type { ServedPeer } from "../peer-node.ts";
 
 /** Each member's gateway, built at its first call. */

@@ -24,6 +24,7 @@ import { formatTime, parseJobName } from "../../../shared/sdk/client/jobs/job-la
 import { folder, isQueueKey, scanQueue } from "../../../shared/sdk/client/jobs/job-scan.ts";
 import { bytes } from "../../../shared/sdk/client/data/values.ts";
 import type { Store } from "../../../shared/sdk/client/store/store.ts";
+import { OWN_LABELS, labeledCaller } from "../../../shared/transport/labeled-caller.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { MemberCaller } from "../../upstream/members/member-caller.ts";
 import { followerConfig } from "../../upstream/named-stores/store-config.ts";
@@ -65,14 +66,14 @@ export class JobRunnerRole extends Role {
 
   override async fetch(request: Request): Promise<Response> {
     const { queues, now, review } = await request.json<CheckRequest>();
-    // A client that only POSTs holds nothing that must be closed.
-    const store = this.#connect("post");
     // One queue's failure, such as a quota that refuses its tick, must not hold up the others.
     const failed = (name: string, error: unknown): QueueState => {
       this.#parts.report("warn", `the queue ${name} can't be checked: ${messageOf(error)}`);
       return { state: "waiting", failure: shortened(messageOf(error)) };
     };
     const check = async (name: string): Promise<QueueState> => {
+      // A client that only POSTs holds nothing that must be closed.
+      const store = this.#connect(name, "post");
       const found = await this.#check(store, name, now);
       const mayReview = name === UPKEEP_QUEUE && found.state === "idle";
       // The voters see the jobs that this adds, and check again.
@@ -136,7 +137,7 @@ export class JobRunnerRole extends Role {
       if (!(error instanceof JobError)) fail(error);
       (definition.onError ?? log)(error);
     };
-    const store = this.#connect("socket");
+    const store = this.#connect(name, "socket");
     const queue = { store, name, definition: { ...definition, onError } };
     const worker = work(queue, { env, untilEmpty: true, signal: stopped.signal });
     const running = { worker, needsSuccessor: false };
@@ -152,10 +153,11 @@ export class JobRunnerRole extends Role {
     return ended;
   }
 
-  #connect(transport: "socket" | "post"): Store<string> {
+  #connect(queue: string, transport: "socket" | "post"): Store<string> {
     const client = new MemberCaller(this.#config, { storeName: this.#storeName });
     const caller = transport === "socket" ? runnerCaller(client) : client;
-    return rootStore(client.core(caller), {});
+    const label = queue === UPKEEP_QUEUE ? OWN_LABELS.upkeep : OWN_LABELS.jobs;
+    return rootStore(client.core(labeledCaller(caller, label)), {});
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * `doctor`: examines every member for common faults (`doctor-checks.ts`), and says what to do about
- * each. It changes nothing. Exit code 1 means that something needs attention now.
+ * `doctor`: examines every member for common faults (`doctor-checks.ts`), and then the app (`app-findings.ts`).
+ * It says what to do about each fault. It changes nothing. Exit code 1 means that something needs attention now.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { EMPTY } from "../../../../shared/base/bytes.ts";
@@ -10,6 +10,7 @@ import { readMetrics } from "../../../network/client/member-metrics.ts";
 import { listQuotas } from "../../../network/client/quota-usage.ts";
 import { EXIT } from "../../command.ts";
 import type { Action, ParsedArgs } from "../../command.ts";
+import { appFindings } from "./app-findings.ts";
 import { areTwins, certificateFinding, findingsOf, storageProblem } from "./doctor-checks.ts";
 import type { ClusterReport, Finding, MemberReport } from "./doctor-checks.ts";
 import { jsonText } from "../../output/go-text.ts";
@@ -28,6 +29,7 @@ export const doctor: Action = async (parsed, output) => {
   const report = await examineCluster(await targetOf(parsed));
   const findings = [...findingsOf(report), ...(await clientCertificate(parsed))];
   findings.push(...(await spaceFindings(await targetOf(parsed), report)));
+  findings.push(...(await appFindings(await targetOf(parsed), report)));
   show(parsed, output, {
     simple: () =>
       findings

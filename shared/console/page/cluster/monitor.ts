@@ -1,14 +1,16 @@
 /** Samples the cluster while the page is visible, for the health indicator, the overview and the Cluster view. */
 import { useMemo } from "preact/hooks";
 import type { VotersReport } from "../../../api/voters.ts";
+import { QueueMonitor } from "../../../app-health/queue-health.ts";
+import type { QueueHealth } from "../../../app-health/queue-health.ts";
+import { surveyRecords } from "../../../app-health/record-health.ts";
 import type { Member } from "../../../sdk/client/index.ts";
 import { findProblems } from "./cluster-state.ts";
 import type { ClusterState, Finding, Progress } from "./cluster-state.ts";
 import { formatId } from "../ui/format.ts";
 import { useLoaded } from "../ui/hooks.ts";
 import { keyReader } from "../keys/key-facts.ts";
-import { QueueMonitor, findQueueProblems } from "../queues/queue-health.ts";
-import type { QueueState } from "../queues/queue-health.ts";
+import { findQueueProblems, findRecordProblems } from "./app-findings.ts";
 import { parseScrape } from "./scrape.ts";
 import type { Scrape } from "./scrape.ts";
 import { isForbidden, problemText } from "../session/session.ts";
@@ -22,6 +24,8 @@ const UNWATCHED_MILLISECONDS = 5000;
 /** A report calls every voter and confirms a read with each, so it is requested less often. */
 const REPORT_FACTOR = 3;
 const QUEUES_MILLISECONDS = 10_000;
+/** The store decodes hundreds of records for a survey. */
+const RECORDS_MILLISECONDS = 120_000;
 
 export interface Monitored {
   /** The latest sample; undefined until there is one. */
@@ -29,7 +33,7 @@ export interface Monitored {
   /** Undefined unless the store is serverless. */
   readonly report: VotersReport | undefined;
   /** The first job queues; undefined until they were looked for. */
-  readonly queues: readonly QueueState[] | undefined;
+  readonly queues: readonly QueueHealth[] | undefined;
   readonly points: readonly Point[];
   /** Why the latest attempt to sample failed. */
   readonly error: unknown;
@@ -48,10 +52,16 @@ export function useMonitor(session: ConsoleSession, isWatched: boolean): Monitor
     [session, every],
     REPORT_FACTOR * every,
   );
-  const { value: queues } = useLoaded(
+  const { value: jobs } = useLoaded(
     (signal) => monitor.queues.survey(keyReader(session, signal), session.claims.readable),
     [monitor, isWatched],
     QUEUES_MILLISECONDS,
+  );
+  const queues = jobs?.queues;
+  const { value: records } = useLoaded(
+    () => surveyRecords(session.store),
+    [session],
+    RECORDS_MILLISECONDS,
   );
   const isDenied = isForbidden(error);
   const texts = [
@@ -61,7 +71,11 @@ export function useMonitor(session: ConsoleSession, isWatched: boolean): Monitor
   const findings =
     cluster === undefined || error !== undefined
       ? texts.map((text): Finding => ({ tone: "bad", text }))
-      : [...findProblems(cluster, report), ...findQueueProblems(queues ?? [])];
+      : [
+          ...findProblems(cluster, report),
+          ...findRecordProblems(records?.collections ?? []),
+          ...findQueueProblems(queues ?? []),
+        ];
   return { cluster, report, queues, points: monitor.timeline.points, error, isDenied, findings };
 }
 

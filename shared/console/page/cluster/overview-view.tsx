@@ -88,7 +88,7 @@ export function OverviewView({ session, monitored }: OverviewProps): JSX.Element
             </ul>
           </Card>
         )}
-        <QueuesSummary queues={monitored.queues ?? []} />
+        <QueuesSummary session={session} found={monitored.queues} />
         <QuotasSummary session={session} />
       </div>
     </View>

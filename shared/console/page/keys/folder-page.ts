@@ -4,6 +4,7 @@
  * it cost no more than one. Only reading a folder's own keys finds the folders between them, so a
  * page has thousands of names.
  */
+import type { ReadKeys } from "../../../app-health/key-reader.ts";
 import { behind } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 
@@ -20,13 +21,6 @@ export interface FolderPage {
   /** The names that were considered, if that is more than `children`. */
   readonly scanned?: number;
 }
-
-/** Reads the first `limit` keys of a half-open range. */
-export type ReadKeys = (
-  from: KeyName,
-  to: KeyName | undefined,
-  limit: number,
-) => Promise<{ readonly names: readonly KeyName[]; readonly more: boolean }>;
 
 export interface PageLimits {
   readonly children: number;

@@ -1,31 +1,14 @@
 /** The reads behind lists of keys: names, counts, and what a row shows beside its name. */
-import type { ReadKeys } from "./folder-page.ts";
-import { bytesOf, nameOf, selectorOf } from "../key-name.ts";
+import { keyReaderOf } from "../../../app-health/key-reader.ts";
+import type { ReadKeys } from "../../../app-health/key-reader.ts";
+import { bytesOf, selectorOf } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 import type { ConsoleSession } from "../session/session.ts";
 import { preview } from "../values/value-form.ts";
 
-/** Names may be as long as values. */
-const NAMES_BYTES_MAX = 2 ** 20;
-
 export function keyReader(session: ConsoleSession, signal?: AbortSignal): ReadKeys {
-  return (from, to, limit) =>
-    session.read(async (how) => {
-      const range =
-        from === "" && to === undefined
-          ? ({ all: true } as const)
-          : { from: bytesOf(from), ...(to === undefined ? {} : { to: bytesOf(to) }) };
-      const options = {
-        ...how,
-        limit,
-        limitBytes: NAMES_BYTES_MAX,
-        keysOnly: true,
-        skipsCount: true,
-        signal,
-      };
-      const { entries, more } = await session.store.list(range, options);
-      return { names: entries.map(({ keyBytes }) => nameOf(keyBytes)), more };
-    });
+  return (...range) =>
+    session.read((how) => keyReaderOf(session.store, { ...how, signal })(...range));
 }
 
 export interface KeyFacts {

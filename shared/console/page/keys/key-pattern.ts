@@ -3,7 +3,8 @@
  * one character. The store can't filter, so the page scans the names under the pattern's literal
  * start, in steps of bounded size.
  */
-import type { Child, FolderPage, ReadKeys } from "./folder-page.ts";
+import type { ReadKeys } from "../../../app-health/key-reader.ts";
+import type { Child, FolderPage } from "./folder-page.ts";
 import { behind, typed } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 

@@ -1,15 +1,16 @@
 /** The Queues view: the job queues with their counts, and their summary for the overview. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { findQueues } from "../../../app-health/find-queues.ts";
+import { QUEUES_MAX, QueueMonitor } from "../../../app-health/queue-health.ts";
+import type { QueueHealth } from "../../../app-health/queue-health.ts";
 import { Card, Empty, IconButton, Loading, Problem, Search, Table, View } from "../ui/elements.tsx";
-import { findQueues } from "./find-queues.ts";
 import { formatCount, plural } from "../ui/format.ts";
 import { useLoaded } from "../ui/hooks.ts";
 import { keyReader } from "../keys/key-facts.ts";
 import { shown, toAddress, typed } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
-import { QUEUES_MAX, QueueMonitor } from "./queue-health.ts";
-import type { QueueState } from "./queue-health.ts";
+import { withCounts } from "./queues.ts";
 import { isForbidden, problemText } from "../session/session.ts";
 import type { ConsoleSession } from "../session/session.ts";
 
@@ -24,7 +25,8 @@ function useQueues(session: ConsoleSession, prefix: KeyName) {
   );
   const [monitor] = useState(() => new QueueMonitor(session.store));
   const { value: queues, error } = useLoaded(
-    async () => search.value && monitor.states(search.value.names),
+    async () =>
+      search.value && withCounts(session.store, await monitor.examine(search.value.names)),
     [search.value],
     EVERY_MILLISECONDS,
   );
@@ -88,15 +90,19 @@ export function QueuesView({ session }: { readonly session: ConsoleSession }): J
 
 /** Renders nothing unless there are queues that the user may read. */
 export function QueuesSummary({
-  queues,
+  session,
+  found,
 }: {
-  readonly queues: readonly QueueState[];
+  readonly session: ConsoleSession;
+  readonly found: readonly QueueHealth[] | undefined;
 }): JSX.Element | null {
+  const load = () => withCounts(session.store, found?.slice(0, SUMMARIZED_MAX) ?? []);
+  const { value: queues = [] } = useLoaded(load, [found]);
   if (queues.length === 0) return null;
   return (
     <Card title="Job queues" href="#/queues">
       <ul class="summary">
-        {queues.slice(0, SUMMARIZED_MAX).map(({ name, ready, dead, unattendedSeconds }) => (
+        {queues.map(({ name, ready, dead, unattendedSeconds }) => (
           <li key={name}>
             <QueueLink name={name} />
             {unattendedSeconds !== undefined && <span class="badge warn">no worker</span>}

@@ -1,4 +1,6 @@
 /** Reads the jobs and counts of a job queue, and retries its dead letters, through the client's recipe. */
+import type { QueueHealth } from "../../../app-health/queue-health.ts";
+import { inTurns } from "../../../sdk/client/store/concurrent-map.ts";
 import { parseJobName } from "../../../sdk/client/jobs/job-layout.ts";
 import type { JobName } from "../../../sdk/client/jobs/job-layout.ts";
 import { DeadLetter, JobQueue } from "../../../sdk/client/jobs/job-queue.ts";
@@ -50,16 +52,6 @@ export class QueueModel {
     return { ...jobs, dead: Math.ceil(jobs.dead), workers };
   }
 
-  /** Returns when the next ready or delayed job was or is due, in milliseconds since 1970. */
-  async firstDueAt(): Promise<number> {
-    const timeOfFirst = async (state: JobState): Promise<number> => {
-      const first = { limit: 1, keysOnly: true, skipsCount: true };
-      const { entries } = await this.#keys.list({ prefix: FOLDERS[state] }, first);
-      return (parseName(entries[0]?.key ?? "")?.time ?? Infinity) / 1000;
-    };
-    return Math.min(...(await Promise.all([timeOfFirst("ready"), timeOfFirst("later")])));
-  }
-
   /** Returns the first jobs of a state. Keys that only resemble a job's are left out. */
   async jobs(state: JobState, count: number): Promise<Job[]> {
     const limit = state === "dead" ? 2 * count : count;
@@ -87,6 +79,17 @@ export class QueueModel {
       if (await letter.retry()) onProgress((count += 1));
     }
   }
+}
+
+/** Adds the exact counts, which the health leaves out because their cost grows with a queue. */
+export function withCounts(
+  store: Store,
+  queues: readonly QueueHealth[],
+): Promise<(QueueHealth & QueueCounts)[]> {
+  return inTurns(queues, 2, async (queue) => ({
+    ...queue,
+    ...(await new QueueModel(store, queue.name).counts()),
+  }));
 }
 
 function parseName(key: string): JobName | undefined {

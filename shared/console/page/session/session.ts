@@ -10,6 +10,8 @@ import type { VotersReport } from "../../../api/voters.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { RpcError, bytes, connect } from "../../../sdk/client/index.ts";
 import type { Consistency, Status } from "../../../sdk/client/index.ts";
+import { rootStore } from "../../../sdk/client/store/connect.ts";
+import { OWN_LABELS, labeledCaller } from "../../../transport/labeled-caller.ts";
 import { isOutage } from "../../../transport/signals.ts";
 import type { Store } from "../store.ts";
 import { claimsOf } from "./token-claims.ts";
@@ -71,13 +73,15 @@ export class ConsoleSession {
     this.credentials = credentials;
     this.claims = claimsOf(token);
     const who = user === undefined ? { token } : { user, password };
-    this.store = connect({
+    const { core } = connect({
       edge: this.#url,
       ...who,
       // A long import or delete must not hold up an edit.
       ordered: false,
       timeoutMilliseconds: TIMEOUT_MILLISECONDS,
-    }).as(bytes);
+    }).scope;
+    const caller = labeledCaller(core.caller, OWN_LABELS.console);
+    this.store = rootStore({ ...core, caller }, {}).as(bytes);
   }
 
   /** Rejects with the reason if the credentials are invalid. */

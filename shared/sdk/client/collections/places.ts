@@ -18,6 +18,8 @@ export interface FindOptions {
   readonly pace?: (() => Promise<void>) | undefined;
 }
 
+type WalkOptions = Omit<FindOptions, "limit">;
+
 export class Places {
   /** The pattern of namespaces, and then the collection's prefix. */
   readonly pattern: string;
@@ -59,11 +61,16 @@ export class Places {
   /** Returns the places after `after` that have keys, in order. It skips over each one's keys. */
   async find(store: Store<Bytes>, options: FindOptions): Promise<string[]> {
     const found: string[] = [];
-    for await (const place of placesBelow(store, "", this.#literals, options)) {
+    for await (const place of this.each(store, options)) {
       found.push(place);
       if (found.length === options.limit) break;
     }
     return found;
+  }
+
+  /** @internal Yields the same places as `find`, without a limit. */
+  each(store: Store<Bytes>, options: WalkOptions): AsyncGenerator<string, void, void> {
+    return placesBelow(store, "", this.#literals, options);
   }
 }
 
@@ -71,7 +78,7 @@ async function* placesBelow(
   store: Store<Bytes>,
   base: string,
   [literal = "", ...rest]: readonly string[],
-  options: FindOptions,
+  options: WalkOptions,
 ): AsyncGenerator<string, void, void> {
   const prefix = base + literal;
   if (rest.length > 0) {
@@ -90,7 +97,7 @@ async function* placesBelow(
 async function* foldersIn(
   store: Store<Bytes>,
   prefix: string,
-  { after = "", pace }: FindOptions,
+  { after = "", pace }: WalkOptions,
 ): AsyncGenerator<string, void, void> {
   const keys = store.namespace(prefix);
   const first = after.startsWith(prefix) ? after.slice(prefix.length) : "";

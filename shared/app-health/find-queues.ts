@@ -3,9 +3,9 @@
  * budget of reads, and spends it on the top folders first: after a page that ends inside a folder,
  * the rest of that folder waits until what follows it has been looked at.
  */
-import type { ReadKeys } from "../keys/folder-page.ts";
-import { behind, foldersOf } from "../key-name.ts";
-import type { KeyName } from "../key-name.ts";
+import { behind, foldersOf } from "../base/key-name.ts";
+import type { KeyName } from "../base/key-name.ts";
+import type { ReadKeys } from "./key-reader.ts";
 
 /** The key of a job or of a live worker, as `job-layout.ts` of the client describes them. */
 const QUEUE_KEY =

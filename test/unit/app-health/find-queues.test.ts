@@ -1,8 +1,8 @@
-/** Tests the console's search for job queues, over a sorted list of keys. */
+/** Tests the search for job queues, over a sorted list of keys. */
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { findQueues } from "../../../shared/console/page/queues/find-queues.ts";
-import type { ReadKeys } from "../../../shared/console/page/keys/folder-page.ts";
+import { findQueues } from "../../../shared/app-health/find-queues.ts";
+import type { ReadKeys } from "../../../shared/app-health/key-reader.ts";
 import { formatJobName, readyKey } from "../../../shared/sdk/client/jobs/job-layout.ts";
 
 const JOB = {
