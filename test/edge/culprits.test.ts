@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { runCommand } from "../../node-runner/cli/commands.ts";
+import type { Activity } from "../../shared/api/activity.ts";
 import {
   Mutex,
   ReadWriteLock,
@@ -92,6 +93,34 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     await using store = open(SECRET);
     await functionsOf<typeof bank>(store).transfer("a", "b", 1);
     expect(await run("top --interval=100ms")).toMatch(/FUNCTION\n(.+\n)*.* transfer\n/);
+  });
+
+  test("doctor and the metrics see dead letters, and top names the callers without a tenant", async () => {
+    await using store = open(SECRET);
+    await store.put("mails/dead/1000000000000000-a-1", "");
+    const warning = 'warning  the queue "mails" has 1 dead letter';
+    expect(await run("doctor")).toContain(warning);
+    if (cluster)
+      expect(await run("doctor", `--endpoints=${cluster.addresses[0]}`)).toContain(warning);
+    const scrape = (token: string) =>
+      edge.fetch("/metrics/app", { headers: { authorization: `Bearer ${token}` } });
+    expect(await (await scrape(SECRET)).text()).toContain(
+      'quorate_app_dead_letters{queue="mails"} 1',
+    );
+    expect(await (await scrape(await tokenOf("mails"))).json()).toMatchObject({ status: 403 });
+
+    await (await edge.fetch("/own/labeled")).text();
+    await functionsOf<typeof bank>(store).mail({ id: "1" });
+    const callers = async (): Promise<string[]> => {
+      const init = { method: "POST", headers: { authorization: `Bearer ${SECRET}` } };
+      const activity = (await (await edge.fetch("/v3/quorate/activity", init)).json()) as Activity;
+      return activity.callers.map(({ name }) => name);
+    };
+    const labels = ["checkout", "commands", "functions", "metrics"];
+    const names = cluster
+      ? labels.map((label) => `address 127.0.0.1 (${label})`)
+      : [...labels, "jobs"];
+    await expect.poll(callers, WAIT).toEqual(expect.arrayContaining(names));
   });
 
   test("a call of the JSON gateway is counted under its tenant", async () => {

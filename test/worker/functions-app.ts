@@ -63,6 +63,9 @@ export default {
     if (pathname === "/own/live") {
       return Response.json(await followClub(env, searchParams.get("store") ?? undefined));
     }
+    if (pathname === "/own/labeled") {
+      return Response.json(await openStore(env, { label: "checkout" }).increment("checkouts"));
+    }
     if (pathname !== "/own/transfer") return edge.fetch(request, env);
     const args = await request.json<[string, string, number]>();
     const api = functionsOf<typeof functions>(openStore(env, { functions }));

@@ -23,7 +23,7 @@ const ADVICE = {
   upkeep: `\`quorate jobs dead ${UPKEEP_QUEUE}\` says why. Correct that, and then run \`quorate collection repair PREFIX\`.`,
   worker: "Start a worker, or deploy the queue's handler.",
   records:
-    "Roll back, or deploy a schema that accepts them, such as with a default for a new field. `quorate collection check PREFIX --module=FILE` checks all records, also before a deploy.",
+    "Roll back, or deploy a schema that accepts them, such as with a default for a new field. `quorate collection check --module=FILE` checks all records, also before a deploy.",
 };
 
 export async function appFindings(target: Target, cluster: ClusterReport): Promise<Finding[]> {
