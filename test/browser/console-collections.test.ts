@@ -1,7 +1,7 @@
 /** The console's views of collections and functions, in Chromium against a serverless store. */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { connect, functionsOf } from "../../shared/sdk/client/index.ts";
+import { JobQueue, connect, functionsOf } from "../../shared/sdk/client/index.ts";
 import type { Store } from "../../shared/sdk/client/index.ts";
 import { PATIENT, startEvictable } from "../edge/edge.ts";
 import type { Edge } from "../edge/edge.ts";
@@ -124,5 +124,65 @@ describeWithTools(["chromium"], "collections and functions in the console", () =
       `await click("tbody a", "fail"); return (await see(".stack")).textContent;`,
     );
     expect(await stack).toMatch(/^at /);
+  });
+
+  test("the Run form calls a function, and shows its result or its error as text", async () => {
+    const run = (name: string, args: string, expected: string) =>
+      use(
+        page,
+        `location.hash = "#/functions/${name}";
+         await see("h2", "${name}");
+         await type("[name=arguments]", ${JSON.stringify(args)});
+         await click(".run button", "Run");
+         await see(".run :is([role], pre)", ${JSON.stringify(expected)});`,
+      );
+    await run("fail", '["<b>no"]', "wrote nothing: <b>no");
+    await run("save", "run, 7", "as a JSON array");
+    await run("save", '["run", "By hand"]', "It returned");
+    expect((await tasks.in(store).get("run"))?.value.title).toBe("By hand");
+    await run("countSlugs", "", String(await store.count({ prefix: "tasks/records/" })));
+  });
+
+  test("dead letters are grouped by error with their stack, and one group is retried", async () => {
+    const queue = new JobQueue(store, "mails");
+    for (const error of ["<b>full", "no user 1001", "no user 1002", "no user 1003"])
+      await queue.add(error);
+    const once = { attempts: 1, untilEmpty: true, onError: () => undefined };
+    await queue.work(({ value }) => Promise.reject(new Error(value)), once).done;
+    const titles = await use(
+      page,
+      `location.hash = "#/queues/mails";
+       await see(".cause .stack", "console-collections.test.ts");
+       const titles = [...document.querySelectorAll(".cause h3")].map((each) => each.textContent);
+       await click("button", "Retry these");
+       await click("dialog button", "Retry");
+       await see("[role=status]", "Retried 3 jobs");
+       return titles;`,
+    );
+    expect(titles).toEqual(["no user *", "<b>full"]);
+    expect(await queue.counts()).toMatchObject({ ready: 3, dead: 1 });
+  });
+
+  test("on a phone, a warning leads to the records, with dates and one row each for title and views", async () => {
+    await tasks.in(store).put("0", { title: "Dated", points: 17e11, status: "open" });
+    await store.put("tasks/records/00", "{}");
+    const phone = await browser.open(`${edge.url}/console`, IS_DRAWN);
+    const size = { width: 360, height: 700, deviceScaleFactor: 1, mobile: true };
+    await phone.send("Emulation.setDeviceMetricsOverride", size);
+    const seen = use(
+      phone,
+      `await see(".locality", "Local store");
+       (await see(".health p", "can't read 1 of")).querySelector("a").click();
+       const { dateTime } = (await see("td", "1700000000000")).querySelector("time");
+       const visible = [...find(".views").children].filter((each) => each.checkVisibility());
+       const rows = new Set(visible.map((each) => each.offsetTop)).size;
+       const titleLines = Math.round(find("h2").offsetHeight / parseFloat(getComputedStyle(find("h2")).lineHeight));
+       await click(".views button", "More");
+       await until(() => find(".views a", "Activity").checkVisibility());
+       await click(".views a", "Activity");
+       await see("tbody", "console");
+       return [dateTime, rows, titleLines];`,
+    );
+    expect(await seen).toEqual(["2023-11-14T22:13:20.000Z", 1, 1]);
   });
 });

@@ -13,11 +13,12 @@ import { Question } from "./ui/dialogs.tsx";
 import { Empty, IconButton, Loading, Problem, View } from "./ui/elements.tsx";
 import { HealthLink } from "./cluster/health.tsx";
 import { useLoaded } from "./ui/hooks.ts";
-import { Brand, Icon } from "./ui/icons.tsx";
+import { Brand } from "./ui/icons.tsx";
 import { shown, textOfName } from "./key-name.ts";
 import type { Drafts } from "./keys/key-pane.tsx";
 import { KeysView } from "./keys/keys-view.tsx";
 import { LocksView } from "./locks/locks-view.tsx";
+import { Locality, Navigation } from "./navigation.tsx";
 import { useMonitor } from "./cluster/monitor.ts";
 import { OverviewView } from "./cluster/overview-view.tsx";
 import { QueueView } from "./queues/queue-view.tsx";
@@ -29,7 +30,7 @@ import { ShortcutsDialog, useShortcuts } from "./shortcuts.tsx";
 import { StoreChooser } from "./stores/store-chooser.tsx";
 import { StoresView } from "./stores/stores-view.tsx";
 import type { ThemeChoice } from "./ui/theme.ts";
-import { VIEWS, VIEW_NAMES, useRoute } from "./views.ts";
+import { VIEW_NAMES, useRoute } from "./views.ts";
 import type { ViewName } from "./views.ts";
 
 interface ShellProps extends ThemeChoice {
@@ -160,14 +161,10 @@ export function Shell({ session, theme, cycle, onSignOut, onMoved }: ShellProps)
           <StoreChooser session={session} onChoose={(name) => openStore(name, view)} />
         )}
       </header>
-      <nav class="views" aria-label="Views">
-        {VIEW_NAMES.filter((name) => name !== "stores" || listed !== undefined).map((name) => (
-          <a key={name} href={`#/${name}`} aria-current={name === view ? "page" : undefined}>
-            <Icon name={name} />
-            {VIEWS[name].title}
-          </a>
-        ))}
-      </nav>
+      <Navigation
+        names={VIEW_NAMES.filter((name) => name !== "stores" || listed !== undefined)}
+        current={view}
+      />
       <footer class="tools">
         <HealthLink monitored={monitored} />
         <IconButton icon={theme} label={`Theme: ${theme}`} onClick={cycle} />
@@ -181,6 +178,7 @@ export function Shell({ session, theme, cycle, onSignOut, onMoved }: ShellProps)
         )}
       </footer>
       <div class="content">
+        <Locality monitored={monitored} />
         {!showsHealth && isCutOff && (
           <Problem text="The server doesn't respond. The console keeps trying." />
         )}

@@ -14,6 +14,7 @@ import { Empty, Loading, Problem, Table, View } from "../ui/elements.tsx";
 import { plural } from "../ui/format.ts";
 import { useFields, useLoaded } from "../ui/hooks.ts";
 import { Icon } from "../ui/icons.tsx";
+import { Cell } from "../values/dates.tsx";
 import { Undeclared } from "./collections-view.tsx";
 import { NO_QUERY, queryOf } from "./query-form.ts";
 import { RecordDialog } from "./record-dialog.tsx";
@@ -255,9 +256,7 @@ function RecordTable({ caption, rows, onOpen }: RecordTableProps): JSX.Element {
           </th>
           {invalid === undefined ? (
             fields.map((field) => (
-              <td key={field} class="cell">
-                {cells.find(([name]) => name === field)?.[1]}
-              </td>
+              <Cell key={field} field={field} text={cells.find(([name]) => name === field)?.[1]} />
             ))
           ) : (
             <td class="bad" colSpan={Math.max(fields.length, 1)}>

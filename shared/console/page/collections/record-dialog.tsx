@@ -8,6 +8,7 @@ import type { Store } from "../store.ts";
 import { Dialog, FormDialog } from "../ui/dialogs.tsx";
 import { Loading, Problem } from "../ui/elements.tsx";
 import { useLoaded } from "../ui/hooks.ts";
+import { Dates } from "../values/dates.tsx";
 import { ValueEditor } from "../values/value-editor.tsx";
 import { written } from "../values/value-form.ts";
 
@@ -72,6 +73,7 @@ function RecordForm({
           </p>
         )}
         <ValueEditor label="Record" isJson text={text} onInput={setText} />
+        <Dates text={text} />
         {revision > 0 && (
           <p>
             <button type="button" class="small danger" onClick={() => setDeleting(true)}>

@@ -1,4 +1,4 @@
-/** The views of the app's functions: their list, and the last errors of one. */
+/** The views of the app's functions: their list, and one function with its Run form and its last errors. */
 import type { JSX } from "preact";
 import { addressOfText } from "../key-name.ts";
 import { problemText } from "../session/session.ts";
@@ -7,6 +7,7 @@ import { Empty, Loading, Problem, Table, View } from "../ui/elements.tsx";
 import { formatCount, formatDuration, plural } from "../ui/format.ts";
 import { useLoaded } from "../ui/hooks.ts";
 import { adminOf, noneIfUndeclared } from "./admin.ts";
+import { RunForm } from "./run-form.tsx";
 
 const EVERY_MILLISECONDS = 5000;
 
@@ -58,9 +59,14 @@ interface FunctionViewProps {
 
 export function FunctionView({ session, name }: FunctionViewProps): JSX.Element {
   const load = () => adminOf(session.store)["quorate.errors"](name);
-  const { value: errors, error } = useLoaded(load, [session], EVERY_MILLISECONDS);
+  const { value: errors, error, reload } = useLoaded(load, [session], EVERY_MILLISECONDS);
+  const list = () => adminOf(session.store)["quorate.functions"]();
+  const info = useLoaded(list, [session]).value?.find((each) => each.name === name);
   return (
     <View title={name} parent={{ title: "Functions", href: "#/functions" }}>
+      {info !== undefined && (
+        <RunForm store={session.store} name={name} readOnly={info.readOnly} onEnd={reload} />
+      )}
       {error !== undefined && <Problem text={problemText(error, "read its errors")} />}
       {errors === undefined && error === undefined && <Loading />}
       {errors?.length === 0 && (

@@ -19,6 +19,7 @@ import type { KeyName } from "../key-name.ts";
 import { problemText } from "../session/session.ts";
 import type { ConsoleSession } from "../session/session.ts";
 import type { Bytes, Entry } from "../store.ts";
+import { Dates } from "../values/dates.tsx";
 import { ValueEditor } from "../values/value-editor.tsx";
 import { FORMS, bestForm, read, written } from "../values/value-form.ts";
 import type { Form } from "../values/value-form.ts";
@@ -239,6 +240,7 @@ export function KeyPane({ session, name, drafts, onRevision }: KeyPaneProps): JS
               )
             }
           />
+          <Dates text={draft?.text ?? storedText} />
         </div>
       </div>
       <p class="actions">

@@ -2,12 +2,14 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { Question } from "../ui/dialogs.tsx";
+import type { QuestionProps } from "../ui/dialogs.tsx";
 import { Empty, Loading, Problem, View } from "../ui/elements.tsx";
 import { formatCount, formatDuration, plural } from "../ui/format.ts";
 import { useLoaded } from "../ui/hooks.ts";
 import { Icon } from "../ui/icons.tsx";
 import { nameOf, shown, toAddress } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
+import { DeadLetters } from "./dead-letters.tsx";
 import { QueueModel } from "./queues.ts";
 import type { Job, JobState } from "./queues.ts";
 import { problemText } from "../session/session.ts";
@@ -17,6 +19,13 @@ import { preview } from "../values/value-form.ts";
 const EVERY_MILLISECONDS = 4000;
 /** Every round downloads the listed jobs' values. */
 const JOBS_A_PAGE = 20;
+/** Dead letters are grouped, so a page has more of them. Unless their count changes, it is read less often. */
+const LETTERS_FACTOR = 5;
+
+/** An action that waits for the user to confirm it. */
+type Asking =
+  | { readonly kind: "retry"; readonly jobs: readonly Job[] | "all" }
+  | { readonly kind: "remove"; readonly job: Job };
 
 const STATES: Readonly<Record<JobState, { readonly title: string; readonly none: string }>> = {
   dead: { title: "Dead letters", none: "No job has used up its attempts." },
@@ -24,6 +33,26 @@ const STATES: Readonly<Record<JobState, { readonly title: string; readonly none:
   running: { title: "Running", none: "No worker runs a job." },
   later: { title: "Delayed", none: "No job waits for its time or its next attempt." },
 };
+
+/** Keeps a queue's counts current, and the first jobs of one state. */
+function useJobs(queue: QueueModel, { state, pages }: { state: JobState; pages: number }) {
+  const factor = state === "dead" ? LETTERS_FACTOR : 1;
+  const limit = pages * factor * JOBS_A_PAGE;
+  const counts = useLoaded(() => queue.counts(), [queue], EVERY_MILLISECONDS);
+  const listed = useLoaded(
+    async () => counts.value && { state, limit, jobs: await queue.jobs(state, limit) },
+    [queue, state, limit, counts.value?.dead],
+    factor * EVERY_MILLISECONDS,
+  );
+  return {
+    value: counts.value && listed.value && { ...listed.value, counts: counts.value },
+    error: counts.error ?? listed.error,
+    reload: (): void => {
+      counts.reload();
+      listed.reload();
+    },
+  };
+}
 
 interface QueueViewProps {
   readonly session: ConsoleSession;
@@ -33,17 +62,12 @@ interface QueueViewProps {
 
 export function QueueView({ session, name }: QueueViewProps): JSX.Element {
   const queue = useMemo(() => new QueueModel(session.store, name), [session]);
-  const [wanted, setWanted] = useState({ state: "dead" as JobState, count: JOBS_A_PAGE });
-  const load = async () => {
-    const { state, count } = wanted;
-    const [counts, jobs] = await Promise.all([queue.counts(), queue.jobs(state, count)]);
-    return { state, counts, jobs };
-  };
-  const { value, error, reload } = useLoaded(load, [queue, wanted], EVERY_MILLISECONDS);
+  const [wanted, setWanted] = useState({ state: "dead" as JobState, pages: 1 });
+  const { value, error, reload } = useJobs(queue, wanted);
   const [isBusy, setBusy] = useState(false);
   const [notice, setNotice] = useState("");
   const [problem, setProblem] = useState<string>();
-  const [asking, setAsking] = useState<Job | "all">();
+  const [asking, setAsking] = useState<Asking>();
   const [closed] = useState(() => new AbortController());
   useEffect(() => () => closed.abort(), []);
 
@@ -61,16 +85,39 @@ export function QueueView({ session, name }: QueueViewProps): JSX.Element {
       const isDone = await letter?.[action]();
       setNotice(`Job ${id} ${isDone === true ? done : "was retried or deleted by somebody else"}.`);
     });
-  const retryAll = (): Promise<void> =>
+  const retry = (jobs: readonly Job[] | "all"): Promise<void> =>
     perform("retry the jobs", () =>
-      queue.retryAll(closed.signal, (count) => setNotice(`Retried ${plural(count, "job")}.`)),
+      queue.retry(jobs, closed.signal, (count) => setNotice(`Retried ${plural(count, "job")}.`)),
     );
 
+  const rowOf = (job: Job): JSX.Element => (
+    <JobRow key={job.entry.key} queue={name} job={job}>
+      {job.letter !== undefined && (
+        <p class="actions">
+          <button type="button" disabled={isBusy} onClick={() => void settle(job, "retry")}>
+            Retry
+          </button>
+          <button
+            type="button"
+            class="danger"
+            disabled={isBusy}
+            onClick={() => setAsking({ kind: "remove", job })}
+          >
+            Delete…
+          </button>
+        </p>
+      )}
+    </JobRow>
+  );
   const tools = value && (
     <>
       <span class="hint">{plural(value.counts.workers, "worker")}</span>
       {value.counts.dead > 0 && (
-        <button type="button" disabled={isBusy} onClick={() => setAsking("all")}>
+        <button
+          type="button"
+          disabled={isBusy}
+          onClick={() => setAsking({ kind: "retry", jobs: "all" })}
+        >
           <Icon name="refresh" />
           Retry all
         </button>
@@ -88,7 +135,7 @@ export function QueueView({ session, name }: QueueViewProps): JSX.Element {
               key={state}
               type="button"
               aria-pressed={state === wanted.state}
-              onClick={() => setWanted({ state, count: JOBS_A_PAGE })}
+              onClick={() => setWanted({ state, pages: 1 })}
             >
               <span class="hint">{STATES[state].title}</span>
               <strong class={state === "dead" && value.counts.dead > 0 ? "bad" : ""}>
@@ -107,57 +154,53 @@ export function QueueView({ session, name }: QueueViewProps): JSX.Element {
           {STATES[value.state].none}
         </Empty>
       )}
-      <ol class="card jobs">
-        {value?.jobs.map((job) => (
-          <JobRow key={job.entry.key} queue={name} job={job}>
-            {job.letter !== undefined && (
-              <p class="actions">
-                <button type="button" disabled={isBusy} onClick={() => void settle(job, "retry")}>
-                  Retry
-                </button>
-                <button
-                  type="button"
-                  class="danger"
-                  disabled={isBusy}
-                  onClick={() => setAsking(job)}
-                >
-                  Delete…
-                </button>
-              </p>
-            )}
-          </JobRow>
-        ))}
-      </ol>
-      {value !== undefined && value.counts[value.state] > wanted.count && (
-        <button
-          type="button"
-          onClick={() => setWanted({ ...wanted, count: wanted.count + JOBS_A_PAGE })}
-        >
+      {value?.state === "dead" && value.counts.dead > value.limit && (
+        <p class="hint">These groups cover the oldest {formatCount(value.limit)} dead letters.</p>
+      )}
+      {value?.state === "dead" ? (
+        <DeadLetters
+          jobs={value.jobs}
+          isBusy={isBusy}
+          rowOf={rowOf}
+          onRetry={(jobs) => setAsking({ kind: "retry", jobs })}
+        />
+      ) : (
+        <ol class="card jobs">{value?.jobs.map(rowOf)}</ol>
+      )}
+      {value !== undefined && value.counts[value.state] > value.limit && (
+        <button type="button" onClick={() => setWanted({ ...wanted, pages: wanted.pages + 1 })}>
           Show more jobs
         </button>
       )}
       {asking !== undefined && (
         <Question
-          {...(asking === "all"
-            ? {
-                text: `Retry ${plural(value?.counts.dead ?? 0, "dead letter")}?`,
-                details:
-                  "Each job runs again, with a fresh set of attempts. Leaving this view stops the retries.",
-                yes: "Retry all",
-              }
-            : {
-                text: `Delete job ${asking.id}?`,
-                details: "The job will never run.",
-                yes: "Delete",
-              })}
+          {...questionOf(asking, value?.counts.dead ?? 0)}
           onAnswer={(isYes) => {
             setAsking(undefined);
-            if (isYes) void (asking === "all" ? retryAll() : settle(asking, "remove"));
+            if (isYes)
+              void (asking.kind === "retry" ? retry(asking.jobs) : settle(asking.job, "remove"));
           }}
         />
       )}
     </View>
   );
+}
+
+function questionOf(asking: Asking, deadCount: number): Omit<QuestionProps, "onAnswer"> {
+  if (asking.kind === "remove") {
+    return {
+      text: `Delete job ${asking.job.id}?`,
+      details: "The job will never run.",
+      yes: "Delete",
+    };
+  }
+  const { jobs } = asking;
+  return {
+    text: `Retry ${plural(jobs === "all" ? deadCount : jobs.length, "dead letter")}?`,
+    details:
+      "Each job runs again, with a fresh set of attempts. Leaving this view stops the retries, so use quorate jobs retry for many.",
+    yes: jobs === "all" ? "Retry all" : "Retry",
+  };
 }
 
 interface JobRowProps {

@@ -69,12 +69,18 @@ export class QueueModel {
   }
 
   /**
-   * Retries the dead letters of this moment, so one that fails again isn't retried twice. Reports
-   * the running count.
+   * Retries the chosen dead letters, or all of this moment, so one that fails again isn't retried twice.
+   * Reports the running count.
    */
-  async retryAll(signal: AbortSignal, onProgress: (count: number) => void): Promise<void> {
+  async retry(
+    chosen: readonly Job[] | "all",
+    signal: AbortSignal,
+    onProgress: (count: number) => void,
+  ): Promise<void> {
+    const letters =
+      chosen === "all" ? this.#queue.deadLetters() : chosen.flatMap(({ letter }) => letter ?? []);
     let count = 0;
-    for await (const letter of this.#queue.deadLetters()) {
+    for await (const letter of letters) {
       if (signal.aborted) return;
       if (await letter.retry()) onProgress((count += 1));
     }
