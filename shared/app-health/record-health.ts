@@ -8,6 +8,7 @@ import type { Bytes } from "../base/bytes.ts";
 import { Places } from "../sdk/client/collections/places.ts";
 import type { Admin, CollectionInfo, Row } from "../sdk/client/functions/admin.ts";
 import { functionsOf } from "../sdk/client/functions/client.ts";
+import { FunctionError } from "../sdk/client/functions/outcome.ts";
 import type { Store } from "../sdk/client/store/store.ts";
 import { ifAllowed, keyReaderOf } from "./key-reader.ts";
 
@@ -105,7 +106,8 @@ class RecordSample {
         cursor = await this.#checkPage(place, cursor, PAGE_RECORDS);
       } while (cursor !== undefined);
     } catch (error) {
-      if (!(error instanceof RpcError && error.status === "outOfRange")) throw error;
+      // The run has exceeded its limit of reads, memory or result. Any other failure of it recurs below.
+      if (!(error instanceof FunctionError)) throw error;
       await this.#checkPage(place, cursor, LARGE_RECORDS);
       throw new SampleFullError();
     }

@@ -139,7 +139,7 @@ describeWithTools(["chromium"], "collections and functions in the console", () =
     await run("fail", '["<b>no"]', "wrote nothing: <b>no");
     await run("save", "run, 7", "as a JSON array");
     await run("save", '["run", "By hand"]', "It returned");
-    expect((await tasks.in(store).get("run"))?.value.title).toBe("By hand");
+    expect((await tasks.in(store).get("run"))?.title).toBe("By hand");
     await run("countSlugs", "", String(await store.count({ prefix: "tasks/records/" })));
   });
 

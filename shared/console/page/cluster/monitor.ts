@@ -5,6 +5,7 @@ import { QueueMonitor } from "../../../app-health/queue-health.ts";
 import type { QueueHealth } from "../../../app-health/queue-health.ts";
 import { surveyRecords } from "../../../app-health/record-health.ts";
 import type { Member } from "../../../sdk/client/index.ts";
+import { isOutage } from "../../../transport/signals.ts";
 import { findProblems } from "./cluster-state.ts";
 import type { ClusterState, Finding, Progress } from "./cluster-state.ts";
 import { formatId } from "../ui/format.ts";
@@ -58,7 +59,7 @@ export function useMonitor(session: ConsoleSession, isWatched: boolean): Monitor
     QUEUES_MILLISECONDS,
   );
   const queues = jobs?.queues;
-  const { value: records } = useLoaded(
+  const { value: records, error: unchecked } = useLoaded(
     () => surveyRecords(session.store),
     [session],
     RECORDS_MILLISECONDS,
@@ -74,9 +75,16 @@ export function useMonitor(session: ConsoleSession, isWatched: boolean): Monitor
       : [
           ...findProblems(cluster, report),
           ...findRecordProblems(records?.collections ?? []),
+          ...uncheckedRecords(unchecked),
           ...findQueueProblems(queues ?? []),
         ];
   return { cluster, report, queues, points: monitor.timeline.points, error, isDenied, findings };
+}
+
+/** An outage has findings of its own, which end with it. */
+function uncheckedRecords(error: unknown): Finding[] {
+  if (error === undefined || isOutage(error)) return [];
+  return [{ tone: "warn", text: problemText(error, "check the records") }];
 }
 
 class Monitor {
