@@ -75,12 +75,25 @@ export class Batches {
       if (this.#size === 1) {
         const id = firstId();
         if (id === undefined) throw error;
-        throw new OversizeError(id, `can't be indexed in one transaction (${messageOf(error)})`);
+        throw unindexable(id, error);
       }
       this.#size = Math.ceil(this.#size / 2);
       return this.commit(body, firstId, waitsLeft);
     }
   }
+}
+
+/** An invalid record keeps the code `requestTooLarge`, which released programs get, but has its own advice. */
+function unindexable(id: string, error: unknown): OversizeError {
+  const reason = messageOf(error);
+  if ((error as Partial<RpcError>).code !== "invalidValue") {
+    return new OversizeError(id, `can't be indexed in one transaction (${reason})`);
+  }
+  return new OversizeError(
+    id,
+    `can't be indexed (${reason})`,
+    "change it, or deploy code that accepts it",
+  );
 }
 
 function isRateLimited(error: unknown): boolean {

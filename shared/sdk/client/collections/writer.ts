@@ -67,8 +67,8 @@ export class UniqueError extends RpcError {
 
 /** A record's index entries exceed what a transaction can write. */
 export class OversizeError extends RpcError {
-  constructor(id: string, fault: string) {
-    const text = `the record ${JSON.stringify(id)} ${fault}: give it fewer index keys, or make it smaller`;
+  constructor(id: string, fault: string, remedy = "give it fewer index keys, or make it smaller") {
+    const text = `the record ${JSON.stringify(id)} ${fault}: ${remedy}`;
     super("invalidArgument", text, { code: "requestTooLarge" });
   }
 }

@@ -1,4 +1,4 @@
-/** An index build whose requests exceed a rate limit. */
+/** An index build whose requests exceed a rate limit, or that meets an invalid record. */
 import { expect, test, vi } from "vitest";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { collection, json } from "../../../../shared/sdk/client/index.ts";
@@ -29,4 +29,11 @@ test("a build outlasts five refusals in a row, as in 0.4.0", () =>
 test("a build reports a limit that lasts, and blames no record", () =>
   inVirtualTime(async (cluster) => {
     await expect(limitedBuild(cluster, 100)).rejects.toMatchObject({ code: "rateLimited" });
+  }));
+
+test("a build doesn't advise making an invalid record smaller", () =>
+  inVirtualTime(async (cluster) => {
+    const store = cluster.connect();
+    await store.put("users/records/1", "no JSON");
+    await expect(NEW.in(store).build()).rejects.toThrow(/"1" .* deploy code that accepts it$/);
   }));
