@@ -216,8 +216,9 @@ export class SimCluster {
     const leader = left.find(({ id, peer }) => peer?.raftStatus().leader === String(id));
     if (leader?.disk.isDamaged !== true) return false;
     const firstIndex = leader.log?.firstIndex ?? 0;
-    return left.every(
-      ({ disk, log }) => disk.isDamaged || (log?.lastIndex ?? Infinity) + 1 < firstIndex,
+    const whole = left.filter(({ disk }) => !disk.isDamaged);
+    return (
+      whole.length > 0 && whole.every(({ log }) => (log?.lastIndex ?? Infinity) + 1 < firstIndex)
     );
   }
 
