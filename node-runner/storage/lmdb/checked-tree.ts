@@ -171,7 +171,8 @@ function onwardsFrom(
 
 /** Verifies the row at a range's start, or else the one before it. Returns true in the first case. */
 function lookBehind(scans: TreeScans, { start, reverse, transaction }: TreeRange): boolean {
-  if (start === undefined) return false;
+  // No row precedes the empty key, and lmdb-js would take it for no bound at all.
+  if (start === undefined || start.length === 0) return false;
   const range = onwardsFrom(start, !reverse, false, transaction);
   const rows = scans.open(range);
   let row: StoredRow | undefined;
