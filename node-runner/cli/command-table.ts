@@ -450,6 +450,17 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
       async () => (await keys()).compaction,
       [flag("physical", "boolean", "wait until the members have removed it")],
     ),
+    {
+      ...client(
+        "purge",
+        "TEXT...",
+        "removes deleted data from the members' storage, with all history",
+        async () => (await import("./commands/keys/purge.ts")).purge,
+        [flag("yes", "boolean", "delete without asking", { short: "y" })],
+        "Delete the records first. Each TEXT is something that must be gone, such as a user's address.\n",
+      ),
+      needsFullName: true,
+    },
   ],
   "Locks and elections": [
     client(

@@ -49,6 +49,7 @@ const KINDS = {
     snapshot: "stream",
     salvage: "stream",
     finalizeUpgrade: "write",
+    purge: "write",
     downgrade: "read",
     moveLeader: "write",
   },

@@ -363,6 +363,20 @@ export interface AlarmChange {
   readonly alarm: "none" | "nospace" | "corrupt";
 }
 
+/** @internal */
+export interface PurgeRequest {
+  readonly texts: readonly Bytes[];
+  /** It is 0 in a purge's first call, and then the index of the last response. */
+  readonly index: number;
+}
+
+/** @internal */
+export interface PurgeProgress {
+  readonly index: number;
+  /** What the purge waits for. It is empty once all members are done. */
+  readonly pending: string;
+}
+
 export interface MaintenanceService {
   /** Returns the requested alarms, or those that the change affected. */
   alarm(
@@ -379,6 +393,8 @@ export interface MaintenanceService {
   snapshot(call: CallContext): AsyncIterable<SnapshotPart>;
   /** @internal What is intact of this member's database and log, in the messages of `backup/salvage-stream.ts`. */
   salvage(call: CallContext): AsyncIterable<Bytes>;
+  /** @internal Begins or polls a purge of all members (`service/maintenance/purge.ts`). */
+  purge(request: PurgeRequest, call: CallContext): Promise<PurgeProgress>;
   /** @internal Raises the cluster version to this member's. It fails while a member is older or down. */
   finalizeUpgrade(call: CallContext): Promise<{ header: Header; version: number }>;
   /**

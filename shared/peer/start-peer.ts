@@ -39,6 +39,7 @@ import { Corruption } from "./service/maintenance/corruption.ts";
 import { ReplicatedKv } from "./service/kv/kv-service.ts";
 import { LeaseClock } from "./service/lease/lease-clock.ts";
 import { ReplicatedLeases } from "./service/lease/lease-service.ts";
+import { Purge } from "./service/maintenance/purge.ts";
 import { MemberMaintenance } from "./service/maintenance/maintenance-service.ts";
 import { MemberHealth } from "./service/cluster/member-health.ts";
 import { OpenStreams } from "./service/open-streams.ts";
@@ -78,6 +79,7 @@ class RunningPeer implements Peer {
   readonly #corruption: Corruption;
   readonly #publisher: MemberPublisher;
   readonly #membership: MembershipKeeper;
+  readonly #purge: Purge;
   readonly #versions: VersionKeeper;
   readonly #config: PeerConfig;
   readonly #cluster: ClusterMembers;
@@ -176,6 +178,10 @@ class RunningPeer implements Peer {
       replacing: () => compactor.pause(),
       replaced: () => this.#stateReplaced(),
     });
+    this.#purge = new Purge(context, {
+      compactor,
+      isReceivingSnapshot: () => this.#incoming.isReceiving,
+    });
     const { metering, reports } = memberActivity(context);
     const services: Services = {
       get appliedIndex() {
@@ -192,6 +198,7 @@ class RunningPeer implements Peer {
         hashes,
         clock: this.#leaseClock,
         versions: this.#versions,
+        purge: this.#purge,
       }),
       auth: new ReplicatedUsers(context, tokens),
       reports,
@@ -234,6 +241,7 @@ class RunningPeer implements Peer {
       // They must see that the compactor has work.
       ...spaceDuties,
       new ChecksumUpgrade(context),
+      this.#purge,
       this.#publisher,
       this.#leases,
       this.#cluster,
@@ -436,6 +444,7 @@ class RunningPeer implements Peer {
     }
     if (call.kind === "raiseVersion") return Promise.resolve(this.#versions.respond(call.version));
     if (call.kind === "leaseDeadlines") return Promise.resolve(handover.respond(call));
+    if (call.kind === "purge") return Promise.resolve(this.#purge.respond(call));
     if (call.kind === "members") {
       return Promise.resolve({ kind: "members", members: this.#state.members.members });
     }

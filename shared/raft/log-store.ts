@@ -43,6 +43,11 @@ export interface LogStore extends Omit<LogReader, "snapshot"> {
    */
   compact(index: number): void;
   /**
+   * Puts the next entries into a new file or row, so that a compaction can remove all bytes of those up to `index`.
+   * Returns a test for whether it has. A store provides this if compacted entries may stay on its disk.
+   */
+  rotate?(index: number): () => boolean;
+  /**
    * Returns the last entry to compact so that the log stays within `bytesMax`, or 0. A store
    * provides it if its member restarts so often that counting appended bytes would miss most.
    */

@@ -2,6 +2,7 @@
  * The RPCs between members, besides Raft's messages: lease and learner requests to the leader, hash
  * comparisons, and introductions. `peer-codec.ts` encodes them.
  */
+import type { Bytes } from "../base/bytes.ts";
 
 /**
  * How a member knows another's disk:
@@ -48,6 +49,24 @@ export interface StorePosition {
 export const DATABASE_HEALTHS = ["whole", "applying", "unable"] as const;
 export type DatabaseHealth = (typeof DATABASE_HEALTHS)[number];
 
+/** Shorter texts would match the results of unrelated writes. */
+export const PURGE_TEXTS = { countMax: 64, bytesMin: 4, bytesMax: 1024 } as const;
+export const PURGE_STATUSES = ["running", "done", "failed"] as const;
+
+/** Begins or polls the purge of the receiver's log up to `index`, and of the results that contain one of the texts. */
+export interface PurgeCall {
+  readonly kind: "purge";
+  readonly index: number;
+  readonly texts: readonly Bytes[];
+}
+
+export interface PurgeReply {
+  readonly kind: "purge";
+  readonly status: (typeof PURGE_STATUSES)[number];
+  /** What the member does, and why that has failed. */
+  readonly detail: string;
+}
+
 export type PeerCall =
   /**
    * Renewals that a follower forwards in a batch. The response waits for a leadership confirmation
@@ -56,6 +75,7 @@ export type PeerCall =
   | { readonly kind: "leaseRenew"; readonly ids: readonly bigint[] }
   | { readonly kind: "leaseRemaining"; readonly id: bigint }
   | LeaseDeadlinesCall
+  | PurgeCall
   /** Only the leader knows a learner's progress. It responds once the change is applied or rejected. */
   | { readonly kind: "memberPromote"; readonly member: bigint }
   /** Asks the leader whether these learners may be promoted. */
@@ -103,6 +123,7 @@ export type PeerReply =
   /** The time is undefined for an unknown lease. */
   | { readonly kind: "leaseRemaining"; readonly remainingMilliseconds: number | undefined }
   | { readonly kind: "leaseDeadlines" }
+  | PurgeReply
   /** `refusal` is empty on success, and otherwise the API's error text. */
   | { readonly kind: "memberPromote"; readonly refusal: string }
   /** `refusal` is empty if they may be promoted. */

@@ -11,7 +11,7 @@
  *  11 installed []                     12 refused [reason]: by either end, the transfer is over
  *  call:  [0, ids] leaseRenew          [1, id] leaseRemaining                   [2, member] memberPromote
  *         [3, revision] hashKv        [4] members                         [5, term, index] snapshotStaged
- *         [6, members] learnersReady  [8, version] raiseVersion
+ *         [6, members] learnersReady  [8, version] raiseVersion           [9, index, texts] purge
  *         [7, ...disk, wants promise] introduce
  *         [6, [0, term, applied index, id, milliseconds, id, ...]] leaseDeadlines
  *         [6, [1, 1, ...position]] position      [3, 2^53 - 1] diskReport
@@ -23,6 +23,7 @@
  *         [8, ...disk, known disk, known as: 0 not | 1 met | 2 early | 3 took, members as in 5] introduce
  *         [11, [...position] | []] position      [12, keeps up, volunteers] diskReport
  *         [13, 0 whole | 1 applying | 2 unable, is sending] database
+ *         [14, 0 running | 1 done | 2 failed, detail] purge
  *  position: index, revision, compacted revision + 1
  *  disk:  disk, takes part, has leader, [[member, disk]...]
  *
@@ -33,7 +34,7 @@ import { MalformedError } from "../base/byte-reader.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { Message, NodeId, SnapshotMark } from "../raft/types.ts";
-import { countOf, int64Of, nameOf, textOfField, uint64Of } from "./cbor-fields.ts";
+import { bytesOf, countOf, int64Of, nameOf, textOfField, uint64Of } from "./cbor-fields.ts";
 import { decodeCbor, encodeCbor, WireError } from "./cbor.ts";
 import { FieldReader } from "./field-reader.ts";
 import type {
@@ -45,7 +46,7 @@ import type {
   StorePosition,
   ToldMember,
 } from "./peer-call.ts";
-import { DATABASE_HEALTHS } from "./peer-call.ts";
+import { DATABASE_HEALTHS, PURGE_STATUSES } from "./peer-call.ts";
 import { membershipToCbor, messageFromCbor, messageToCbor, readMembership } from "./raft-codec.ts";
 
 /** The values in the order of their numbers on the wire. */
@@ -248,6 +249,8 @@ function callToCbor(call: PeerCall): unknown {
       return [6, call.members];
     case "raiseVersion":
       return [8, call.version];
+    case "purge":
+      return [9, call.index, call.texts];
     case "introduce":
       return [7, ...introductionToCbor(call), call.wantsPromise];
   }
@@ -340,6 +343,12 @@ function readCallOf(tag: number, fields: FieldReader): PeerCall {
       return { kind: "introduce", ...readIntroduction(fields), wantsPromise: fields.flag() };
     case 8:
       return { kind: "raiseVersion", version: fields.count() };
+    case 9:
+      return {
+        kind: "purge",
+        index: fields.count(),
+        texts: fields.list((text) => bytesOf(text, "a text")),
+      };
     default:
       throw new WireError(`unknown call ${tag}`);
   }
@@ -376,6 +385,8 @@ function replyToCbor(reply: PeerReply): unknown {
       return [7, reply.refusal];
     case "raiseVersion":
       return [9, reply.isRefused];
+    case "purge":
+      return [14, PURGE_STATUSES.indexOf(reply.status), reply.detail];
     case "introduce": {
       const { knows } = reply;
       const known = [knows?.disk ?? 0, knows === undefined ? 0 : ACQUAINTANCES.indexOf(knows.as)];
@@ -448,6 +459,12 @@ function readReplyOf(tag: number, fields: FieldReader): PeerReply {
       const health = nameOf(fields.value(), DATABASE_HEALTHS, "health");
       return { kind: "database", health, isSending: fields.flag(), appliedIndex: fields.count() };
     }
+    case 14:
+      return {
+        kind: "purge",
+        status: nameOf(fields.value(), PURGE_STATUSES, "status"),
+        detail: fields.text(),
+      };
     default:
       throw new WireError(`unknown reply ${tag}`);
   }

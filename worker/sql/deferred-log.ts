@@ -112,6 +112,10 @@ export class DeferredLog implements LogStore {
     this.#store({ ...NO_WRITE, snapshot: last });
   }
 
+  rotate(index: number): () => boolean {
+    return this.#stored.rotate(index);
+  }
+
   setAlone(isAlone: boolean): void {
     this.#isAlone = isAlone;
     if (isAlone || (this.#deferred.length === 0 && this.#base === undefined)) return;

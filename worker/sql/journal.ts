@@ -101,10 +101,10 @@ export class Journal {
     this.#sequence += 1;
   }
 
-  /** Frees the room of the large records. Slot 0 must be written next, in the same turn. */
-  clear(): void {
+  /** Frees the room of the records above a size. Slot 0 must be written next, in the same turn. */
+  clear(bytesMax: number = DISCARDED_BYTES_MAX): void {
     for (const [slot, size] of this.#sizes.entries()) {
-      if (slot === 0 || size <= DISCARDED_BYTES_MAX) continue;
+      if (slot === 0 || size <= bytesMax) continue;
       consume(this.#sql.exec(`DELETE FROM ${this.#table} WHERE slot = ?`, slot));
       this.#sizes[slot] = 0;
     }

@@ -168,6 +168,8 @@ export class PagedTables implements TableSet {
   #valueRows = 0;
   /** The references of the large values that the next commit removes. */
   #freed: string[] = [];
+  /** The writeback that `sweep` has asked for. */
+  #sweep: "due" | "running" | undefined;
 
   /** Creates an empty table set. Its tables must not exist yet. */
   static create(sql: Sql, number: number, limits: PageLimits, checksums?: Checksums): PagedTables {
@@ -226,6 +228,7 @@ export class PagedTables implements TableSet {
   /** Whether the backlog needs a writeback. An earlier one may still be in progress. */
   get isWritebackDue(): boolean {
     const { isLarge, pendingBytes } = this.#backlog;
+    if (this.#sweep === "due") return true;
     return isLarge || -pendingBytes >= this.#scale * this.#limits.writebackBytes;
   }
 
@@ -243,6 +246,11 @@ export class PagedTables implements TableSet {
 
   get #scale(): number {
     return writebackScale(this.#sizes.key.bytes / this.#limits.pageBytes);
+  }
+
+  sweep(): () => boolean {
+    this.#sweep = "due";
+    return () => this.#sweep === undefined;
   }
 
   isSuperseded(): boolean {
@@ -370,6 +378,7 @@ export class PagedTables implements TableSet {
   #begin({ isResumed }: { readonly isResumed: boolean }): Writeback {
     const parts = { overlay: this.#overlay, trees: this.#trees, pages: this.#pages, isResumed };
     this.#writeback = new Writeback(parts);
+    this.#sweep &&= "running";
     this.#mergingBytes = this.#pendingBytes;
     this.#isShrinking = this.#mergingBytes < 0 && this.#scale === SCALE_MAX;
     this.#backlog = backlogFrom(this.#writtenBytes);
@@ -402,6 +411,8 @@ export class PagedTables implements TableSet {
   #finish(): void {
     const before = this.#overlay;
     const { start, pendingBytes } = this.#backlog;
+    const isSwept = this.#sweep === "running";
+    if (isSwept) this.#sweep = undefined;
     this.#writeback = undefined;
     this.#mergingBytes = 0;
     this.#overlay = new Overlay();
@@ -411,7 +422,7 @@ export class PagedTables implements TableSet {
       this.#change(TABLES[place] as Table, key, cell);
     });
     if (this.isWritebackDue) this.#begin({ isResumed: false });
-    this.#journal.clear();
+    this.#journal.clear(isSwept ? 0 : undefined);
     this.#record(0);
   }
 

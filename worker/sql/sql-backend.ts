@@ -326,9 +326,17 @@ export class SqlBackend implements Backend {
     this.checksums.coverage = coverage;
   }
 
-  /** Does nothing: the platform reclaims free pages itself. */
+  /** Empties the journal into the pages. The platform reclaims free pages itself. */
   async defragment(): Promise<void> {
     this.#assertUsable();
+    const tables = this.#tables;
+    const isSwept = tables.sweep?.();
+    while (isSwept?.() === false && tables === this.#tables) {
+      if (tables.writebackDamage !== undefined) throw tables.writebackDamage;
+      this.apply(this.#visibleIndex, () => {});
+      const host = this.#background;
+      if (host !== undefined) await new Promise<void>((resolve) => void host.schedule(0, resolve));
+    }
   }
 
   sizes(): BackendSizes {

@@ -74,6 +74,8 @@ export class SqlLogStore implements LogStore {
   readonly #cache = new Map<number, Chunk>();
   /** The size of the rows whose first index is at most `through`. */
   #counted = { through: 0, bytes: 0 };
+  /** The row that ends with this entry is not extended. */
+  #rotatedAt = 0;
 
   constructor(sql: Sql, { pieceBytes = PIECE_BYTES, onWrite, checksums }: SqlLogOptions = {}) {
     this.#sql = sql;
@@ -220,6 +222,12 @@ export class SqlLogStore implements LogStore {
     if (kept > 0) this.#runs.splice(0, kept);
   }
 
+  rotate(index: number): () => boolean {
+    this.#rotatedAt = this.#lastIndex;
+    return () =>
+      [...this.#sql.exec("SELECT 1 FROM log WHERE first <= ? LIMIT 1", index)].length === 0;
+  }
+
   #restart(base: LogBase): void {
     this.#deleteRows("");
     this.#cache.clear();
@@ -261,6 +269,7 @@ export class SqlLogStore implements LogStore {
   /** Returns false if the entries need a row of their own. */
   #extendLastRow(added: readonly Entry[]): boolean {
     if (this.#lastIndex === this.#base.index || added.length >= EXTENDED_ENTRIES_MAX) return false;
+    if (this.#lastIndex <= this.#rotatedAt) return false;
     const { first, entries: before } = this.#chunkOf(this.#lastIndex);
     const entries = [...before, ...added];
     if (entries.length > EXTENDED_ENTRIES_MAX || dataBytes(entries) > EXTENDED_BYTES_MAX)

@@ -46,6 +46,8 @@ export interface TableSet extends BatchWriter {
    * Returns the table set that replaces this one, if any.
    */
   commit(index: number, budget: TurnBudget): TableSet | undefined;
+  /** Has the next commits remove all copies of deleted and replaced rows. Returns a test for whether they have. */
+  sweep?(): () => boolean;
   /** Undoes the writes since the last `commit`. */
   rollBack?(): void;
 }

@@ -408,6 +408,12 @@ export const METHODS = {
     request: { action: [1, "uint32"], version: [2, "string"] },
     reply: DOWNGRADE_REPLY,
   },
+  purge: {
+    path: "quoratepb.Maintenance/Purge",
+    request: { texts: [1, ["bytes"]], index: [2, "uint64"] },
+    reply: { index: [1, "uint64"], pending: [2, "string"] },
+    isIdempotent: true,
+  },
   finalizeUpgrade: {
     path: "quoratepb.Maintenance/FinalizeUpgrade",
     request: NOTHING,

@@ -96,6 +96,8 @@ export class WriteAheadLog implements LogStore {
   #ordinal: number;
   #previous: number;
   #bytesWritten = 0;
+  /** The files of the segments up to this sequence number are not reused. */
+  #retiredThrough = 0;
 
   /** `#open` collects the next record, while `#closed` may be in flight. */
   #open = new RecordWriter();
@@ -223,6 +225,18 @@ export class WriteAheadLog implements LogStore {
     this.#entries.compact(last);
     this.#open.position("compacted", { index: last, term });
     this.#guard(() => this.#removeSegments(last));
+  }
+
+  rotate(index: number): () => boolean {
+    const { files, directory } = this.#options;
+    const spare = `${directory}/${SPARE_NAME}`;
+    const { sequence } = this.#segments.at(-1) as Segment;
+    this.#retiredThrough = sequence;
+    // The next group finds the segment full.
+    this.#position = Math.max(this.#position, this.#segmentBytes);
+    this.#guard(() => files.exists(spare) && files.remove(spare));
+    return () =>
+      this.#segments.every((each) => each.sequence > sequence && each.base.index >= index);
   }
 
   /** At startup, restarts the log after a snapshot that the backend has installed. */
@@ -421,7 +435,8 @@ export class WriteAheadLog implements LogStore {
     const { files, directory } = this.#options;
     const spare = `${directory}/${SPARE_NAME}`;
     for (const segment of this.#segments.splice(0, start)) {
-      if (files.exists(spare)) files.remove(segment.path);
+      if (files.exists(spare) || segment.sequence <= this.#retiredThrough)
+        files.remove(segment.path);
       else files.rename(segment.path, spare);
     }
   }

@@ -432,6 +432,11 @@ export class Consensus {
     });
   }
 
+  /** Drops the applied entries now, and keeps none for a follower that may fall behind later. */
+  compactLog(): void {
+    this.#guard(() => this.#logKeeper.cutAll(this.#applier.raftApplied));
+  }
+
   /** Runs an action on the Raft node, then schedules a pass for its Ready. */
   with(action: (raft: RaftNode) => void): void {
     if (this.#feed(() => action(this.#raft))) this.#turnSoon();

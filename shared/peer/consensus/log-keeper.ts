@@ -80,6 +80,19 @@ export class LogKeeper {
     if (target >= log.firstIndex) log.compact(target);
   }
 
+  /** Truncates all that the database, the backup and every follower have. */
+  cutAll(applied: number): void {
+    const { host, state, raft } = this.#parts;
+    const matches = [...raft.status().progress.values()].map(({ match }) => match);
+    const index = Math.min(
+      applied,
+      state.backend.durableIndex,
+      this.#parts.backedUpIndex(),
+      ...matches,
+    );
+    if (index >= host.log.firstIndex) host.log.compact(index);
+  }
+
   /** The last entry up to `most` that no receiver of a snapshot needs. */
   #unneeded(most: number): number {
     if (this.#receivers.size === 0) return most;

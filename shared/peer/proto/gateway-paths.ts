@@ -41,6 +41,7 @@ export const GATEWAY_PATHS: ReadonlyMap<string, string> = new Map([
   ["maintenance/transfer-leadership", `${MAINTENANCE}/MoveLeader`],
   ["maintenance/downgrade", `${MAINTENANCE}/Downgrade`],
   ["quorate/finalize", "quoratepb.Maintenance/FinalizeUpgrade"],
+  ["quorate/purge", "quoratepb.Maintenance/Purge"],
   ["quorate/salvage", "quoratepb.Maintenance/Salvage"],
   ["auth/enable", `${AUTH}/AuthEnable`],
   ["auth/disable", `${AUTH}/AuthDisable`],

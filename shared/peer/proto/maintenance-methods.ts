@@ -88,6 +88,11 @@ export function ownMaintenanceMethods(
         message: ({ header, version }) => ({ header: headerMessage(header), version }),
       },
     ),
+    Purge: unary(
+      method.purge,
+      ({ texts, index }, call) => maintenance.purge({ texts, index: Number(index) }, call),
+      { message: ({ index, pending }) => ({ index: BigInt(index), pending }) },
+    ),
     Salvage: streaming(
       "serverStream",
       method.salvage,

@@ -48,6 +48,7 @@ import {
   concatBytes,
   equalBytes,
   fromBinaryString,
+  keyAfter,
   readUint64,
   toBinaryString,
   utf8,
@@ -63,6 +64,7 @@ import type { ClusterVersion } from "../../wire/versions.ts";
 import { decodeHint, encodeHint, type HintedRow } from "./dedup-hint.ts";
 import { DedupShares, POOL } from "./dedup-shares.ts";
 import { coversStamp, readSpans, storeSpans, withStamp, type Span } from "./evicted-stamps.ts";
+import { withoutResult } from "./outcome-codec.ts";
 
 /** A row's layout is 1 plus these bits. */
 const HAS_OWNER = 1;
@@ -76,6 +78,7 @@ const TAG_BYTES = 16;
 const TAGS_MAX = 1000;
 /** The rows that one `trim` evicts, so that it is a short step. */
 const TRIMMED_ROWS_MAX = 2000;
+const SEARCHED_ROWS_MAX = 200;
 const FLOOR_KEY = utf8("peer.writes");
 /** What `sizeOf` counts for a row's layout and numbers. */
 const ROW_OVERHEAD_BYTES = 20;
@@ -94,7 +97,7 @@ interface Row {
   /** The tag of the user who wrote it; empty if there is none. */
   readonly owner: Bytes;
   readonly share: number | undefined;
-  readonly outcome: Bytes;
+  outcome: Bytes;
   /** The length of its key and value in the backend. */
   readonly storedBytes: number;
 }
@@ -308,6 +311,34 @@ export class DedupTable {
     }
     const goal = this.#bytes - excess;
     this.#evictFrom(largest, to, () => this.#bytes > goal && this.#rows.size > rowsMin);
+  }
+
+  /** Searches one step's rows, from the client id `start` on, for outcomes that contain one of the texts. */
+  findResults(
+    texts: readonly Bytes[],
+    start: Bytes,
+  ): { clients: Bytes[]; next: Bytes | undefined } {
+    const needles = texts.map(toBinaryString);
+    const clients: Bytes[] = [];
+    let next: Bytes | undefined;
+    let rows = 0;
+    this.#backend.scan("dedup", { start }, (client, value) => {
+      const outcome = toBinaryString(decodeRow(client, value).outcome);
+      if (needles.some((needle) => outcome.includes(needle))) clients.push(client);
+      rows += 1;
+      if (rows === SEARCHED_ROWS_MAX) next = keyAfter(client);
+      return next === undefined;
+    });
+    return { clients, next };
+  }
+
+  /** Keeps of these clients' writes only that they were applied. Must be called inside `Backend.apply`. */
+  dropResults(clients: readonly Bytes[], to: BatchWriter): void {
+    for (const client of clients) {
+      const row = this.#find(client) as Row;
+      row.outcome = withoutResult(row.outcome);
+      to.put("dedup", client, encodeRow(row));
+    }
   }
 
   /** Charges a row to its share in place of the row that it replaces, and makes room there. */

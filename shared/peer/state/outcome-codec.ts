@@ -6,6 +6,7 @@
  *   byte      version (1)
  *   byte      0 applied, 1 refused, 2 applied with a result that was too large to keep
  *   applied   number revision, byte whether a result follows, [result]
+ *   too large number revision, and zeros in the place of a purged result
  *   refused   text, the error's code
  *
  *   result       byte 1 put: number revision, kvs (none or one)
@@ -54,6 +55,17 @@ export function encodeOutcome(outcome: Outcome): Bytes {
     if (result !== undefined) writeResult(result, writer);
   }
   return writer.finish();
+}
+
+/** Returns an outcome as if its result had been too large. It keeps its length, on which evictions depend. */
+export function withoutResult(outcome: Bytes): Bytes {
+  const reader = new ByteReader(outcome);
+  reader.byte();
+  if (reader.byte() !== APPLIED) return outcome;
+  reader.varint();
+  const blank = new Uint8Array(outcome.length);
+  blank.set([LAYOUT_VERSION, APPLIED_TOO_LARGE, ...outcome.subarray(2, reader.offset)]);
+  return blank;
 }
 
 /** Returns the refusal `writeForgotten` if the result was too large to keep. */

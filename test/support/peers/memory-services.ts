@@ -223,6 +223,7 @@ export class MemoryServices implements Services {
     hash: () => Promise.reject(rpcError("unknownMethod")),
     defragment: () => Promise.reject(rpcError("unknownMethod")),
     downgrade: () => Promise.reject(rpcError("unknownMethod")),
+    purge: () => Promise.reject(rpcError("unknownMethod")),
     finalizeUpgrade: () => Promise.reject(rpcError("unknownMethod")),
     salvage: () => {
       throw rpcError("unknownMethod");

@@ -414,7 +414,7 @@ test("users can't be created until all members support them", async () => {
   await settled(cluster.stop());
 });
 
-test("only root may salvage a member or finalize an upgrade", async () => {
+test("only root may salvage a member, purge, or finalize an upgrade", async () => {
   const driven = await startWithUsers();
   const member = driven.cluster.member(0);
   const { maintenance } = member.peer.services;
@@ -422,6 +422,7 @@ test("only root may salvage a member or finalize an upgrade", async () => {
   const root = await signIn(driven, member, "root");
   const methods: ((call: CallContext) => Promise<unknown>)[] = [
     (call) => maintenance.finalizeUpgrade(call),
+    (call) => maintenance.purge({ texts: [new Uint8Array(8)], index: 0 }, call),
     (call) => maintenance.salvage(call)[Symbol.asyncIterator]().next(),
   ];
   for (const method of methods) {

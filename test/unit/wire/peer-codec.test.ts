@@ -127,6 +127,8 @@ const frames: readonly PeerFrame[] = [
   { kind: "reply", id: 4, reply: { kind: "leaseRemaining", remainingMilliseconds: undefined } },
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "notLeader" } },
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "noConfirmation" } },
+  { kind: "call", id: 5, call: { kind: "purge", index: 9, texts: [Uint8Array.of(1, 2, 3, 4)] } },
+  { kind: "reply", id: 5, reply: { kind: "purge", status: "failed", detail: "catches up" } },
   { kind: "call", id: 5, call: { kind: "diskReport" } },
   { kind: "reply", id: 5, reply: { kind: "diskReport", keepsUp: true, volunteers: false } },
   {

@@ -14,6 +14,52 @@ import type { Member, MemberAddRequest, MemberPromoteRequest, MemberRemoveReques
 export declare const file_quoratepb_cluster: GenFile;
 
 /**
+ * @generated from message quoratepb.PurgeRequest
+ */
+export declare type PurgeRequest = Message<"quoratepb.PurgeRequest"> & {
+  /**
+   * The stored results that contain one of these are dropped. Without any, the call only checks the members.
+   *
+   * @generated from field: repeated bytes texts = 1;
+   */
+  texts: Uint8Array[];
+
+  /**
+   * 0 at first, and then that of the last response.
+   *
+   * @generated from field: uint64 index = 2;
+   */
+  index: bigint;
+};
+
+/**
+ * Describes the message quoratepb.PurgeRequest.
+ * Use `create(PurgeRequestSchema)` to create a new message.
+ */
+export declare const PurgeRequestSchema: GenMessage<PurgeRequest>;
+
+/**
+ * @generated from message quoratepb.PurgeResponse
+ */
+export declare type PurgeResponse = Message<"quoratepb.PurgeResponse"> & {
+  /**
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * @generated from field: string pending = 2;
+   */
+  pending: string;
+};
+
+/**
+ * Describes the message quoratepb.PurgeResponse.
+ * Use `create(PurgeResponseSchema)` to create a new message.
+ */
+export declare const PurgeResponseSchema: GenMessage<PurgeResponse>;
+
+/**
  * @generated from message quoratepb.FinalizeUpgradeRequest
  */
 export declare type FinalizeUpgradeRequest = Message<"quoratepb.FinalizeUpgradeRequest"> & {
@@ -137,6 +183,16 @@ export declare const Maintenance: GenService<{
     methodKind: "server_streaming";
     input: typeof SnapshotRequestSchema;
     output: typeof SnapshotResponseSchema;
+  },
+  /**
+   * Removes compacted data from all members' storage. Repeat the call until `pending` is empty.
+   *
+   * @generated from rpc quoratepb.Maintenance.Purge
+   */
+  purge: {
+    methodKind: "unary";
+    input: typeof PurgeRequestSchema;
+    output: typeof PurgeResponseSchema;
   },
 }>;
 

@@ -11,35 +11,49 @@ import { file_etcdserverpb_rpc } from "../etcdserverpb/rpc_pb.js";
  * Describes the file quoratepb/cluster.proto.
  */
 export const file_quoratepb_cluster = /*@__PURE__*/
-  fileDesc("ChdxdW9yYXRlcGIvY2x1c3Rlci5wcm90bxIJcXVvcmF0ZXBiIhgKFkZpbmFsaXplVXBncmFkZVJlcXVlc3QiWAoXRmluYWxpemVVcGdyYWRlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZXRjZHNlcnZlcnBiLlJlc3BvbnNlSGVhZGVyEg8KB3ZlcnNpb24YAiABKA0iqgEKE01lbWJlckNoYW5nZVJlcXVlc3QSKwoDYWRkGAEgAygLMh4uZXRjZHNlcnZlcnBiLk1lbWJlckFkZFJlcXVlc3QSMwoHcHJvbW90ZRgCIAMoCzIiLmV0Y2RzZXJ2ZXJwYi5NZW1iZXJQcm9tb3RlUmVxdWVzdBIxCgZyZW1vdmUYAyADKAsyIS5ldGNkc2VydmVycGIuTWVtYmVyUmVtb3ZlUmVxdWVzdCKQAQoUTWVtYmVyQ2hhbmdlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZXRjZHNlcnZlcnBiLlJlc3BvbnNlSGVhZGVyEiUKB21lbWJlcnMYAiADKAsyFC5ldGNkc2VydmVycGIuTWVtYmVyEiMKBWFkZGVkGAMgAygLMhQuZXRjZHNlcnZlcnBiLk1lbWJlcjJaCgdDbHVzdGVyEk8KDE1lbWJlckNoYW5nZRIeLnF1b3JhdGVwYi5NZW1iZXJDaGFuZ2VSZXF1ZXN0Gh8ucXVvcmF0ZXBiLk1lbWJlckNoYW5nZVJlc3BvbnNlMrMBCgtNYWludGVuYW5jZRJYCg9GaW5hbGl6ZVVwZ3JhZGUSIS5xdW9yYXRlcGIuRmluYWxpemVVcGdyYWRlUmVxdWVzdBoiLnF1b3JhdGVwYi5GaW5hbGl6ZVVwZ3JhZGVSZXNwb25zZRJKCgdTYWx2YWdlEh0uZXRjZHNlcnZlcnBiLlNuYXBzaG90UmVxdWVzdBoeLmV0Y2RzZXJ2ZXJwYi5TbmFwc2hvdFJlc3BvbnNlMAFiBnByb3RvMw", [file_etcdserverpb_rpc]);
+  fileDesc("ChdxdW9yYXRlcGIvY2x1c3Rlci5wcm90bxIJcXVvcmF0ZXBiIiwKDFB1cmdlUmVxdWVzdBINCgV0ZXh0cxgBIAMoDBINCgVpbmRleBgCIAEoBCIvCg1QdXJnZVJlc3BvbnNlEg0KBWluZGV4GAEgASgEEg8KB3BlbmRpbmcYAiABKAkiGAoWRmluYWxpemVVcGdyYWRlUmVxdWVzdCJYChdGaW5hbGl6ZVVwZ3JhZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5ldGNkc2VydmVycGIuUmVzcG9uc2VIZWFkZXISDwoHdmVyc2lvbhgCIAEoDSKqAQoTTWVtYmVyQ2hhbmdlUmVxdWVzdBIrCgNhZGQYASADKAsyHi5ldGNkc2VydmVycGIuTWVtYmVyQWRkUmVxdWVzdBIzCgdwcm9tb3RlGAIgAygLMiIuZXRjZHNlcnZlcnBiLk1lbWJlclByb21vdGVSZXF1ZXN0EjEKBnJlbW92ZRgDIAMoCzIhLmV0Y2RzZXJ2ZXJwYi5NZW1iZXJSZW1vdmVSZXF1ZXN0IpABChRNZW1iZXJDaGFuZ2VSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5ldGNkc2VydmVycGIuUmVzcG9uc2VIZWFkZXISJQoHbWVtYmVycxgCIAMoCzIULmV0Y2RzZXJ2ZXJwYi5NZW1iZXISIwoFYWRkZWQYAyADKAsyFC5ldGNkc2VydmVycGIuTWVtYmVyMloKB0NsdXN0ZXISTwoMTWVtYmVyQ2hhbmdlEh4ucXVvcmF0ZXBiLk1lbWJlckNoYW5nZVJlcXVlc3QaHy5xdW9yYXRlcGIuTWVtYmVyQ2hhbmdlUmVzcG9uc2Uy7wEKC01haW50ZW5hbmNlElgKD0ZpbmFsaXplVXBncmFkZRIhLnF1b3JhdGVwYi5GaW5hbGl6ZVVwZ3JhZGVSZXF1ZXN0GiIucXVvcmF0ZXBiLkZpbmFsaXplVXBncmFkZVJlc3BvbnNlEkoKB1NhbHZhZ2USHS5ldGNkc2VydmVycGIuU25hcHNob3RSZXF1ZXN0Gh4uZXRjZHNlcnZlcnBiLlNuYXBzaG90UmVzcG9uc2UwARI6CgVQdXJnZRIXLnF1b3JhdGVwYi5QdXJnZVJlcXVlc3QaGC5xdW9yYXRlcGIuUHVyZ2VSZXNwb25zZWIGcHJvdG8z", [file_etcdserverpb_rpc]);
+
+/**
+ * Describes the message quoratepb.PurgeRequest.
+ * Use `create(PurgeRequestSchema)` to create a new message.
+ */
+export const PurgeRequestSchema = /*@__PURE__*/
+  messageDesc(file_quoratepb_cluster, 0);
+
+/**
+ * Describes the message quoratepb.PurgeResponse.
+ * Use `create(PurgeResponseSchema)` to create a new message.
+ */
+export const PurgeResponseSchema = /*@__PURE__*/
+  messageDesc(file_quoratepb_cluster, 1);
 
 /**
  * Describes the message quoratepb.FinalizeUpgradeRequest.
  * Use `create(FinalizeUpgradeRequestSchema)` to create a new message.
  */
 export const FinalizeUpgradeRequestSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 0);
+  messageDesc(file_quoratepb_cluster, 2);
 
 /**
  * Describes the message quoratepb.FinalizeUpgradeResponse.
  * Use `create(FinalizeUpgradeResponseSchema)` to create a new message.
  */
 export const FinalizeUpgradeResponseSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 1);
+  messageDesc(file_quoratepb_cluster, 3);
 
 /**
  * Describes the message quoratepb.MemberChangeRequest.
  * Use `create(MemberChangeRequestSchema)` to create a new message.
  */
 export const MemberChangeRequestSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 2);
+  messageDesc(file_quoratepb_cluster, 4);
 
 /**
  * Describes the message quoratepb.MemberChangeResponse.
  * Use `create(MemberChangeResponseSchema)` to create a new message.
  */
 export const MemberChangeResponseSchema = /*@__PURE__*/
-  messageDesc(file_quoratepb_cluster, 3);
+  messageDesc(file_quoratepb_cluster, 5);
 
 /**
  * @generated from service quoratepb.Cluster

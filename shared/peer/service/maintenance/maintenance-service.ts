@@ -34,6 +34,9 @@ import type { LeaseClock } from "../lease/lease-clock.ts";
 import { whenWhole } from "../../whole-state.ts";
 import { describeStorage } from "../../repair/storage-state.ts";
 import { boundedPin } from "./bounded-pin.ts";
+import { purgeRound } from "./purge-round.ts";
+import type { Purge } from "./purge.ts";
+import type { PurgeProgress, PurgeRequest } from "../../services.ts";
 import { checkDowngrade } from "./downgrade.ts";
 
 /** How long Status waits for a woken store to elect a leader before it reports that there is none. */
@@ -44,6 +47,7 @@ interface MaintenanceParts {
   readonly hashes: CompactionHashes;
   readonly clock: LeaseClock;
   readonly versions: VersionKeeper;
+  readonly purge: Purge;
 }
 
 export class MemberMaintenance implements MaintenanceService {
@@ -52,15 +56,20 @@ export class MemberMaintenance implements MaintenanceService {
   readonly #hashes: CompactionHashes;
   readonly #clock: LeaseClock;
   readonly #versions: VersionKeeper;
+  readonly #purge: Purge;
   /** How many snapshots are being streamed. */
   #saves = 0;
 
-  constructor(context: ServiceContext, { quota, hashes, clock, versions }: MaintenanceParts) {
+  constructor(
+    context: ServiceContext,
+    { quota, hashes, clock, versions, purge }: MaintenanceParts,
+  ) {
     this.#context = context;
     this.#quota = quota;
     this.#hashes = hashes;
     this.#clock = clock;
     this.#versions = versions;
+    this.#purge = purge;
   }
 
   async status(call: CallContext): Promise<PeerStatus> {
@@ -259,6 +268,11 @@ export class MemberMaintenance implements MaintenanceService {
       'the upgrade is not finalized, because a member is down or runs an older release: "quorate doctor" names it',
       { code: "notCapable" },
     );
+  }
+
+  async purge(request: PurgeRequest, call: CallContext): Promise<PurgeProgress> {
+    await this.#context.atReadPoint({ serializable: false }, call, "root", () => undefined);
+    return purgeRound(this.#context, this.#purge, request);
   }
 
   async downgrade(
