@@ -456,7 +456,7 @@ export const COMMAND_GROUPS: Readonly<Record<string, readonly Command[]>> = {
         "TEXT...",
         "removes deleted data from the members' storage, with all history",
         async () => (await import("./commands/keys/purge.ts")).purge,
-        [flag("yes", "boolean", "delete without asking", { short: "y" })],
+        [YES],
         "Delete the records first. Each TEXT is something that must be gone, such as a user's address.\n",
       ),
       needsFullName: true,

@@ -1,4 +1,4 @@
-/** A purge of a serverless store in local workerd, judged by all rows of its voters. */
+/** A purge of a serverless store in local workerd, checked in all rows of its voters. */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { runCommand } from "../../node-runner/cli/commands.ts";

@@ -1,4 +1,4 @@
-/** A purge of real members with a backup, judged by the bytes of their files. */
+/** A purge of real members with a backup, checked in the bytes of their files. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";

@@ -8,7 +8,7 @@ import type { ClusterClient } from "../../../network/client/cluster-client.ts";
 import { pagesOf } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, CommandOutput } from "../../command.ts";
-import { confirmDeletion } from "../../input/confirm.ts";
+import { confirmDeletion } from "../../target/confirm.ts";
 import { printable } from "../../output/escaped-output.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { withClient } from "../../target/target.ts";

@@ -1,3 +1,4 @@
+/** The TLS dials of many clients in one process. */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";

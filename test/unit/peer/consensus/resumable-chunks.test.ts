@@ -1,3 +1,4 @@
+/** Resuming a snapshot after its source has failed. */
 import { expect, test } from "vitest";
 import { ResumableChunks } from "../../../../shared/peer/consensus/resumable-chunks.ts";
 
