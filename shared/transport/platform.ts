@@ -106,12 +106,14 @@ const globals = globalThis as unknown as Globals;
  *
  * In workerd each request has a clock of its own, which its timers can hold back. Only a reading above
  * the highest counts there, or each switch from a lagging request to another would add the lag again.
+ *
+ * The clock starts at its first reading, because Next.js refuses to prerender a page whose `connect` reads the time.
  */
 function monotonicClock(): () => number {
   let total = 0;
-  let monotonic = performance.now();
-  let wall = Date.now();
-  let source = Date;
+  let monotonic = Infinity;
+  let wall = Infinity;
+  let source: DateConstructor | undefined;
   const hasManyClocks = isWorkerd();
   return () => {
     const nextMonotonic = performance.now();

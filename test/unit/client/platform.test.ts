@@ -39,6 +39,6 @@ test("in workerd, a request whose clock lags doesn't make the isolate's clock ra
   onTestFinished(() => void vi.restoreAllMocks().unstubAllGlobals());
   const platform = defaultPlatform();
   const readings: number[] = [];
-  for (time of [4000, 5010, 4001, 5020]) readings.push(platform.now());
-  expect(readings).toEqual([0, 10, 10, 20]);
+  for (time of [5000, 4000, 5010, 4001, 5020]) readings.push(platform.now());
+  expect(readings).toEqual([0, 0, 10, 10, 20]);
 });

@@ -7,7 +7,7 @@ import { Window } from "happy-dom";
 import { StrictMode, Suspense, createElement, useState } from "react";
 import { flushSync } from "react-dom";
 import { renderToString } from "react-dom/server";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import {
@@ -654,6 +654,30 @@ describe("StoreProvider", () => {
     const closed = () => [...clients].map(({ scope }) => scope.client.closed);
     await expect.poll(closed, { timeout: 10_000 }).toEqual([true, false]);
     expect(tokens).toEqual(["ann", "bob"]);
+  });
+
+  test("a server's render reads no time and no random number, which Next.js forbids in a build", () => {
+    const Page = (): string => {
+      const client = useStore();
+      useLive(client, "posts/");
+      usePresence(client, "lobby/", "Ada");
+      useConnection(client);
+      usePendingCalls(client);
+      useQuery(functionsOf<typeof functions>(client).read);
+      return useLiveValue(client, "name", "nobody").value;
+    };
+    const functions = defineFunctions({ read: defineFunction({ readOnly: true, run: () => 1 }) });
+    const page = createElement(
+      StoreProvider,
+      { userId: 1, edge: "/store" },
+      createElement(Page, null),
+    );
+    using now = vi.spyOn(Date, "now");
+    using random = vi.spyOn(Math, "random");
+    using randomValues = vi.spyOn(crypto, "getRandomValues");
+    const html = renderToString(page);
+    const calls = [now, random, randomValues].map(({ mock }) => mock.calls.length);
+    expect({ html, calls }).toEqual({ html: "nobody", calls: [0, 0, 0] });
   });
 
   test("a server renders its children, and mistakes are named", () => {
