@@ -4,8 +4,9 @@
  */
 import { messageOf } from "../base/message-of.ts";
 import { shortened } from "../base/shortened.ts";
-import { framesOf } from "../base/stack-frames.ts";
+import { framesOf, logFrames } from "../base/stack-frames.ts";
 import type { LoggedError } from "../sdk/client/functions/admin.ts";
+import { FunctionError } from "../sdk/client/functions/outcome.ts";
 
 /** Keeps errors while a host is evicted. */
 export interface ErrorStorage {
@@ -64,4 +65,9 @@ export class ErrorLog {
     }
     return history;
   }
+}
+
+/** Shows in a Worker's log where a function threw. A `FunctionError` is an intended response, so it is left out. */
+export function logFunctionFrames(summary: string, error: unknown): void {
+  if (!(error instanceof FunctionError)) logFrames(`${summary}: ${messageOf(error)}`, error);
 }

@@ -6,7 +6,7 @@
 import { errorJson } from "../../shared/base/log-json.ts";
 import type { FunctionService } from "../../shared/peer/services.ts";
 import { refuse } from "../../shared/api/arguments.ts";
-import { ErrorLog } from "../../shared/functions/error-log.ts";
+import { ErrorLog, logFunctionFrames } from "../../shared/functions/error-log.ts";
 import { ShareScope } from "../../shared/functions/live/share-scope.ts";
 import { RunCounts } from "../../shared/functions/run-counts.ts";
 import { RUNTIME_TIMERS } from "../../shared/functions/timers.ts";
@@ -62,7 +62,10 @@ export class EdgeFunctions {
       errors,
       counts,
       scope,
-      onError: (summary, error) => console.warn(errorJson("warn", summary, error)),
+      onError: (summary, error) => {
+        console.warn(errorJson("warn", summary, error));
+        logFunctionFrames(summary, error);
+      },
     });
   }
 

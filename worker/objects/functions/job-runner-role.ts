@@ -13,6 +13,7 @@ import { parseStoreCluster } from "../../../shared/api/stores.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { logFrames } from "../../../shared/base/stack-frames.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import { rootStore } from "../../../shared/sdk/client/store/connect.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";
@@ -125,6 +126,7 @@ export class JobRunnerRole extends Role {
     const log = (error: unknown): void => {
       const { stack } = Object(Object(error).cause) as Partial<Error>;
       report("warn", messageOf(error), { stack });
+      if (error instanceof JobError) logFrames(error.message, error.cause);
     };
     const stopped = new AbortController();
     const fail = (error: unknown): void => {

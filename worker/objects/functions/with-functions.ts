@@ -3,7 +3,7 @@
  * the call. Jobs run in the store's job runner (`job-runner-role.ts`), which the voters' alarms wake
  * (`job-alarm.ts`).
  */
-import { ErrorLog } from "../../../shared/functions/error-log.ts";
+import { ErrorLog, logFunctionFrames } from "../../../shared/functions/error-log.ts";
 import { Functions, defineFunctions } from "../../../shared/sdk/client/functions/functions.ts";
 import type { Definitions } from "../../../shared/sdk/client/functions/functions.ts";
 import { parseStoreCluster } from "../../../shared/api/stores.ts";
@@ -75,6 +75,7 @@ function voterApp(
     onError: (summary, error) => {
       const stack = error instanceof Error ? error.stack : undefined;
       report("warn", `${summary}: ${messageOf(error)}`, { stack });
+      logFunctionFrames(summary, error);
     },
   });
   return {

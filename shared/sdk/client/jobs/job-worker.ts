@@ -14,7 +14,7 @@ import { EMPTY, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { errorJson } from "../../../base/log-json.ts";
-import { framesOf } from "../../../base/stack-frames.ts";
+import { framesOf, logFrames } from "../../../base/stack-frames.ts";
 import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
 import { limit, pause, within } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, put, remove } from "../data/operations.ts";
@@ -573,12 +573,17 @@ export class JobWorker<Value> implements AsyncDisposable {
   report(error: Error): void {
     try {
       if (this.#options.onError !== undefined) this.#options.onError(error);
-      else console.error(errorJson("error", "a job worker reports an error", error));
+      else logError(error);
     } catch (thrown) {
       this.#failure ??= { error: thrown };
       this.#stopping.abort();
     }
   }
+}
+
+function logError(error: Error): void {
+  console.error(errorJson("error", "a job worker reports an error", error));
+  if (error instanceof JobError) logFrames(error.message, error.cause);
 }
 
 /** Extracts NAME from `workers/NAME` or `alive/NAME`. */
