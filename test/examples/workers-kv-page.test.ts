@@ -19,7 +19,7 @@ const blocks = (language: string): string[] =>
   [...page.matchAll(new RegExp(`\`\`\`${language}\n([^]*?)\`\`\``, "g"))].map(
     ([, code = ""]) => code,
   );
-const [app = "", ownWorker = "", mover = ""] = blocks("ts");
+const [ownWorker = "", app = "", mover = ""] = blocks("ts");
 const SECRET = "the secret of the page's store";
 const EXPIRATION = 2_100_000_000;
 const LARGE = randomBytes(5_000_000);
@@ -113,8 +113,8 @@ async function ask(worker: string, path: string, method = "GET", body?: string |
 const listed = async (): Promise<{ name: string }[]> =>
   JSON.parse((await ask("lister", "/")) ?? "") as { name: string }[];
 
-test("every block of the page has a test here", () => {
-  expect(["toml", "ts", "sh"].map((language) => blocks(language).length)).toEqual([1, 3, 1]);
+test("every block of the page has a test here, except init, which test/package runs", () => {
+  expect(["toml", "ts", "sh"].map((language) => blocks(language).length)).toEqual([1, 3, 2]);
 });
 
 test("the app moves without a stop", async () => {
@@ -152,7 +152,7 @@ test("the own Worker writes the binding's keys", async () => {
 
 test("the binding finds what the command imports, and bad records are named", async () => {
   const file = join(folder, "bulk.json");
-  const command = (blocks("sh")[0] ?? "").trim().split(" ").slice(2);
+  const command = (blocks("sh")[1] ?? "").trim().split(" ").slice(2);
   const words = command.map((word) =>
     word
       .replace("bulk.json", file)

@@ -381,6 +381,10 @@ const SCENES: Record<string, (env: Env, seed: number) => Promise<unknown>> = {
         return env.WRITE_ONLY.get("a", { cacheTtl: 60 });
       }),
       noEntrypoint: await outcome(() => kvBinding(env.NO_ENTRYPOINT).get("a")),
+      notRunning: await outcome(() => {
+        const response = new Response('Worker "app-store" not found.', { status: 503 });
+        return kvBinding({ fetch: async () => response }).get("a");
+      }),
       noService: await outcome(async () => kvBinding(env.REAL)),
       noOld: await outcome(async () => kvBinding(env.SCRATCH, { movingFrom: undefined })),
       oldAsOptions: await outcome(async () => kvBinding(env.SCRATCH, env.OLD as never)),

@@ -142,3 +142,11 @@ test.for(["post", "socket"] as const)(
     await expect(client.get("a")).rejects.toThrow("npm run store:dev");
   },
 );
+
+test("a binding to a local store that is down gets that advice too", async () => {
+  const text = 'Worker "shop-store" not found. Make sure it is running locally.';
+  const fetcher = { fetch: () => Promise.resolve(new Response(text, { status: 503 })) };
+  await using client = connect({ fetcher, transport: "post", timeoutMilliseconds: 300 });
+  await expect(client.get("a")).rejects.toThrow(/shop-store.*npm run store:dev/);
+  await expect(client.put("a", "1")).rejects.toThrow(/shop-store.*npm run store:dev/);
+});

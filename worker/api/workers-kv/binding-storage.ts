@@ -4,7 +4,9 @@
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import { shortened } from "../../../shared/base/shortened.ts";
 import { RequestBatcher } from "../../../shared/transport/request-batcher.ts";
+import { withLocalAdvice } from "../../../shared/transport/unreachable.ts";
 import { CONTENT_TYPE, encodeChunks, encodeMessage, framesOf } from "./binding-protocol.ts";
 import { readChunks, readMessage, resultOf } from "./binding-protocol.ts";
 import type { Call, Frames, Outcome } from "./binding-protocol.ts";
@@ -106,6 +108,11 @@ export class BindingStorage implements KvStorage {
       throw new KvFailure(503, `The service binding failed: ${text}${hint}`, { cause });
     }
     if (response.headers.get("content-type") === CONTENT_TYPE) return framesOf(response.body);
+    if (response.status === 503) {
+      // The binding may well be right: wrangler responds so while the store's Worker isn't running.
+      const reason = shortened((await response.text()).trim());
+      throw new KvFailure(503, withLocalAdvice(`The store's Worker is unavailable: ${reason}`));
+    }
     await response.body?.cancel();
     throw new KvFailure(502, `The service responded with status ${response.status}. ${advice}`);
   }
