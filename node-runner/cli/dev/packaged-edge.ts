@@ -7,6 +7,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { parse } from "smol-toml";
 import { packageRoot } from "../../system/package-root.ts";
+import { compatibilityDate, workerdDate } from "../project/compatibility-date.ts";
 import type { EdgeLaunch } from "./edge-launch.ts";
 import { startWorkerd } from "./workerd.ts";
 import type { MiniflarePackage } from "./workerd.ts";
@@ -17,7 +18,6 @@ interface Environment {
 }
 
 interface Config extends Environment {
-  readonly compatibility_date: string;
   readonly compatibility_flags: readonly string[];
   readonly env: { readonly serverless: Environment };
 }
@@ -30,17 +30,12 @@ export async function startPackagedEdge(
   const config = parse(read("wrangler.toml")) as unknown as Config;
   const { vars, durable_objects: objects } = isServerless ? config.env.serverless : config;
   const miniflare = createRequire(import.meta.url)(miniflareFolder) as MiniflarePackage;
-  // workerd refuses a compatibility date that is later than its release.
-  const { compatibilityDate: released } = createRequire(join(miniflareFolder, "package.json"))(
-    "workerd",
-  ) as { compatibilityDate: string };
-  const { compatibility_date: wanted } = config;
   const runtime = await startWorkerd(miniflare, {
     port,
     dataDir,
     script: read("dist/worker/bundle.js"),
     worker: {
-      compatibilityDate: wanted < released ? wanted : released,
+      compatibilityDate: compatibilityDate([workerdDate(miniflareFolder)]),
       compatibilityFlags: config.compatibility_flags,
       bindings: { ...vars, ...variables },
       durableObjects: Object.fromEntries(

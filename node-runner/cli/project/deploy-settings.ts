@@ -3,6 +3,7 @@
  * beside static assets, logs and secrets. Where a setting would also change how the rest of the app
  * behaves, the user gets a note instead of an edit.
  */
+import { OLDEST_WRANGLER } from "./compatibility-date.ts";
 import { isTable, valueAt } from "./config-format.ts";
 import { ProjectError } from "./draft.ts";
 import type { Draft } from "./draft.ts";
@@ -13,9 +14,6 @@ import { SECRET_NAMES } from "./secrets.ts";
 import { withoutComments } from "./source-text.ts";
 import { STORE_BINDING, STORE_CLASS, setNewStoreDefaults, sectionsIn } from "./wrangler-config.ts";
 import type { Section } from "./wrangler-config.ts";
-
-/** The oldest wrangler in which the store is known to run. In that of 4.33, every call fails. */
-const WRANGLER_MIN = "4.42";
 
 /** The first release of wrangler that knows each setting. */
 const SINCE = { previews: "4.135", code_update_strategy: "4.141" };
@@ -40,9 +38,9 @@ export function addDeploySettings(draft: Draft, worker: DeployedWorker): void {
   const upgrade = `Run \`${manager.add} -D wrangler@latest\`, and then init again`;
   // Without an installation, the version is only the lowest that the project's range allows.
   const isInstalled = findPackage("wrangler", draft.folder) !== undefined;
-  if (isInstalled && version !== undefined && isOlder(version, WRANGLER_MIN)) {
+  if (isInstalled && version !== undefined && isOlder(version, OLDEST_WRANGLER.version)) {
     throw new ProjectError(
-      `the store needs wrangler ${WRANGLER_MIN} or newer, and the project has ${version}. ${upgrade}`,
+      `the store needs wrangler ${OLDEST_WRANGLER.version} or newer, and the project has ${version}. ${upgrade}`,
     );
   }
   const lacking = new Set<string>();

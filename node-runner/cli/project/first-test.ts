@@ -16,23 +16,36 @@ const EXTENSIONS = ["ts", "mts", "cts", "js", "mjs", "cjs"];
 /** Matches version ranges that end below vitest 4.1, which the plugin needs. */
 const OLD_VITEST = /^([\^~=]?[0-3]\b|[~=]?4\.0\b)/;
 
+const CONFIGS = [...named("vitest.config"), ...named("vite.config")];
+
+/** Matches a configuration whose tests run in workerd, with the bindings of a wrangler configuration. */
+const IN_WORKERD = /@cloudflare\/vitest-[^]*configPath/;
+
+function named(stem: string): string[] {
+  return EXTENSIONS.map((ending) => `${stem}.${ending}`);
+}
+
+/** Returns the names of vitest's configurations whose tests get the app's bindings. */
+export function workerdTestConfigs(draft: Draft): string[] {
+  return [...CONFIGS, SEPARATE_CONFIG].filter((name) => IN_WORKERD.test(draft.read(name) ?? ""));
+}
+
 /** Returns undefined if the project has the test already, or can't run it. */
 export function addFirstTest(
   draft: Draft,
-  { config, isTypeScript }: { config: string; isTypeScript: boolean },
+  { config, entries }: { config: string; entries: readonly string[] },
 ): FirstTest | undefined {
-  const named = (stem: string): string[] => EXTENSIONS.map((ending) => `${stem}.${ending}`);
   const exists = (stem: string): boolean => named(stem).some((name) => draft.has(name));
   if (exists("test/quorate.test") || exists("test/quorate.workerd")) return undefined;
+  const isTypeScript = entries.some((file) => /\.m?tsx?$/.test(file));
   const extension = isTypeScript ? "ts" : "js";
   const create = (stem: string): string => {
     draft.create(`${stem}.${extension}`, testText(isTypeScript), "a first test");
     return `${stem}.${extension}`;
   };
 
-  const configs = [...named("vitest.config"), ...named("vite.config")];
-  const current = configs.map((name) => draft.read(name)).find((text) => text !== undefined);
-  if (current !== undefined && /@cloudflare\/vitest-[^]*configPath/.test(current)) {
+  const current = CONFIGS.map((name) => draft.read(name)).find((text) => text !== undefined);
+  if (current !== undefined && IN_WORKERD.test(current)) {
     create("test/quorate.test");
     return { command: "vitest run", tools: [] };
   }

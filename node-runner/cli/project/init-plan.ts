@@ -14,7 +14,9 @@ import { addWorker, workerName } from "./new-worker.ts";
 import { decideBuilds, findPackageManager } from "./package-manager.ts";
 import type { PackageManager } from "./package-manager.ts";
 import { addSecrets, ignore, variableFiles } from "./secrets.ts";
+import { addStoreToTests } from "./store-in-tests.ts";
 import { addStoreWorker } from "./store-worker.ts";
+import type { StoreWorkerOptions } from "./store-worker.ts";
 import { manifestText } from "./templates.ts";
 import { VITE_PLUGIN, hasVitePlugin } from "./vite-config.ts";
 import { CONFIG_NAMES, bindStore, entryPoints } from "./wrangler-config.ts";
@@ -37,6 +39,8 @@ interface Placement {
   readonly config: string;
   /** The packages that develop and deploy it. */
   readonly tools: readonly string[];
+  /** The program and arguments that run the test, if one was added. */
+  readonly testCommand: string | undefined;
 }
 
 /** The store is in the project's own Worker. */
@@ -45,8 +49,6 @@ export interface InApp extends Placement {
   /** What runs and builds that Worker. */
   readonly bundler: "wrangler" | "vite";
   readonly isNewWorker: boolean;
-  /** The program and arguments that run the test, if one was added. */
-  readonly testCommand: string | undefined;
 }
 
 /** The store is a Worker beside the app. */
@@ -85,8 +87,7 @@ export function planInit(folder: string, options: InitOptions = {}): InitPlan {
   if (access === undefined) {
     store = addToApp(draft, appConfig, manager, options);
   } else {
-    const config = addStoreWorker(draft, { access, appConfig, manager, backupBucket });
-    store = { kind: "beside-app", config, tools: ["wrangler"], access, appConfig };
+    store = addBesideApp(draft, { access, appConfig, manager, backupBucket });
   }
   addQuorate(draft);
   addTools(draft, store.tools, nodeVersion);
@@ -115,6 +116,20 @@ function checkCloudflareConfig(
   draft.notes.push(
     `${name} was not changed, so a Worker that is deployed from it has no binding to the store.`,
   );
+}
+
+function addBesideApp(draft: Draft, options: StoreWorkerOptions): BesideApp {
+  const { access, appConfig } = options;
+  const config = addStoreWorker(draft, options);
+  // Only an app with a Worker of its own is sure to run in workerd, where the first test does.
+  const hasOwnWorker = access === "objects" && appConfig !== undefined;
+  const test = hasOwnWorker
+    ? addFirstTest(draft, { config: appConfig, entries: entryPoints(draft, appConfig) })
+    : undefined;
+  if (test !== undefined) addTestScript(draft, test.command);
+  if (appConfig !== undefined) addStoreToTests(draft);
+  const tools = ["wrangler", ...(test?.tools ?? [])];
+  return { kind: "beside-app", config, tools, access, appConfig, testCommand: test?.command };
 }
 
 function addToApp(
@@ -147,8 +162,7 @@ function addToApp(
   ignore(draft, ".wrangler");
   addSecrets(draft, variableFiles(draft, ".", environmentsIn(draft, config)));
 
-  const isTypeScript = entries.some((file) => /\.m?tsx?$/.test(file));
-  const test = addFirstTest(draft, { config, isTypeScript });
+  const test = addFirstTest(draft, { config, entries });
   if (test !== undefined) addTestScript(draft, test.command);
   const bundler = hasVitePlugin(draft) ? "vite" : "wrangler";
   addScript(draft, "dev", bundler === "vite" ? "vite" : "wrangler dev");

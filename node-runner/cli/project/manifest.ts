@@ -28,6 +28,16 @@ export function versionOf(draft: Draft, name: string): string | undefined {
   if (range === undefined) return undefined;
   const folder = findPackage(name, draft.folder);
   if (folder !== undefined) return String(draft.data(join(folder, MANIFEST))["version"]);
+  return lowestOf(range);
+}
+
+/** Whether the project's version of a tool may be older than the one that this release is tested with. */
+export function isOlderThanTested(draft: Draft, name: string): boolean {
+  const version = versionOf(draft, name);
+  return version !== undefined && isOlder(version, lowestOf(testedVersions()[name] ?? "") ?? "0");
+}
+
+function lowestOf(range: string): string | undefined {
   return /^[\^~>=v ]*(\d[\d.]*)/.exec(range)?.[1];
 }
 

@@ -1,13 +1,15 @@
 /** Creates a Worker in a project that has none: on its own, or beside the pages that the project serves. */
-import { readFileSync } from "node:fs";
-import { basename, join } from "node:path";
-import { packageRoot } from "../../system/package-root.ts";
-import { valueAt } from "./config-format.ts";
+import { basename } from "node:path";
+import {
+  OLDEST_WRANGLER,
+  compatibilityDate,
+  testedDate,
+  workerdDate,
+} from "./compatibility-date.ts";
 import type { Draft } from "./draft.ts";
-import { isOlder } from "./edge-runtime.ts";
-import { dependencyOn, versionOf } from "./manifest.ts";
+import { findPackage, isOlder } from "./edge-runtime.ts";
+import { dependencyOn, isOlderThanTested, versionOf } from "./manifest.ts";
 import { configText, tsconfigText, workerText } from "./templates.ts";
-import { TOML } from "./toml-format.ts";
 import { VITE_MIN, VITE_PLUGIN, addVitePlugin } from "./vite-config.ts";
 import { entryPoints } from "./wrangler-config.ts";
 
@@ -21,6 +23,13 @@ export interface AddedWorker {
 
 const NEW_CONFIG = "wrangler.jsonc";
 const TYPE_TOOLS = ["typescript", "@cloudflare/workers-types"];
+/** Each of these may bring a workerd of its own. */
+const RUNTIME_TOOLS = [
+  "wrangler",
+  VITE_PLUGIN,
+  "@cloudflare/vitest-plugin",
+  "@cloudflare/vitest-pool-workers",
+];
 
 /** A Worker's name has at most 63 lowercase letters, digits and inner dashes. */
 export function workerName(folder: string): string {
@@ -51,7 +60,7 @@ export function addWorker(
   const { main, tools } = entry === undefined ? create(draft) : { main: entry, tools: [] };
   const worker = { name: workerName(draft.folder), main: main.replaceAll("\\", "/") };
   const isBuiltByVite = hasPages || dependencyOn(draft, VITE_PLUGIN) !== undefined;
-  const text = configText({ ...worker, date: testedDate(), isBuiltByVite });
+  const text = configText({ ...worker, date: dateForNewWorker(draft), isBuiltByVite });
   draft.create(NEW_CONFIG, text, "the Worker's settings");
   if (hasPages) {
     const value = { not_found_handling: "single-page-application" };
@@ -61,10 +70,25 @@ export function addWorker(
   return { config: NEW_CONFIG, isNewWorker: entry === undefined, tools };
 }
 
-/** The compatibility date that this release is tested with. */
-export function testedDate(): string {
-  const own = TOML.parse(readFileSync(join(packageRoot(), "wrangler.toml"), "utf8"));
-  return String(valueAt(own, ["compatibility_date"]));
+/** Returns a compatibility date that all of the project's tools can run. `appDate` is that of the app's Worker. */
+export function dateForNewWorker(draft: Draft, appDate?: unknown): string {
+  // A tool that isn't installed yet is only known to run the app, and what the oldest wrangler runs.
+  const isLater = typeof appDate === "string" && appDate > OLDEST_WRANGLER.date;
+  const certainDate = isLater ? appDate : OLDEST_WRANGLER.date;
+  const limitOf = (tool: string): string | undefined => {
+    if (dependencyOn(draft, tool) === undefined) return undefined;
+    const folder = findPackage(tool, draft.folder);
+    const released = folder === undefined ? undefined : workerdDate(folder);
+    return released ?? (isOlderThanTested(draft, tool) ? certainDate : undefined);
+  };
+  const date = compatibilityDate(RUNTIME_TOOLS.map(limitOf));
+  if (date !== testedDate()) {
+    draft.notes.push(
+      `The new Worker has the compatibility_date ${date}, because the project's version of Cloudflare's tools ` +
+        `may refuse a later one. Once you have upgraded them, raise it to ${testedDate()}.`,
+    );
+  }
+  return date;
 }
 
 /** Whether Vite builds pages here, and can build a Worker with them. */

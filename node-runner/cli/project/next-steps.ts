@@ -24,6 +24,7 @@ export function nextSteps(
     folder !== undefined && folder !== "." && `  cd ${shellWord(folder)}`,
     mustInstall && `  ${manager.name} install`,
     hasTypes && `  ${exec} wrangler types`,
+    store.testCommand !== undefined && `  ${exec} ${store.testCommand}`,
     ...(store.kind === "in-app" ? inApp({ ...plan, store }) : besideApp({ ...plan, store })),
     "",
     hasBackup
@@ -43,7 +44,6 @@ function inApp(plan: InitPlan<InApp>): Lines {
   const hasDeploy = deploy.includes("wrangler") && (!isVite || deploy.includes("build"));
   const build = isVite ? `${name} run build && ` : "";
   return [
-    store.testCommand !== undefined && `  ${exec} ${store.testCommand}`,
     hasDev ? `  ${name} run dev` : `  ${exec} wrangler dev`,
     hasDeploy ? `  ${name} run deploy` : `  ${build}${exec} wrangler deploy`,
     "",

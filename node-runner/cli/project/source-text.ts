@@ -26,11 +26,15 @@ const EXPORTED_OBJECT =
 
 /**
  * Returns the offset behind the bracket that opens the object or array literal at `path` in the
- * default export. Returns undefined if there is no literal there.
+ * default export, or in the object whose beginning `root` matches. Returns undefined if there is no literal there.
  */
-export function literalAt(text: string, path: readonly string[]): number | undefined {
+export function literalAt(
+  text: string,
+  path: readonly string[],
+  root = EXPORTED_OBJECT,
+): number | undefined {
   const code = text.replace(STRING_OR_COMMENT, blank);
-  const start = EXPORTED_OBJECT.exec(code);
+  const start = root.exec(code);
   let offset = start === null ? undefined : start.index + start[0].length;
   for (const key of path) if (offset !== undefined) offset = propertyIn(code, offset, key);
   return offset;

@@ -10,7 +10,7 @@ import type { Access } from "./frameworks.ts";
 import { addScript, dependencyOn, versionOf } from "./manifest.ts";
 import { isOlder } from "./edge-runtime.ts";
 import { hasVitePlugin } from "./vite-config.ts";
-import { testedDate, workerName } from "./new-worker.ts";
+import { dateForNewWorker, workerName } from "./new-worker.ts";
 import type { PackageManager } from "./package-manager.ts";
 import { addSecrets, addVariable, ignore, isIgnored, variableFiles } from "./secrets.ts";
 import { STORE_WORKER_TEXT, configText } from "./templates.ts";
@@ -33,7 +33,7 @@ const LOCAL_PORT = 8787;
 /** The store's environment that all previews of the app share. A preview's service binding calls a deployed Worker. */
 const PREVIEWS = "previews";
 
-interface StoreWorkerOptions {
+export interface StoreWorkerOptions {
   readonly access: Access;
   /** The app's wrangler configuration, if it has one. */
   readonly appConfig: string | undefined;
@@ -100,11 +100,15 @@ function shareRegistry(draft: Draft): void {
 }
 
 function createWorker(draft: Draft, appConfig: string | undefined): void {
-  const { name: appName, account_id: account } =
-    appConfig === undefined ? {} : draft.data(appConfig);
+  const {
+    name: appName,
+    account_id: account,
+    compatibility_date: appDate,
+  } = appConfig === undefined ? {} : draft.data(appConfig);
   const app = workerName(typeof appName === "string" ? appName : draft.folder);
+  const date = dateForNewWorker(draft, appDate);
   // The name leaves room for an environment's suffix.
-  const worker = { name: `${app.slice(0, 40)}-store`, main: "index.ts", date: testedDate() };
+  const worker = { name: `${app.slice(0, 40)}-store`, main: "index.ts", date };
   draft.create(MAIN, STORE_WORKER_TEXT, "the store's Worker");
   draft.create(STORE_CONFIG, configText({ ...worker, root: "../" }), "its settings");
   const set = (path: string[], value: unknown): void =>

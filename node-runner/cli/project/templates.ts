@@ -107,7 +107,7 @@ export function testText(isTypeScript: boolean): string {
 import { openStore } from "quorate/edge";${types}
 import { expect, test } from "vitest";
 
-// This runs in workerd, against the real store. Its first call loads your whole Worker.
+// This runs in workerd, against the real store. Its first call loads a whole Worker.
 test("the store keeps a value, and counts", { timeout: 30_000 }, async () => {
   const store = openStore(env${isTypeScript ? " as StoreEnv" : ""}, { timeoutMilliseconds: 30_000 });
   await store.put("greeting", "hello", { ttl: 60 });
@@ -116,3 +116,36 @@ test("the store keeps a value, and counts", { timeout: 30_000 }, async () => {
 });
 `;
 }
+
+/** Vitest doesn't compile an auxiliary Worker, so wrangler bundles it. */
+export const TEST_WORKER_TEXT = `// Bundles the store's Worker for vitest, which runs it beside your app. Nothing is uploaded.
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join, parse } from "node:path";
+import { fileURLToPath } from "node:url";
+import { unstable_getMiniflareWorkerOptions, unstable_readConfig } from "wrangler";
+
+/** @param {string} [env] The wrangler environment that the tests use. */
+export function storeWorker(env) {
+  const folder = dirname(fileURLToPath(import.meta.url));
+  const config = join(folder, "wrangler.jsonc");
+  const outdir = join(folder, ".wrangler", "test");
+  const wrangler = dirname(createRequire(import.meta.url).resolve("wrangler/package.json"));
+  const args = ["deploy", "--dry-run", "--minify=false", "--config", config, "--outdir", outdir];
+  if (env !== undefined) args.push("--env", env);
+  execFileSync(process.execPath, [join(wrangler, "bin", "wrangler.js"), ...args], { stdio: "pipe" });
+
+  const { name, main = "" } = unstable_readConfig({ config, env });
+  const path = join(outdir, \`\${parse(main).name}.js\`);
+  const { workerOptions } = unstable_getMiniflareWorkerOptions(config, env);
+  const modules = [{ type: "ESModule", path, contents: readFileSync(path, "utf8") }];
+  return { ...workerOptions, name, modules, modulesRoot: outdir, modulesRules: undefined };
+}
+`;
+
+export const TEST_WORKER_TYPES = `export function storeWorker(env?: string): {
+  name: string;
+  modules: { type: "ESModule"; path: string; contents: string }[];
+};
+`;

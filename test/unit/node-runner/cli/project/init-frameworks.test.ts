@@ -1,5 +1,6 @@
 /** `quorate init` makes the store a Worker of its own beside a framework's app. */
 import { expect, test } from "vitest";
+import { testedDate } from "../../../../../node-runner/cli/project/compatibility-date.ts";
 import { parseVariables } from "../../../../../node-runner/cli/project/local-secrets.ts";
 import {
   PEER,
@@ -160,4 +161,68 @@ test.each([
   write({ ...files, "wrangler.json": '{ "main": "dist/worker.js" }' });
   await init();
   expect((snapshot()[".env"] ?? "").includes("CLOUDFLARE_DEV_REGISTRY_PATH=")).toBe(isNeeded);
+});
+
+/** The files of an installed tool that has a workerd of its own. */
+const installed = (tool: string, workerd: string) => ({
+  [`node_modules/${tool}/package.json`]: '{ "version": "4.123.0" }',
+  [`node_modules/${tool}/node_modules/workerd/package.json`]: JSON.stringify({ version: workerd }),
+});
+
+test.each([
+  ["an older workerd", installed("wrangler", "1.20260811.1"), "2026-08-11"],
+  ["a newer workerd", installed("wrangler", "1.20990101.0"), testedDate()],
+  [
+    "a plugin that is older than wrangler",
+    {
+      ...installed("wrangler", "1.20260811.1"),
+      ...installed("@cloudflare/vite-plugin", "1.20260301.0"),
+    },
+    "2026-03-01",
+  ],
+  ["an older wrangler that isn't installed", {}, "2026-01-01"],
+])("with %s, the store gets a date that runs", async (_case, files, date) => {
+  const devDependencies = { wrangler: "4.123.0", "@cloudflare/vite-plugin": "latest" };
+  write({ ...files, "wrangler.toml": TOML, "package.json": JSON.stringify({ devDependencies }) });
+  const advice = await init("--beside");
+  expect(data(STORE)).toMatchObject({ compatibility_date: date });
+  expect(advice.includes(date)).toBe(date !== testedDate());
+});
+
+test("a new Worker with the store gets such a date too", async () => {
+  write({ ...uses("wrangler"), ...installed("wrangler", "1.20260811.1") });
+  await init();
+  expect(data("wrangler.jsonc")).toMatchObject({ compatibility_date: "2026-08-11" });
+});
+
+const vitestConfig = (options: string): string =>
+  `import { cloudflareTest } from "@cloudflare/vitest-plugin";\nexport default { plugins: [cloudflareTest(${options})] };\n`;
+
+test("--beside adds a first test, whose configuration starts the store", async () => {
+  write({ "wrangler.toml": TOML });
+  expect(await init("--beside")).toContain("npx vitest run");
+  expect(read("test/quorate.test.ts")).toContain("openStore");
+  expect(read("vitest.config.mts")).toContain("workers: [storeWorker()]");
+});
+
+test.each([
+  ["{ wrangler: { configPath } }", "miniflare: { workers: [storeWorker()] },"],
+  ["async () => ({ wrangler: { configPath }, miniflare: {} })", "{workers: [storeWorker()]}"],
+  ["{ wrangler: { configPath }, miniflare: { workers: [mock] } }", "[storeWorker(), mock]"],
+  ['{ wrangler: { configPath, environment: "test" } }', '[storeWorker("test")]'],
+])("a framework's tests with the options %s get the store", async (options, expected) => {
+  write({ ...uses("nuxt"), "wrangler.toml": TOML, "vitest.config.js": vitestConfig(options) });
+  await init();
+  expect(read("vitest.config.js")).toContain(expected);
+});
+
+test.each([
+  "optionsFor(configPath)",
+  "{ wrangler: { configPath }, miniflare }",
+  "{ wrangler: { configPath }, miniflare: { workers: all() } }",
+  "{ wrangler: { configPath, environment: pick(1, 2) } }",
+])("tests with the options %s get a note, and no edit", async (options) => {
+  write({ "wrangler.toml": TOML, "vitest.config.js": vitestConfig(options) });
+  expect(await init("--beside")).toContain("miniflare.workers");
+  expect(read("vitest.config.js")).toBe(vitestConfig(options));
 });
