@@ -1,22 +1,19 @@
 /**
  * Follows docs/serverless/frameworks.md in an app of `apps/`, from the packed package: init, the dev server,
  * the type check, the build, and that build in workerd. Chromium visits the page of both servers.
- *
- * To repeat a run quickly, name a packed package in `APPS_TARBALL`, and a folder that keeps the
- * installs in `APPS_FOLDER`.
+ * Each app has the settings of its framework's starter, without styling and developer tools.
  */
-import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { cpSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
 import { readLocalSecrets } from "../../node-runner/cli/project/local-secrets.ts";
-import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import type { Store } from "../../shared/sdk/client/index.ts";
 import { Browser } from "../support/processes/browser.ts";
 import { freePorts } from "../support/processes/ports.ts";
-import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { describeWithTools } from "../support/processes/tools.ts";
-import { UserProject, copyWorkingTree, leaveCheckout, linkModules } from "./user-project.ts";
+import { APP_MILLISECONDS, PATIENTLY, usePackedPackage } from "./packed-package.ts";
+import type { UserProject } from "./user-project.ts";
 
 export interface App {
   /** Its folder in `apps/`. */
@@ -26,58 +23,25 @@ export interface App {
   readonly hasOwnWorker?: true;
   /** A route that returns the item "item" of unstorage. */
   readonly storageRoute?: string;
+  /** A page that shows the banner and reads nothing of its request, so that a build could freeze it. */
+  readonly bannerRoute?: string;
+  /** Settings that change how pages render. The app is built and visited a second time without them. */
+  readonly optional?: { readonly file: string; readonly settings: RegExp };
 }
-
-const APP_MILLISECONDS = 900_000;
-/** A dev server compiles a page when it is first asked for. */
-const PATIENTLY = { timeout: 90_000, interval: 250 };
 
 export function describeApps(apps: readonly App[]): void {
   describeWithTools(["chromium"], "an app that follows the manual", () => {
-    let folder: string;
-    let tarball: string;
-    beforeAll(async () => {
-      folder = makeTempDir("apps");
-      leaveCheckout();
-      Object.assign(process.env, {
-        // The frameworks need a newer Node than the package does.
-        PATH: dirname(process.execPath) + delimiter + process.env["PATH"],
-        WRANGLER_REGISTRY_PATH: join(folder, "registry"),
-        ASTRO_DISABLE_UPDATE_CHECK: "true",
-        ASTRO_TELEMETRY_DISABLED: "1",
-        NEXT_TELEMETRY_DISABLED: "1",
-        NUXT_TELEMETRY_DISABLED: "1",
-        DO_NOT_TRACK: "1",
-      });
-      // Nuxt and Nitro behave differently under a test runner.
-      Reflect.deleteProperty(process.env, "TEST");
-      tarball = process.env["APPS_TARBALL"] ?? (await pack(join(folder, "quorate")));
-    }, APP_MILLISECONDS);
-    afterAll(() => removeTempDir(folder), APP_MILLISECONDS);
-
+    const packed = usePackedPackage();
     test.for(apps)("$name", { timeout: APP_MILLISECONDS }, async (app) => {
-      const project = new UserProject(join(process.env["APPS_FOLDER"] ?? folder, app.name));
+      const project = packed.emptyProject(app.name);
       copyApp(app, project);
-      await project.run(`npm install ${tarball}`);
+      await project.run(`npm install ${packed.tarball}`);
       await followManual(app, project);
     });
   });
 }
 
-/** Packs a copy, because other tests use the checkout's build meanwhile. */
-async function pack(folder: string): Promise<string> {
-  const copy = new UserProject(folder);
-  copyWorkingTree(copy);
-  linkModules(copy);
-  await copy.run("npm run prepare && npm pack --ignore-scripts --silent");
-  return copy.path(`quorate-${QUORATE_VERSION}.tgz`);
-}
-
 function copyApp(app: App, project: UserProject): void {
-  const leftOver = readdirSync(project.folder).filter(
-    (name) => !/^(node_modules|package-lock)/.test(name),
-  );
-  for (const name of leftOver) rmSync(project.path(name), { recursive: true });
   for (const part of ["common", ...(app.isReact ? ["react"] : []), app.name]) {
     cpSync(join(import.meta.dirname, "apps", part), project.folder, { recursive: true });
   }
@@ -95,6 +59,7 @@ async function followManual(app: App, project: UserProject): Promise<void> {
   const advice = await project.run(`npx quorate init ${app.hasOwnWorker ? "--beside" : ""}`);
   const [call] = /(connect|openStore)\(.*\)/.exec(project.read("lib/visit.ts")) ?? [];
   expect(advice).toContain(call);
+  if (app.hasOwnWorker) expect(await project.run("npm install && npm test")).toContain("1 passed");
   await project.run("npx wrangler types");
 
   // Other tests run at the same time, so free ports replace those that init has written.
@@ -125,8 +90,15 @@ async function followManual(app: App, project: UserProject): Promise<void> {
   };
   await visit(`npm run dev -- --port=${port}`);
   await project.run("npm run check");
-  await project.run("npm run build:worker");
-  await visit(`npx wrangler dev --port=${port} --inspector-port=${inspector}`);
+  const visitBuild = async (): Promise<void> => {
+    await store.put("public/banner", "At build time");
+    await project.run("npm run build:worker");
+    await visit(`npx wrangler dev --port=${port} --inspector-port=${inspector}`);
+  };
+  await visitBuild();
+  if (app.optional === undefined) return;
+  replaceIn(project, app.optional.file, app.optional.settings, "");
+  await visitBuild();
 }
 
 async function seed(store: Store<string>): Promise<void> {
@@ -152,6 +124,11 @@ async function checkServer(app: App, origin: string, store: Store<string>): Prom
   }
   expect(await get("/", crypto.randomUUID())).toContain(">Welcome, guest</p>");
   if (app.storageRoute !== undefined) expect(await get(app.storageRoute)).toBe("stored");
+  if (app.bannerRoute === undefined) return;
+  for (const banner of ["Autumn sale", "Winter sale"]) {
+    await store.put("public/banner", banner);
+    expect(await get(app.bannerRoute)).toContain(`>${banner}</h1>`);
+  }
 }
 
 /** Records each text that the heading and the list ever show, and complaints about hydration. */

@@ -9,7 +9,12 @@ import { describeApps } from "./framework-app.ts";
 
 describeApps([
   { name: "nuxt", storageRoute: "/api/item" },
-  { name: "next", isReact: true },
+  {
+    name: "next",
+    isReact: true,
+    bannerRoute: "/banner",
+    optional: { file: "next.config.ts", settings: /cacheComponents.*: true/ },
+  },
   { name: "tanstack-start", isReact: true },
   { name: "astro" },
   { name: "react-router", isReact: true, hasOwnWorker: true },

@@ -1,4 +1,7 @@
 import adapter from "@sveltejs/adapter-cloudflare";
 import { sveltekit } from "@sveltejs/kit/vite";
 
-export default { plugins: [sveltekit({ adapter: adapter() })] };
+const runes = ({ filename }: { filename: string }) =>
+  filename.includes("node_modules") ? undefined : true;
+
+export default { plugins: [sveltekit({ adapter: adapter(), compilerOptions: { runes } })] };
