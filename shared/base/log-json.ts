@@ -22,6 +22,11 @@ export function errorJson(level: "warn" | "error", message: string, error: unkno
   return logJson({ level, message, error: messageOf(error), stack, cause: causeStack });
 }
 
+/** Returns a stack as plain text. Its frames are indented, so that none can pass for a line of the log. */
+export function logStack(title: string, frames: string): string {
+  return [shortened(title), ...shortened(frames).split("\n")].map(escapeControls).join("\n    ");
+}
+
 function plain(_name: string, value: unknown): unknown {
   if (typeof value === "string") return shortened(value);
   if (typeof value === "bigint") return value.toString(16);

@@ -4,9 +4,10 @@
  */
 import { messageOf } from "../base/message-of.ts";
 import { shortened } from "../base/shortened.ts";
-import { framesOf, logFrames } from "../base/stack-frames.ts";
+import { framesOf } from "../base/stack-frames.ts";
 import type { LoggedError } from "../sdk/client/functions/admin.ts";
 import { FunctionError } from "../sdk/client/functions/outcome.ts";
+import { logFrames } from "../sdk/client/jobs/log-frames.ts";
 
 /** Keeps errors while a host is evicted. */
 export interface ErrorStorage {

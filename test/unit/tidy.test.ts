@@ -358,7 +358,8 @@ describe("files", () => {
   });
 
   test("the Worker and shared code log only lines that log-json.ts has escaped and bounded", () => {
-    const raw = /^(?! *(\*|\/\/)).*\bconsole\.\w+\((?!\s*(logJson|errorJson|logLine)\().*/gm;
+    const raw =
+      /^(?! *(\*|\/\/)).*\bconsole\.\w+\((?!\s*(logJson|errorJson|logLine|logStack)\().*/gm;
     expectNone(
       production
         .filter(({ path }) => /^(worker|shared)\//.test(path))

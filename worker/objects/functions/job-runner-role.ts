@@ -13,7 +13,7 @@ import { parseStoreCluster } from "../../../shared/api/stores.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
-import { logFrames } from "../../../shared/base/stack-frames.ts";
+import { logFrames } from "../../../shared/sdk/client/jobs/log-frames.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import { rootStore } from "../../../shared/sdk/client/store/connect.ts";
 import type { Functions, QueueDefinition } from "../../../shared/sdk/client/functions/functions.ts";

@@ -14,7 +14,7 @@ import { EMPTY, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { errorJson } from "../../../base/log-json.ts";
-import { framesOf, logFrames } from "../../../base/stack-frames.ts";
+import { framesOf } from "../../../base/stack-frames.ts";
 import { checkOptions, invalid, refuse } from "../../../api/arguments.ts";
 import { limit, pause, within } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, put, remove } from "../data/operations.ts";
@@ -38,6 +38,7 @@ import {
 } from "./job-layout.ts";
 import type { StoredJob } from "./job-layout.ts";
 import { folder, scanQueue } from "./job-scan.ts";
+import { logFrames } from "./log-frames.ts";
 import type { MemberClock } from "./member-clock.ts";
 import { confirmHeld, hideConfirm } from "../store/confirm.ts";
 import type { Confirmable } from "../store/confirm.ts";
