@@ -25,8 +25,8 @@ export interface App {
   readonly storageRoute?: string;
   /** A page that shows the banner and reads nothing of its request, so that a build could freeze it. */
   readonly bannerRoute?: string;
-  /** Settings that change how pages render. The app is built and visited a second time without them. */
-  readonly optional?: { readonly file: string; readonly settings: RegExp };
+  /** Settings of the starter that its adapter can't run in workerd. The build with them is visited on Node. */
+  readonly nodeOnly?: { readonly file: string; readonly settings: RegExp };
 }
 
 export function describeApps(apps: readonly App[]): void {
@@ -90,15 +90,13 @@ async function followManual(app: App, project: UserProject): Promise<void> {
   };
   await visit(`npm run dev -- --port=${port}`);
   await project.run("npm run check");
-  const visitBuild = async (): Promise<void> => {
-    await store.put("public/banner", "At build time");
-    await project.run("npm run build:worker");
-    await visit(`npx wrangler dev --port=${port} --inspector-port=${inspector}`);
-  };
-  await visitBuild();
-  if (app.optional === undefined) return;
-  replaceIn(project, app.optional.file, app.optional.settings, "");
-  await visitBuild();
+  if (app.nodeOnly !== undefined) {
+    await project.run("npm run build");
+    await visit(`npm start -- --port=${port}`);
+    replaceIn(project, app.nodeOnly.file, app.nodeOnly.settings, "");
+  }
+  await project.run("npm run build:worker");
+  await visit(`npx wrangler dev --port=${port} --inspector-port=${inspector}`);
 }
 
 async function seed(store: Store<string>): Promise<void> {

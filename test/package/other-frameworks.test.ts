@@ -13,7 +13,7 @@ describeApps([
     name: "next",
     isReact: true,
     bannerRoute: "/banner",
-    optional: { file: "next.config.ts", settings: /cacheComponents.*: true/ },
+    nodeOnly: { file: "next.config.ts", settings: /cacheComponents.*: true/ },
   },
   { name: "tanstack-start", isReact: true },
   { name: "astro" },
