@@ -6,6 +6,7 @@ import { readLocalSecrets } from "../../node-runner/cli/project/local-secrets.ts
 import { BoardPage } from "../browser/board-page.ts";
 import { Browser } from "../support/processes/browser.ts";
 import { freePorts } from "../support/processes/ports.ts";
+import { DayTwo } from "./day-two.ts";
 import { UserProject } from "./user-project.ts";
 
 const TUTORIAL = readFileSync(join(import.meta.dirname, "..", "..", "docs", "tutorial.md"), "utf8");
@@ -28,14 +29,17 @@ export async function followTutorial(folder: string, tarball: string): Promise<v
   const project = new UserProject(join(folder, "board"));
   for (const [path, code] of tutorialFiles()) writeFileSync(project.path(path), code);
 
-  const [port] = await freePorts(1);
-  const server = await project.serve(`${dev.trim()} -- --host=127.0.0.1 --port=${port}`, "Local:");
+  const [port = 0] = await freePorts(1);
+  const dayTwo = new DayTwo(project, port);
+  await dayTwo.prepare();
+  const server = await project.serve(`${dev.trim()} -- --host=127.0.0.1`, "Local:");
   const url = `http://127.0.0.1:${port}`;
   const browser = await Browser.start();
   onTestFinished(() => browser.stop());
   await useBoard(browser, url);
   await useConsole(browser, url, project);
   await expectNarrowToken(url);
+  await dayTwo.useStore(server);
   await server.ctrlC();
   expect(await project.run("npm test")).toContain("1 passed");
 
@@ -43,6 +47,7 @@ export async function followTutorial(folder: string, tarball: string): Promise<v
   const [deploy = "", secret = ""] = publish.split("\n");
   expect(await project.run(`${deploy} -- --dry-run`)).toContain("PeerObject");
   expect(await project.run(secret.replace(/\|.*/, ""))).toContain('{"keys":');
+  await dayTwo.deployStaging();
 }
 
 async function useBoard(browser: Browser, url: string): Promise<void> {
