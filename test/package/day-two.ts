@@ -45,13 +45,17 @@ export class DayTwo {
   /** Makes the page's edits before the dev server starts, so that no step waits for a reload. */
   async prepare(): Promise<void> {
     for (const [, path = "", code = ""] of PAGE.matchAll(
-      /`([\w/.]+)`:\n\n```(?:ts|json)\n([^]*?)```/g,
+      /`([\w/.-]+)`:\n\n```(?:ts|json)\n([^]*?)```/g,
     )) {
       writeFileSync(this.#project.path(path), code);
     }
-    const imports = documented('import * as migrations from "./migrations.ts";');
-    this.#edit("worker/functions.ts", /^import/m, `${imports}\n$&`);
-    this.#edit("worker/functions.ts", "defineFunctions({", `$& ${documented("...migrations")},`);
+    for (const [imports, entry] of [
+      ['import * as migrations from "./migrations.ts";', "...migrations"],
+      ['import { eraseUser } from "./erase-user.ts";', "eraseUser"],
+    ] as const) {
+      this.#edit("worker/functions.ts", /^import/m, `${documented(imports)}\n$&`);
+      this.#edit("worker/functions.ts", "defineFunctions({", `$& ${documented(entry)},`);
+    }
     this.#edit(
       "worker/data.ts",
       "changedAt: z.number(),",
@@ -87,6 +91,7 @@ export class DayTwo {
       expect(await this.#follow("Run a function")).toMatch(/"Roadmap",\s+"open": 1/);
       await this.#migrate(store, server);
       await this.#copy(store);
+      await this.#erase(store);
     } finally {
       store.close();
     }
@@ -141,6 +146,15 @@ export class DayTwo {
     expect(await this.#follow("Seed data")).toContain("2 records written");
   }
 
+  async #erase(store: Store<string>): Promise<void> {
+    const boards = { prefix: "boards/records/" };
+    const { revision } = await store.list(boards);
+    await this.#follow("Erase a user");
+    const { entries } = await store.as(json()).list(boards);
+    expect(entries.map(({ value }) => value)).toMatchObject([{ owner: "ada", guests: [] }]);
+    await expect(store.list(boards, { revision })).rejects.toThrow("compacted");
+  }
+
   async #rotate(): Promise<void> {
     const statusWith = async (secret: string): Promise<number> => {
       const headers = { authorization: `Bearer ${secret}` };
@@ -185,7 +199,7 @@ export class DayTwo {
     return this.#run(
       this.#blocksOf(heading)
         .join("\n")
-        .replaceAll(/ (reset|--replace) /g, "$&--yes "),
+        .replaceAll(/ (reset|purge|--replace) /g, "$&--yes "),
     );
   }
 

@@ -1,4 +1,7 @@
-/** Follows docs/tutorial.md word for word, from the tarball: its commands, its files, and its steps in Chromium. */
+/**
+ * Follows docs/tutorial.md word for word, from the tarball: its commands, its files, and its steps in Chromium.
+ * The app also has the additions of docs/day-two.md, whose commands share its dev server.
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";

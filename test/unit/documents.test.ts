@@ -95,6 +95,8 @@ test("source files that documents and comments name are in the tree", () => {
     "page.server.ts",
     "migrations.ts",
     "worker/migrations.ts",
+    "erase-user.ts",
+    "worker/erase-user.ts",
   ];
   const missing = mentions.filter(({ named }) => !known.has(named) && !foreign.includes(named));
   expect(missing.map(({ path, named }) => `${path}: ${named}`)).toEqual([]);
