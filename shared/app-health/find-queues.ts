@@ -6,10 +6,7 @@
 import { behind, foldersOf } from "../base/key-name.ts";
 import type { KeyName } from "../base/key-name.ts";
 import type { ReadKeys } from "./key-reader.ts";
-
-/** The key of a job or of a live worker, as `job-layout.ts` of the client describes them. */
-const QUEUE_KEY =
-  /^(.+)\/(?:(?:ready(?:\/[!~]\d{7})?|later|dead|held\/[^/]+)\/\d{16}-[^/-]+-\d+(?:-\w+)*(?:\/error)?|alive\/[0-9a-f]{8,16})$/s;
+import { queueOfFolder, queueRevealedBy } from "./queue-keys.ts";
 
 export interface SearchLimits {
   readonly reads: number;
@@ -45,7 +42,7 @@ export async function findQueues(
     if (next === undefined) break;
     const { names, more } = await read(next.from, behind(next.folder), limits.keys);
     for (const name of names) {
-      const queue = QUEUE_KEY.exec(name)?.[1];
+      const queue = queueRevealedBy(name);
       if (queue !== undefined) found.add(queue);
     }
     const last = names.at(-1);
@@ -70,6 +67,6 @@ function splitAfter(last: KeyName, { folder, cost }: Unread): Unread[] {
 
 /** Whether a folder is within the jobs or markers of a known queue, which may be millions. */
 function isStateFolder(folder: KeyName, queues: ReadonlySet<KeyName>): boolean {
-  const queue = /^(.+)\/(?:ready|later|dead|stacks|held|ids|debounce)\//s.exec(folder)?.[1];
+  const queue = queueOfFolder(folder);
   return queue !== undefined && queues.has(queue);
 }

@@ -36,6 +36,7 @@ test("a job in any state or a live worker reveals its queue, and similar keys do
     "f/alive/7e47915ae942e9d",
     "pods/ready/web-1",
     "hosts/alive/db",
+    "orders/ready/1700000000000000-A17-2-2027",
   ];
   expect(await findQueues(reader(keys), "")).toEqual({
     names: ["a", "app/b", "c", "d", "e", "f"],

@@ -17,7 +17,7 @@ import { printable } from "../../output/escaped-output.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { formatOf, show } from "../../output/show.ts";
 import { withClient } from "../../target/target.ts";
-import { jobKeyOf } from "./queue-keys.ts";
+import { jobKeyOf } from "../../../../shared/app-health/queue-keys.ts";
 
 /** `jobs dead` holds the errors and stacks of this many letters of a queue in memory. */
 const GROUPED_LETTERS_MAX = 20_000;

@@ -15,7 +15,7 @@ import type { Action, CommandOutput, ParsedArgs } from "../../command.ts";
 import { confirmDeletion } from "../../target/confirm.ts";
 import { ProgressLine } from "../../output/progress.ts";
 import { withClient } from "../../target/target.ts";
-import { queueKeyOf } from "./queue-keys.ts";
+import { queueKeyOf } from "../../../../shared/app-health/queue-keys.ts";
 
 const ALL_KEYS: KeyRange = { key: keyAfter(EMPTY), range_end: OPEN_END };
 /** This is etcd's default limit. A store with dozens of schedules or workers needs several transactions. */

@@ -7,7 +7,7 @@ import { ProgressLine } from "../../output/progress.ts";
 import { sizeText } from "../../output/show.ts";
 import { withClient } from "../../target/target.ts";
 import { rangeOf, revisionOf } from "../../input/values.ts";
-import { queueKeyOf } from "../app/queue-keys.ts";
+import { queueKeyOf } from "../../../../shared/app-health/queue-keys.ts";
 
 export const exportKeys: Action = async (parsed, output) => {
   if (parsed.has("collection")) {

@@ -1,7 +1,7 @@
 /** Leaves the jobs out of an import, or warns of them, because the target would run them as their source does. */
 import { UPKEEP_QUEUE } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
 import { printable } from "../../output/escaped-output.ts";
-import { queueKeyOf } from "../app/queue-keys.ts";
+import { queueKeyOf } from "../../../../shared/app-health/queue-keys.ts";
 import type { ImportedKey } from "./import-formats.ts";
 
 /** Each tenant may have queues of its own, so the warnings stop after this many. */

@@ -2,10 +2,10 @@
  * Recognizes the keys of queues and schedules among all keys of a store, which has no list of them. The client's
  * `job-layout.ts` and `schedule-plan.ts` describe those keys. An app's own key, such as `orders/ready/A17`, is none.
  */
-import { textOf } from "../../../../shared/base/bytes.ts";
-import type { Bytes } from "../../../../shared/base/bytes.ts";
-import { UPKEEP_QUEUE } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
-import { isJobKey } from "../../../../shared/sdk/client/jobs/job-layout.ts";
+import { textOf } from "../base/bytes.ts";
+import type { Bytes } from "../base/bytes.ts";
+import { UPKEEP_QUEUE } from "../sdk/client/functions/index-upkeep.ts";
+import { isJobKey } from "../sdk/client/jobs/job-layout.ts";
 
 export interface QueueKey {
   readonly queue: string;
@@ -17,14 +17,31 @@ const JOB = /^(.+)\/((ready|later|held|dead)\/(?:[^/]+\/)?\d{16}-[^/]+)$/s;
 const FAILURE = /^(.+)\/(?:dead\/([^/]+)\/error|stacks\/([^/]+))$/s;
 const MARKER = /^(.+)\/(?:ids|debounce)\/./s;
 /** A worker's name is its lease's random ID. A shorter number is more likely an ID of the app. */
-const WORKER = /^(.+)\/(?:workers|alive)\/[\da-f]{8,16}$/s;
+const WORKER = /^(.+)\/(workers|alive)\/[\da-f]{8,16}$/s;
 const HOLDER = /^(.+)\/cron\/(?:holders|room)\/[\da-f]{8,16}(?:\/\d)?$/s;
+const FOLDER = /^(.+)\/(?:ready|later|dead|stacks|held|ids|debounce)\//s;
 const PLAN = /^\{"tick":\d+,"(?:after|job|by)":/;
 
 /** Returns the queue and state of a job, which its key alone tells. */
 export function jobKeyOf(key: string): QueueKey | undefined {
   const [, queue = "", job = "", state] = JOB.exec(key) ?? [];
   return isJobKey(job) ? { queue, kind: state as QueueKey["kind"] } : undefined;
+}
+
+/** Returns the queue of a job, of its failure or of a live worker. Other keys prove no queue without their values. */
+export function queueRevealedBy(key: string): string | undefined {
+  const [, queue, folder] = WORKER.exec(key) ?? [];
+  return folder === "alive" ? queue : (jobKeyOf(key)?.queue ?? queueOfFailure(key));
+}
+
+/** Returns the queue whose jobs or markers such a folder would hold. */
+export function queueOfFolder(folder: string): string | undefined {
+  return FOLDER.exec(folder)?.[1];
+}
+
+function queueOfFailure(key: string): string | undefined {
+  const [, queue, error, stack] = FAILURE.exec(key) ?? [];
+  return queue !== undefined && isJobKey(`dead/${error ?? stack}`) ? queue : undefined;
 }
 
 export function queueKeyOf(entry: {
@@ -36,10 +53,8 @@ export function queueKeyOf(entry: {
   const job = jobKeyOf(key);
   if (job !== undefined) return job;
 
-  const [, failed, error, stack] = FAILURE.exec(key) ?? [];
-  if (failed !== undefined && isJobKey(`dead/${error ?? stack}`)) {
-    return { queue: failed, kind: "detail" };
-  }
+  const failed = queueOfFailure(key);
+  if (failed !== undefined) return { queue: failed, kind: "detail" };
   const marked = MARKER.exec(key)?.[1];
   if (marked !== undefined && isJobKey(textOf(value))) return { queue: marked, kind: "detail" };
 
