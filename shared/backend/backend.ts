@@ -261,8 +261,11 @@ export interface Backend extends BackendReader {
    * Returns free space to the file system, if the engine holds any. Content and indexes don't change;
    * reads, pins and applies continue meanwhile, and a crash loses nothing. On failure it rejects
    * with `BackendError`, and the store continues unchanged.
+   *
+   * It joins a defragmentation in progress, whose file may keep the bytes of rows that were deleted since that began.
+   * With `isFresh`, it begins another one afterwards.
    */
-  defragment(): Promise<void>;
+  defragment(options?: { readonly isFresh?: boolean }): Promise<void>;
   /** True while some data is in the format of release 0.4.0, which reads can't verify. */
   readonly lacksChecksums?: boolean;
   /**

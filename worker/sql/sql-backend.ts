@@ -333,8 +333,14 @@ export class SqlBackend implements Backend {
     const isSwept = tables.sweep?.();
     while (isSwept?.() === false && tables === this.#tables) {
       if (tables.writebackDamage !== undefined) throw tables.writebackDamage;
-      this.apply(this.#visibleIndex, () => {});
       const host = this.#background;
+      try {
+        this.apply(this.#visibleIndex, () => {});
+      } catch (error) {
+        // The pages may be half written, so this turn must not become durable.
+        host?.fatal(error as Error);
+        throw error;
+      }
       if (host !== undefined) await new Promise<void>((resolve) => void host.schedule(0, resolve));
     }
   }

@@ -246,7 +246,11 @@ export class LmdbBackend implements Backend {
     );
   }
 
-  defragment(): Promise<void> {
+  defragment({ isFresh = false }: { readonly isFresh?: boolean } = {}): Promise<void> {
+    if (isFresh && this.#defragmentation !== undefined) {
+      const begin = (): Promise<void> => this.defragment();
+      return this.#defragmentation.done.then(begin, begin);
+    }
     const compact = (): Promise<void> => this.#rewrite((source, path) => source.copyTo(path));
     if (!this.lacksChecksums) return compact();
     return compact().catch((error: unknown) => {

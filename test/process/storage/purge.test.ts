@@ -16,6 +16,13 @@ function filesWithText({ dataDir }: Member): string[] {
     .filter((path) => readFileSync(path).includes(ERASED));
 }
 
+async function purgeAt({ address }: Member): Promise<string> {
+  let text = "";
+  const take = (piece: string): void => void (text += piece);
+  await runCommand(["purge", ERASED, "--yes", `--endpoints=${address}`], { out: take, err: take });
+  return text;
+}
+
 test("a purge needs all members, and leaves the text in none of their files", async () => {
   const backup = makeTempDir("purge");
   const cluster = await startQuorate({ members: 3, flags: [`--backup-url=file://${backup}`] });
@@ -24,29 +31,34 @@ test("a purge needs all members, and leaves the text in none of their files", as
     removeTempDir(backup);
   });
   const [first, , third] = cluster.members as [Member, Member, Member];
-  const purge = async (): Promise<string> => {
-    let text = "";
-    const take = (piece: string): void => void (text += piece);
-    await runCommand(["purge", ERASED, "--yes", `--endpoints=${first.address}`], {
-      out: take,
-      err: take,
-    });
-    return text;
-  };
   await using store = connect({ endpoints: [`http://${first.address}`] });
   await store.put("kept", "value");
   const { revision } = await store.put(`users/${ERASED}`, ERASED);
   await store.txn({ do: [store.op.get(`users/${ERASED}`), store.op.remove(`users/${ERASED}`)] });
 
   await third.stop();
-  expect(await purge()).toContain("doesn't respond");
+  expect(await purgeAt(first)).toContain("doesn't respond");
   expect((await store.get(`users/${ERASED}`, { revision }))?.value).toBe(ERASED);
   await third.start();
   expect(cluster.members.map(filesWithText)).not.toContainEqual([]);
 
-  expect(await purge()).toContain("Purged all members");
+  expect(await purgeAt(first)).toContain("Purged all members");
   await Promise.all(cluster.members.map((member) => member.kill()));
   expect(cluster.members.flatMap(filesWithText)).toEqual([]);
   await Promise.all(cluster.members.map((member) => member.start()));
   expect((await store.get("kept"))?.value).toBe("value");
+});
+
+test("a full store is purged of values, and the command says what may remain", async () => {
+  const cluster = await startQuorate({ members: 1, flags: ["--quota-backend-bytes=500000"] });
+  onTestFinished(() => cluster.stop());
+  const [member] = cluster.members as [Member];
+  await using store = connect({ endpoints: [`http://${member.address}`] });
+  await store.put("users/1", ERASED);
+  await expect(store.put("large", "x".repeat(600_000))).rejects.toMatchObject({ code: "noSpace" });
+  await store.txn({ do: [store.op.remove("users/1")] });
+
+  expect(await purgeAt(member)).toContain("except for the names");
+  await member.kill();
+  expect(filesWithText(member)).toEqual([]);
 });

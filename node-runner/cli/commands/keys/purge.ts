@@ -22,7 +22,7 @@ export const purge: Action = async (parsed, output) => {
     await checkMembers(client);
     await refuseLiveKeys(client, texts, output);
     await confirmDeletion(parsed, output, "the history of all keys");
-    await compactAll(client);
+    const hasOwnRevision = await compactAll(client);
     const progress = new ProgressLine(output);
     let reply = await client.call("purge", { texts });
     while (reply.pending !== "") {
@@ -32,6 +32,11 @@ export const purge: Action = async (parsed, output) => {
       reply = await client.call("purge", { texts, index });
     }
     progress.end();
+    if (hasOwnRevision) return;
+    throw new CommandFailure(
+      "all members are purged, except for the names of the keys that the last write has deleted, because the store is full. Make room, run `quorate alarm disarm`, and purge again",
+      EXIT.failed,
+    );
   });
   output.out("Purged all members. Backups, snapshots and replicas keep their copies.\n");
   return EXIT.done;
@@ -85,13 +90,19 @@ async function refuseLiveKeys(
   throw new CommandFailure("nothing was changed: delete or change those keys first", EXIT.failed);
 }
 
-/** A compaction keeps the names of the keys that its own revision has deleted, so it gets a revision of its own. */
-async function compactAll(client: ClusterClient): Promise<void> {
+/**
+ * A compaction keeps the names of the keys that its own revision has deleted, so it gets a revision of its own.
+ * Returns false if the store was too full for that.
+ */
+async function compactAll(client: ClusterClient): Promise<boolean> {
   const key = Buffer.from(`quorate-purge/${crypto.randomUUID()}`);
-  await client.call("put", { key });
+  const created = await client.call("put", { key }).catch((error: unknown) => {
+    if (!(error instanceof RpcError) || error.code !== "noSpace") throw error;
+  });
   const { header } = await client.call("deleteRange", { key });
   await client.call("compact", { revision: header?.revision ?? 0n }).catch((error: unknown) => {
     // The store has just compacted further by itself.
     if (!(error instanceof RpcError) || error.code !== "compacted") throw error;
   });
+  return created !== undefined;
 }

@@ -85,7 +85,7 @@ export class Purge implements Duty {
       await this.#dropResults(texts);
       run.detail = "rewrites its database";
       await this.#flush();
-      await state.backend.defragment();
+      await state.backend.defragment({ isFresh: true });
       run.detail = "drops its log, once the followers and the backup have that";
       await this.#dropLog(run.index);
       run.status = "done";
@@ -97,15 +97,21 @@ export class Purge implements Duty {
   }
 
   async #dropResults(texts: readonly Bytes[]): Promise<void> {
-    const { state, turns } = this.#context;
+    const { host, state, turns } = this.#context;
     const { backend, writes } = state;
     let start: Bytes | undefined = EMPTY;
     const step = (): boolean => {
       if (backend.congested || this.#parts.isReceivingSnapshot()) return false;
-      const found = writes.findResults(texts, start as Bytes);
-      backend.apply(backend.visibleIndex, (writer) => writes.dropResults(found.clients, writer));
-      start = found.next;
-      return true;
+      try {
+        const found = writes.findResults(texts, start as Bytes);
+        backend.apply(backend.visibleIndex, (writer) => writes.dropResults(found.clients, writer));
+        start = found.next;
+        return true;
+      } catch (error) {
+        // Damage needs a repair, and a partial write must not become durable.
+        host.fatal(error as Error);
+        throw error;
+      }
     };
     while (start !== undefined) {
       await this.#until(step);

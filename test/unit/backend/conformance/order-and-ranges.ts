@@ -32,6 +32,8 @@ export function orderAndRanges(store: StoreUnderTest): void {
       putAll(backend, "key", ["a", "b", "c", "d"]);
       const cases: [ScanOptions, string][] = [
         [{}, "abcd"],
+        [{ start: EMPTY }, "abcd"],
+        [{ start: EMPTY, end: utf8("c") }, "ab"],
         [{ start: utf8("b") }, "bcd"],
         [{ end: utf8("c") }, "ab"],
         [{ start: utf8("b"), end: utf8("d") }, "bc"],

@@ -244,3 +244,17 @@ test("a second shadow ends the first", async () => {
   await second.install(1);
   expect(backend.get("key", utf8("a"))).toEqual(utf8("second"));
 });
+
+test("a defragmentation that fails in a write aborts the turn", async () => {
+  const sql = new NodeSql();
+  const backend = new SqlBackend(sql);
+  const fatal = vi.fn<(error: Error) => void>();
+  backend.startBackground({ schedule: () => () => {}, fatal });
+  backend.apply(1, (writer) => writer.put("key", utf8("a"), EMPTY));
+  const fault = new Error("SQLITE_FULL");
+  vi.spyOn(sql, "exec").mockImplementation(() => {
+    throw fault;
+  });
+  await expect(backend.defragment()).rejects.toBe(fault);
+  expect(fatal).toHaveBeenCalledWith(fault);
+});

@@ -1,6 +1,6 @@
 /** Defragmentation of the LMDB backend: a smaller file, while reads, writes, pins and installs go on. */
 import { existsSync } from "node:fs";
-import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
@@ -171,6 +171,29 @@ test("a pin from before still reads its state", async () => {
   expect(pin.get("key", keyOf(1999))?.length).toBe(2048);
   expect(backend.get("key", keyOf(0))).toEqual(EMPTY);
   pin.release();
+});
+
+test("a fresh defragmentation leaves no byte of a row that was deleted during an earlier one", async () => {
+  put(0, 1, utf8("erased value"));
+  await flushed();
+  const copied = Promise.withResolvers<void>();
+  const deleted = Promise.withResolvers<void>();
+  const spy = vi.spyOn(Environment.prototype, "copyTo");
+  spy.mockImplementation(async function (this: Environment, path) {
+    spy.mockRestore();
+    await this.copyTo(path);
+    copied.resolve();
+    await deleted.promise;
+  });
+  const earlier = backend.defragment();
+  await copied.promise;
+  backend.apply(backend.visibleIndex + 1, (writer) => writer.delete("key", keyOf(0)));
+  await flushed();
+  deleted.resolve();
+  await Promise.all([earlier, backend.defragment({ isFresh: true })]);
+  const newest = Math.max(...(await readdir(directory)).map((name) => Number(name) || 0));
+  const name = (await readdir(directory)).find((each) => Number(each) === newest) ?? "";
+  expect((await readFile(join(directory, name, "data.mdb"))).includes("erased value")).toBe(false);
 });
 
 test("two askers share one defragmentation, and a snapshot installed meanwhile wins", async () => {
