@@ -331,7 +331,8 @@ export class SqlBackend implements Backend {
     this.#assertUsable();
     const tables = this.#tables;
     const isSwept = tables.sweep?.();
-    while (isSwept?.() === false && tables === this.#tables) {
+    if (isSwept === undefined) return;
+    while (!isSwept() && tables === this.#tables) {
       if (tables.writebackDamage !== undefined) throw tables.writebackDamage;
       const host = this.#background;
       try {

@@ -113,7 +113,8 @@ export class Purge implements Duty {
         throw error;
       }
     };
-    while (start !== undefined) {
+    const isDone = (): boolean => start === undefined;
+    while (!isDone()) {
       await this.#until(step);
       await turns.next();
     }
