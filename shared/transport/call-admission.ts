@@ -30,6 +30,8 @@ const LINK_RESERVE = 512;
 const RESERVED_CALLS = 8;
 /** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
 const OVERTAKEN_MILLISECONDS = 1000;
+/** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
+const IDLE_MILLISECONDS = 5000;
 const PRUNE_MILLISECONDS = 100;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 const CHECK_MILLISECONDS = 3000;
@@ -68,6 +70,7 @@ class CallWindow {
   prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   isUnanswered = false;
+  #usedAt = -Infinity;
   readonly #health = new Map<string, WindowHealth>();
   readonly #now: () => number;
 
@@ -99,7 +102,9 @@ class CallWindow {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
       queue.finishMilliseconds = this.limit.finishMilliseconds;
     }
-    if (tickets.size + queue.size === 0 && this.limit.size < Infinity) this.limit.open();
+    if (tickets.size + queue.size > 0) this.#usedAt = now;
+    else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
+      this.limit.open();
   }
 
   refusal(): RpcError {

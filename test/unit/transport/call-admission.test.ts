@@ -129,6 +129,19 @@ test("a timeout counts as a queue's only while the endpoint serves calls, and no
   expect(health).toMatchObject({ isBusy: true, isSilent: false, isServingQueue: false });
 });
 
+test("a window keeps its limit between two convoys of calls, and opens after a rest", async () => {
+  const { admission } = await offer(queueOf(20), 4);
+  const sizeAfter = async (milliseconds: number) => {
+    vi.setSystemTime(Date.now() + milliseconds);
+    const ticket = await admission.enter(PUT, BOUNDS);
+    admission.leave(ticket, new Error("not a sample"));
+    return ticket?.window.limit.size;
+  };
+  await vi.runAllTimersAsync();
+  expect(await sizeAfter(2000)).toBeLessThan(100);
+  expect(await sizeAfter(5000)).toBe(Infinity);
+});
+
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {
   const { admission, sent, latency } = await offer(queueOf(20));
   expect(sent).toBeGreaterThanOrEqual(600);
