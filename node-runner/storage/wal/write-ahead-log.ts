@@ -438,6 +438,8 @@ export class WriteAheadLog implements LogStore {
       if (files.exists(spare) || segment.sequence <= this.#retiredThrough)
         files.remove(segment.path);
       else files.rename(segment.path, spare);
+      // A power failure must not bring back what a purge has removed.
+      if (segment.sequence === this.#retiredThrough) files.syncDirectory(directory);
     }
   }
 }

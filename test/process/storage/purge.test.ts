@@ -1,4 +1,8 @@
-/** A purge of real members with a backup, checked in the bytes of their files. */
+/**
+ * A purge of real members with a backup, checked in the bytes of their files.
+ *
+ * @module-tag extended
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
