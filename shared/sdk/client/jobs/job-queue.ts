@@ -7,6 +7,7 @@ import { EMPTY, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { bytesFrom, checkOptions, invalid, refuse, textFrom } from "../../../api/arguments.ts";
+import { RpcError } from "../../../api/errors.ts";
 import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import { get, key as keyIs, put, remove } from "../data/operations.ts";
@@ -371,11 +372,16 @@ export class DeadLetter<Value> extends Opaque {
   async #move(to: string | undefined): Promise<boolean> {
     const { if: unchanged, do: moves = [] } = moveJob(this.#entry, to);
     const { key } = this.#entry;
-    const details = [remove(`${key}/error`)];
-    if (this.#stack !== undefined) details.push(remove(stackKey(key)));
-    const { succeeded } = await this.#jobs
-      .as(bytes)
-      .txn({ if: unchanged, do: [...moves, ...details] });
-    return succeeded;
+    const moveDeleting = async (details: readonly string[]): Promise<boolean> => {
+      const all = [...moves, ...details.map((detail) => remove(detail))];
+      return (await this.#jobs.as(bytes).txn({ if: unchanged, do: all })).succeeded;
+    };
+    const error = `${key}/error`;
+    if (this.#stack === undefined) return moveDeleting([error]);
+    return moveDeleting([error, stackKey(key)]).catch((refusal: unknown) => {
+      // A role that retries letters may write only `dead/` and `ready/`. It leaves the stack behind.
+      if (!(refusal instanceof RpcError && refusal.status === "permissionDenied")) throw refusal;
+      return moveDeleting([error]);
+    });
   }
 }

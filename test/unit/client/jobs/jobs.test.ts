@@ -255,6 +255,23 @@ describe("a job that fails", () => {
     expect(await store.count({ prefix: "q/" })).toBe(0);
   });
 
+  test("is retried or removed by a role that may read its stack, but not delete it", async () => {
+    const users = {
+      app: { password: "p", read: ["q/"], write: ["q/"] },
+      support: { password: "p", read: ["q/"], write: ["q/dead/", "q/ready/"] },
+    };
+    await using cluster = await startTestCluster({ users });
+    const queueOf = (user: string) => new JobQueue(cluster.connect({ user, password: "p" }), "q");
+    const queue = queueOf("app");
+    for (const value of ["retry", "remove"]) await queue.add(value);
+    const options = { attempts: 1, onError: noted().onError, untilEmpty: true };
+    await queue.work(() => Promise.reject(new Error("bounced")), options).done;
+    for await (const letter of queueOf("support").deadLetters()) {
+      await (letter.value === "retry" ? letter.retry() : letter.remove());
+    }
+    expect(await queue.counts()).toEqual({ ...none, ready: 1 });
+  });
+
   test("because its value is invalid is a dead letter, with the reason", async () => {
     const store = connect();
     const queue = new JobQueue(store.as(json<number>()), "q");
