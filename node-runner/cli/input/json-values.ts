@@ -8,14 +8,22 @@ const TOKEN = /("[^"\\]*(?:\\.[^"\\]*)*")(\s*:)?|-?\d[\d.e+-]*|[{}]/gi;
 /**
  * `JSON.parse` keeps only the last of two fields with one name, and rounds numbers. This refuses the former, keeps
  * a long integer as text, and reports other rounding. Throws `SyntaxError`.
+ *
+ * If `isFromJavaScript` accepts the value, a long integer stays a number if that number prints with the same digits.
  */
-export function parseLossless(text: string, note: (text: string) => void): unknown {
+export function parseLossless(
+  text: string,
+  note: (text: string) => void,
+  isFromJavaScript?: (value: unknown) => boolean,
+): unknown {
   const parsed: unknown = JSON.parse(text);
+  const keepsNumbers = isFromJavaScript?.(parsed) ?? false;
   /** The names in each object that is open. */
   const open: Set<string>[] = [];
   const exact = text.replace(TOKEN, (token, string?: string, colon?: string) => {
     if (token === "{") open.push(new Set());
     else if (token === "}") open.pop();
+    else if (keepsNumbers && String(Number(token)) === token) return token;
     else if (string === undefined) return exactNumber(token, note);
     else if (colon !== undefined) {
       const name = JSON.parse(string) as string;

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { calledBy, runCommand } from "../../../node-runner/cli/commands.ts";
+import { cbor } from "../../../shared/sdk/client/cbor.ts";
 import { JobQueue, collection, connect, schedule } from "../../../shared/sdk/client/index.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { startQuorate } from "../../support/processes/cluster.ts";
@@ -187,6 +188,31 @@ test("a collection's export replaces it exactly, unless the file is bad", async 
   expect((await quorate("export", "--collection=scor")).err).toContain("no collection");
   await collection("lists/").in(store).put("1", [1]);
   expect((await quorate("export", "--collection=lists/")).err).toContain("not an object");
+});
+
+test("an exported number beyond 2^53 is imported as a number", async () => {
+  await scores.in(store).put("1", { player: "ada", points: 1.7e18 });
+  const { out } = await quorate("export", "--collection=scores/");
+  await quorate("import", fileWith(out), ...SCORES);
+  expect((await scores.in(store).get("1"))?.points).toBe(1.7e18);
+  await quorate("import", fileWith(out.replace("0}", "1}")), ...SCORES);
+  expect((await scores.in(store).get("1"))?.points).toBe("1700000000000000001");
+});
+
+test("an export warns of the records that an import would change", async () => {
+  const client = join(ROOT, "shared/sdk/client");
+  const module = fileWith(
+    `import { collection } from "${client}/index.ts";
+     import { cbor } from "${client}/cbor.ts";
+     export const files = collection("files/", { codec: cbor() });`,
+    "files.mjs",
+  );
+  const files = collection("files/", { codec: cbor() }).in(store);
+  await files.put("a", { size: 1 });
+  await files.put("b", { created: new Date(0) });
+  await files.put("c", { content: Uint8Array.of(1) });
+  const { err } = await quorate("export", "--collection=files", `--module=${module}`);
+  expect(err).toMatch(/wouldn't restore 2 of them, such as "b".*export files\/ --prefix/);
 });
 
 test("the check before a deploy passes new indexes, and finds bad records in each namespace", async () => {

@@ -1,7 +1,8 @@
 /**
- * `export --collection`: writes a collection's records as JSON lines, at one revision. JSON records are written as
- * they are stored, so those that the schema rejects can be exported, corrected and imported again.
+ * `export --collection`: writes a collection's records as JSON lines, at one revision. Without `--module`, they are
+ * written as stored, so those that the schema rejects can be exported, corrected and imported again.
  */
+import { isDeepStrictEqual } from "node:util";
 import { kindOf } from "../../../../shared/api/arguments.ts";
 import { textOf } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
@@ -41,10 +42,16 @@ export const exportCollection: Action = (parsed, output) => {
     let count = 0;
     let expiring = 0;
     let revision = 0;
+    const altered = { count: 0, example: "" };
     for await (const page of pagesOf(client, rangeOf([prefix], { isPrefix: true }), at)) {
-      const lines = page.kvs.map(({ key, value }) =>
-        lineOf(textOf(key).slice(prefix.length), value, source),
-      );
+      const lines = page.kvs.map(({ key, value }) => {
+        const id = textOf(key).slice(prefix.length);
+        if (parsed.has("module") && !survivesJson(value, source.codec)) {
+          altered.count += 1;
+          altered.example ||= JSON.stringify(id);
+        }
+        return lineOf(id, value, source);
+      });
       output.out(lines.join(""));
       await output.drained?.();
       count += lines.length;
@@ -56,6 +63,12 @@ export const exportCollection: Action = (parsed, output) => {
     output.err(`${count} records of revision ${revision}\n`);
     if (expiring > 0)
       output.err(`Warning: ${expiring} have a TTL or lease, which isn't exported.\n`);
+    if (altered.count > 0) {
+      output.err(
+        `Warning: an import wouldn't restore ${altered.count} of them, such as ${altered.example}, because JSON lacks ` +
+          `types such as dates and bytes. \`quorate export ${source.place} --prefix\` makes an exact copy.\n`,
+      );
+    }
     return EXIT.done;
   }).finally(() => progress.end());
 };
@@ -78,6 +91,18 @@ async function sourceOf(
   if (!(await targetOf(parsed)).isEdge) throw noCollectionAt(wanted);
   const { place } = await declaredCollection(client, parsed, wanted);
   return { place, codec: json() };
+}
+
+/** Whether the app would read the same record after an export and an import. */
+function survivesJson(stored: Bytes, codec: Codec<unknown>): boolean {
+  try {
+    const record = codec.decode(stored);
+    const imported = encodeValue(codec, JSON.parse(JSON.stringify(record)));
+    return isDeepStrictEqual(codec.decode(imported), record);
+  } catch {
+    // The schema rejects the record's JSON form, so the import would too.
+    return false;
+  }
 }
 
 function lineOf(id: string, stored: Bytes, { place, codec }: RecordSource): string {

@@ -184,7 +184,7 @@ async function readJson(text: string, options: RecordOptions): Promise<Parsed[]>
     isList ||= record.isInArray;
     options.progress?.(() => `${line} lines read`);
     try {
-      const value = parseLossless(record.text, options.note) as Fields;
+      const value = parseLossless(record.text, options.note, hasExportedId) as Fields;
       const plain = withPlainId(value, options);
       if (plain === value && MONGO_WRAPPER.test(record.text)) options.note(WRAPPERS_STAY);
       records.push({ line, value: plain });
@@ -195,6 +195,10 @@ async function readJson(text: string, options: RecordOptions): Promise<Parsed[]>
   const [only] = records;
   if (only === undefined || records.length > 1 || isList) return records;
   return recordsWithin(only.value, options) ?? records;
+}
+
+function hasExportedId(value: unknown): boolean {
+  return isRecord(value) && EXPORTED_ID in value;
 }
 
 /** An ID such as `{ "$oid": ... }` shows that the record is from mongoexport. */
