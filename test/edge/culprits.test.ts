@@ -95,6 +95,15 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
     expect(await run("top --interval=100ms")).toMatch(/FUNCTION\n(.+\n)*.* transfer\n/);
   });
 
+  // The log of slow requests is throttled, so this precedes the tests that make many calls.
+  test("a call of the JSON gateway is counted under its tenant", async () => {
+    const headers = { authorization: `Bearer ${await tokenOf("zoë")}` };
+    const body = JSON.stringify({ key: btoa("flags/json") });
+    await (await edge.fetch("/v3/kv/range", { method: "POST", headers, body })).text();
+    expect(await run("top --interval=100ms")).toContain("tenant zoë");
+    await cluster?.members[0]?.child.logged('"range":"flags/json"');
+  });
+
   test("doctor and the metrics see dead letters, and top names the callers without a tenant", async () => {
     await using store = open(SECRET);
     await store.put("mails/dead/1000000000000000-a-1", "");
@@ -121,14 +130,6 @@ describe.each(["Node members", "a serverless store"])("on %s", (host) => {
       ? labels.map((label) => `address 127.0.0.1 (${label})`)
       : [...labels, "jobs"];
     await expect.poll(callers, WAIT).toEqual(expect.arrayContaining(names));
-  });
-
-  test("a call of the JSON gateway is counted under its tenant", async () => {
-    const headers = { authorization: `Bearer ${await tokenOf("zoë")}` };
-    const body = JSON.stringify({ key: btoa("flags/json") });
-    await (await edge.fetch("/v3/kv/range", { method: "POST", headers, body })).text();
-    expect(await run("top --interval=100ms")).toContain("tenant zoë");
-    await cluster?.members[0]?.child.logged('"range":"flags/json"');
   });
 
   test("the command lock shows its owner", async () => {
