@@ -193,8 +193,8 @@ export async function runScenario(
  * Puts the Worker's log into the trace. It logs with `console.error` only what must never happen, such as
  * a failed assertion, so that fails the run, as an error does that nobody handles.
  *
- * A superseded voter is the exception. The result of its call may carry what the leader tells its
- * successor, so it rightly finds that its own log is short, and ends itself.
+ * The frames of an app's own exception are no such report. Nor is that of a superseded voter. The result of its call
+ * may carry what the leader tells its successor, so it rightly finds that its own log is short, and ends itself.
  */
 function captureReports(world: World): () => void {
   const { log, warn, error } = console;
@@ -202,6 +202,7 @@ function captureReports(world: World): () => void {
   const fail = (fault: unknown): void =>
     world.fail(fault instanceof Error ? (fault.stack ?? fault.message) : String(fault), fault);
   const report = (line: unknown): void => {
+    if (/^(the function \S+ failed:|job \S+ of) .*\n {4}at /.test(String(line))) return note(line);
     const author = currentProcess();
     const isSuperseded = author instanceof Instance && author.isSuperseded;
     (isSuperseded && String(line).includes("has lost a part of its data") ? note : fail)(line);
