@@ -23,6 +23,8 @@ const REFUSAL_MILLISECONDS = 1000;
 /** If the server refuses the upgrade, the socket's error has the status and the server's reason. */
 export function openLinkSocket(url: string, tls: ConnectionOptions = {}): SocketLike {
   const socket = new WebSocket(url, { ...tls, ...SOCKET_OPTIONS });
+  // A socket whose dial was given up is closed before anybody listens, and `ws` reports that as an error.
+  socket.on("error", () => {});
   socket.once("unexpected-response", (_request, response) => {
     void readRefusal(response).then((body) => {
       socket.emit("error", new ResponseError("the server", response.statusCode ?? 0, body));

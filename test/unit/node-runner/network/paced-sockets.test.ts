@@ -5,6 +5,7 @@ import { createServer, type AddressInfo } from "node:net";
 import { setImmediate as iteration } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../../node-runner/client.ts";
+import { openPacedSocket } from "../../../../node-runner/network/paced-sockets.ts";
 
 test("the clients of one process make 16 TLS dials in an iteration, and all get their turn", async () => {
   const silent = createServer((socket) => socket.on("error", () => {}).resume()).listen(
@@ -31,4 +32,16 @@ test("the clients of one process make 16 TLS dials in an iteration, and all get 
     next = iteration();
   }
   expect([...seen].filter(Boolean)).toEqual([16, 32, 40]);
+});
+
+test("a socket whose turn has come too late can be closed without an error listener", async () => {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const socket = await openPacedSocket(`wss://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const closed = new Promise((resolve) =>
+    socket.addEventListener("close", ({ code }) => resolve(code)),
+  );
+  socket.close();
+  expect(await closed).toBe(1006);
 });
