@@ -44,7 +44,11 @@ export const STALL_MUTANTS: readonly Mutant[] = [
     "leadershipCircles",
     "a member with a slow disk takes the leadership over",
     { race: "equallySlowDisks", failsWith: /expected the same term/ },
-    [RULES, "= own.wasSlow", "= false"],
+    [
+      RULES,
+      "declinesLeadership,\n    volunteers: !declinesLeadership && !mayLose && !mayHang",
+      "declinesLeadership: false,\n    volunteers: true",
+    ],
   ),
   mutant(
     "handOverToSlowVoters",
