@@ -53,6 +53,7 @@ import { Sleeper } from "./sleeper.ts";
 import { StallGuard } from "./stall/stall-guard.ts";
 import { StateMachine } from "./state/state-machine.ts";
 import { StorageGuard } from "./repair/storage-guard.ts";
+import { appendsOf } from "./repair/entry-relay.ts";
 import { guardCalls, guarding } from "./repair/guarded-services.ts";
 import { explainFailedStart, resumeRepair } from "./repair/repair-start.ts";
 
@@ -438,6 +439,10 @@ class RunningPeer implements Peer {
     }
     const { handover } = this.#leaseClock;
     if (call.kind === "database") return Promise.resolve(this.#offerDatabase(from, call.copyFrom));
+    if (call.kind === "relay") {
+      this.#consensus.receive(this.#accepted(appendsOf(this.#consensus, call)));
+      return Promise.resolve(this.#offerDatabase(from, undefined));
+    }
     if (call.kind === "snapshotStaged") return this.#incoming.staged(from, call);
     if (call.kind === "memberPromote" || call.kind === "learnersReady") {
       return this.#cluster.respond(call);

@@ -3,6 +3,16 @@
  * comparisons, and introductions. `peer-codec.ts` encodes them.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { Entry } from "../raft/types.ts";
+
+/** Committed entries from a follower, for a member that has replied to `database`. It replies in the same way. */
+export interface RelayCall {
+  readonly kind: "relay";
+  readonly term: number;
+  readonly previousIndex: number;
+  readonly previousTerm: number;
+  readonly entries: readonly Entry[];
+}
 
 /**
  * How a member knows another's disk:
@@ -98,6 +108,7 @@ export type PeerCall =
    * index is also sent as a snapshot. Members up to 0.5.0 send none, and reply with `snapshotStaged`.
    */
   | { readonly kind: "database"; readonly copyFrom: number | undefined }
+  | RelayCall
   /** A joining member asks for the member list. */
   | { readonly kind: "members" }
   /**

@@ -12,7 +12,7 @@
  *  call:  [0, ids] leaseRenew          [1, id] leaseRemaining                   [2, member] memberPromote
  *         [3, revision] hashKv        [4] members                         [5, term, index] snapshotStaged
  *         [6, members] learnersReady  [8, version] raiseVersion           [9, index, texts] purge
- *         [7, ...disk, wants promise] introduce
+ *         [7, ...disk, wants promise] introduce     [10, term, previous index, previous term, entries] relay
  *         [6, [0, term, applied index, id, milliseconds, id, ...]] leaseDeadlines
  *         [6, [1, 1, ...position]] position      [3, 2^53 - 1] diskReport
  *         [5, copy from (0: no copy), 0] database: no snapshot has index 0, and older members keep the link open
@@ -22,7 +22,7 @@
  *         [7, refusal] learnersReady  [9, is refused] raiseVersion   [10] leaseDeadlines
  *         [8, ...disk, known disk, known as: 0 not | 1 met | 2 early | 3 took, members as in 5] introduce
  *         [11, [...position] | []] position      [12, keeps up, volunteers] diskReport
- *         [13, 0 whole | 1 applying | 2 unable, is sending] database
+ *         [13, 0 whole | 1 applying | 2 unable, is sending, applied index] database
  *         [14, 0 running | 1 done | 2 failed, detail] purge
  *  position: index, revision, compacted revision + 1
  *  disk:  disk, takes part, has leader, [[member, disk]...]
@@ -48,6 +48,7 @@ import type {
 } from "./peer-call.ts";
 import { DATABASE_HEALTHS, PURGE_STATUSES } from "./peer-call.ts";
 import { membershipToCbor, messageFromCbor, messageToCbor, readMembership } from "./raft-codec.ts";
+import { packEntries, unpackEntries } from "./raft-codec.ts";
 
 /** The values in the order of their numbers on the wire. */
 const ACQUAINTANCES: readonly ("not" | Acquaintance)[] = ["not", "met", "early", "took"];
@@ -251,6 +252,8 @@ function callToCbor(call: PeerCall): unknown {
       return [8, call.version];
     case "purge":
       return [9, call.index, call.texts];
+    case "relay":
+      return [10, call.term, call.previousIndex, call.previousTerm, packEntries(call.entries)];
     case "introduce":
       return [7, ...introductionToCbor(call), call.wantsPromise];
   }
@@ -349,6 +352,13 @@ function readCallOf(tag: number, fields: FieldReader): PeerCall {
         index: fields.count(),
         texts: fields.list((text) => bytesOf(text, "a text")),
       };
+    case 10: {
+      const term = fields.count();
+      const previousIndex = fields.count();
+      const previousTerm = fields.count();
+      const entries = unpackEntries(fields.bytes(), previousIndex + 1);
+      return { kind: "relay", term, previousIndex, previousTerm, entries };
+    }
     default:
       throw new WireError(`unknown call ${tag}`);
   }

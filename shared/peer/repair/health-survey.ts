@@ -2,6 +2,7 @@
 import type { NodeId } from "../../raft/types.ts";
 import { DATABASE_HEALTHS, type DatabaseHealth, type PeerReply } from "../../wire/peer-call.ts";
 import { electionMillisecondsOf } from "../peer.ts";
+import { relayAfter } from "./entry-relay.ts";
 import type { MemberParts } from "./refill.ts";
 
 /** `older`: a member up to 0.5.0. It gives up a damaged database at once, and sends snapshots only as the leader. */
@@ -71,6 +72,7 @@ export class HealthSurvey {
       this.#standings.set(id, this.#standingOf(reply));
     } else if (this.#behind.has(id)) {
       this.#standings.set(id, "unable");
+      if (reply.health === "whole" && this.best !== "whole") this.#relayTo(id, reply.appliedIndex);
     } else {
       // The next round decides, and also shows whether this call has failed.
       this.#behind.add(id);
@@ -79,6 +81,13 @@ export class HealthSurvey {
     }
     // This member may have fallen asleep, and reacts only at a tick.
     if (before !== "unknown" && this.best !== before) consensus.wake();
+  }
+
+  /** One append in each round costs little if the leader catches that member up too. */
+  #relayTo(id: NodeId, appliedIndex: number): void {
+    const call = relayAfter(this.#parts, appliedIndex);
+    if (call === undefined) return;
+    this.#parts.host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
   }
 
   #standingOf(reply: PeerReply | undefined): Standing {

@@ -210,16 +210,14 @@ export class SimCluster {
     });
   }
 
-  /** Whether every whole database needs a snapshot from a damaged leader. That takes a salvage (`repair.md`). */
+  /** Whether every whole database is behind all damaged members' logs, so that no current copy exists or can arise. */
   get hasNoDonor(): boolean {
     const left = this.members.filter(({ id }) => !this.#former.has(id));
-    const leader = left.find(({ id, peer }) => peer?.raftStatus().leader === String(id));
-    if (leader?.disk.isDamaged !== true) return false;
-    const firstIndex = leader.log?.firstIndex ?? 0;
-    const whole = left.filter(({ disk }) => !disk.isDamaged);
-    return (
-      whole.length > 0 && whole.every(({ log }) => (log?.lastIndex ?? Infinity) + 1 < firstIndex)
-    );
+    const starts = left.filter(({ disk }) => disk.isDamaged).map(({ log }) => log?.firstIndex ?? 0);
+    const ends = left
+      .filter(({ disk }) => !disk.isDamaged)
+      .map(({ log }) => log?.lastIndex ?? Infinity);
+    return starts.length > 0 && ends.length > 0 && Math.max(...ends) + 1 < Math.min(...starts);
   }
 
   /** The member's next start is on an empty disk, with the same flags. */

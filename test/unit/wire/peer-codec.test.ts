@@ -127,6 +127,17 @@ const frames: readonly PeerFrame[] = [
   { kind: "reply", id: 4, reply: { kind: "leaseRemaining", remainingMilliseconds: undefined } },
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "notLeader" } },
   { kind: "reply", id: 4, reply: { kind: "refused", reason: "noConfirmation" } },
+  {
+    kind: "call",
+    id: 6,
+    call: {
+      kind: "relay",
+      term: 3,
+      previousIndex: 7,
+      previousTerm: 1,
+      entries: [{ index: 8, term: 2, kind: "normal", data: Uint8Array.of(5) }],
+    },
+  },
   { kind: "call", id: 5, call: { kind: "purge", index: 9, texts: [Uint8Array.of(1, 2, 3, 4)] } },
   { kind: "reply", id: 5, reply: { kind: "purge", status: "failed", detail: "catches up" } },
   { kind: "call", id: 5, call: { kind: "diskReport" } },

@@ -58,6 +58,28 @@ test("nobody halts for a member that can't catch up", async () => {
   expect(first.peer.raftStatus().term).toBe(term);
 });
 
+test("the only whole member catches up from a halted one's log, and repairs both others", async () => {
+  const config = { compactLogEvery: 10, catchUpEntries: 10 };
+  const { first, second, third, clock, settled } = await start({ members: 3, config });
+  third.backend.flush();
+  await clock.advance(500);
+  third.crash();
+  await settled(put(first, "missed", "value"));
+  await clock.advance(5000);
+  failSnapshots(first);
+  damage(first);
+  damage(second, "writes");
+  for (let count = 0; count < 60; count += 1) await settled(put(first, "key", "later"));
+  await clock.advance(3000);
+  await settled(put(first, "key", "later"));
+  expect(first.log.firstIndex).toBeGreaterThan(third.log.lastIndex + 1);
+  third.start();
+  await clock.advance(20_000);
+  for (const member of [first, second, third]) {
+    expect(valueOf(await settled(get(member, "key")))).toBe("later");
+  }
+});
+
 test("after a failed copy, the attempt with the last donor runs to its end", async () => {
   const { third, clock } = await start({ members: 3 });
   let ticks = 0;
