@@ -1,7 +1,7 @@
 /**
  * The conformance suite of the edge's call path: the same calls through all five entry points, in front of
  * Node members and in a serverless store. A test leaves an entry point out only for a difference that
- * `docs/features.md` lists.
+ * `docs/reference/connections.md` lists.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { LIMITS } from "../../shared/base/limits.ts";

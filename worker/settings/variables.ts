@@ -143,7 +143,7 @@ const MEMBERS = {
     name: "QUORATE_PROBE_EACH_WRITE",
     usual: "on",
     parse: onOrOff,
-    help: "`off` saves [a write through the JSON gateway](../features.md#the-edges-entry-points) one round trip, but the first write after a member has stopped may fail",
+    help: "`off` saves [a write through the JSON gateway](routes.md#retries-at-the-json-gateway) one round trip, but the first write after a member has stopped may fail",
   },
 } as const satisfies Table;
 
@@ -197,7 +197,7 @@ const SERVERLESS = {
   hasChecksums: {
     name: "QUORATE_CHECKSUMS",
     parse: optional(onOrOff),
-    help: "`on` gives every store [checksums](../operate/disasters.md#checksums-for-existing-data), after which it can't roll back to 0.4.0. Without it only a new default store gets them, and with `off` none does",
+    help: "`on` gives every store [checksums](../operate/upgrades.md#checksums-for-existing-data), after which it can't roll back to 0.4.0. Without it only a new default store gets them, and with `off` none does",
   },
   hasRelays: {
     name: "QUORATE_RELAYS",

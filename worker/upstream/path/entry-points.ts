@@ -1,6 +1,6 @@
 /**
  * The deliberate differences between the entry points of the call path (`call-path.ts`). Whatever is
- * not in this table is the same for all of them. `docs/features.md` tells users the same.
+ * not in this table is the same for all of them. `docs/reference/connections.md` has the users' view.
  */
 
 export interface EntryPoint {
