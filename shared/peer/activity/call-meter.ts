@@ -2,8 +2,8 @@
  * Counts a member's recent calls by caller, key, prefix and function, and logs the slow ones. It keeps the
  * current period and the one before in memory. Calls and reports turn the periods, so it needs no timer.
  *
- * Every call is timed and measured. Under load only a random sample is named, and each call in it counts
- * for those that were passed over.
+ * Every call is timed and measured. Under load only a random sample is attributed to callers and keys, and each
+ * sampled call also counts for those that were skipped.
  */
 import { RANKS_MAX, leading, mergeActivity } from "../../api/activity.ts";
 import type { Activity, Load, NotableCall } from "../../api/activity.ts";
@@ -16,9 +16,9 @@ import type { Touched } from "./key-names.ts";
 import { LoadTable } from "./load-table.ts";
 
 const PERIOD_MILLISECONDS = 60_000;
-/** In each second, so many calls are all named, then half of the next as many, then a third, and so on. */
+/** The sampling rate falls within each second: it is 1 for the first 64 calls, 1/2 for the next 64, then 1/3. */
 const SAMPLE_STEP = 64;
-/** A call of this size is always named, because a few of them can outweigh all others. */
+/** A call of this size is always sampled, because a few such calls can outweigh all others. */
 const LARGE_BYTES = 64 * 1024;
 const TXN_KEYS_MAX = 8;
 /** When a member is overloaded, all of its calls are slow. */
