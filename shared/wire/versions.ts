@@ -6,8 +6,9 @@
  * speaks a newer one (`peer/consensus/version-keeper.ts`), and it decides what the log may hold and
  * how entries are applied. Code asks `state.members.supports(feature)`.
  *
- * A member talks only to those of its own release and of the one before. But it opens the data of
- * every release, so it may find any cluster version there until the leader has raised it.
+ * A member is supported only beside its own release and the one before, although its handshake accepts
+ * any version from `PEER_VERSION_MIN` on. It opens the data of every release, so it may find any
+ * cluster version there until the leader has raised it.
  *
  * An upgrade can be rolled back. So a cluster goes beyond its *base version* only for a command that needs
  * more (`versionOfOptions` in `command-codec.ts`), or when the operator finalizes the upgrade. A change that no

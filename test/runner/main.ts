@@ -10,7 +10,7 @@ import { checkedResults, hasPassed, summary } from "./results.ts";
 import type { FileResult } from "./results.ts";
 
 const HELP = `Usage:
-  npm test                      the quick set: every part once, no external tools
+  npm test                      the quick set: mostly unit tests, no external tools
   npm run test:all              every test
   npm run test:all -- --rest    the files that CI runs after npm test
   npm run test:all -- --extended    the files of CI's second job: mutants, installs, other runtimes, heavy integrations
