@@ -480,6 +480,7 @@ class Raft implements RaftNode {
     assert(core.role !== "leader", "{} and {} both lead term {}", message.from, core.id, core.term);
     if (core.role !== "follower") core.becomeFollower(core.term);
     assert(core.leader === undefined || core.leader === message.from, "one leader a term");
+    if (message.type === "append" && message.isRelayed) return takeAppend(core, message);
     core.leader = message.from;
     core.electionElapsed = 0;
     core.lease.leaderHeard();

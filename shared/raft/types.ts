@@ -68,6 +68,8 @@ export type Message = Envelope &
         readonly previousTerm: number;
         readonly entries: readonly Entry[];
         readonly commit: number;
+        /** The host got these entries from a follower, so they don't show that the leader is alive. */
+        readonly isRelayed?: true;
       }
     | {
         readonly type: "appendReply";

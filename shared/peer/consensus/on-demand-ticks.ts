@@ -95,7 +95,8 @@ export class OnDemandTicks {
       if (type === "vote") this.#postponeCampaign(now, VOTE_TICKS);
       return;
     }
-    if (type === "append" || type === "heartbeat" || from === raft.leader) {
+    const isRelayed = message.type === "append" && message.isRelayed === true;
+    if (!isRelayed && (type === "append" || type === "heartbeat" || from === raft.leader)) {
       this.#leaderHeardAt = now;
     }
     // Heartbeats and votes are no progress, or two stuck members would keep each other awake.

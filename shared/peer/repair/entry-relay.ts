@@ -3,7 +3,7 @@
  * whole member is behind that leader's log, nobody could be repaired. A member that has halted has a longer log.
  *
  * Only applied entries are relayed. They are committed, so the leader of the sender's term has had the same ones, and
- * the receiver takes them as an append of that leader.
+ * the receiver takes them as an append of that leader. Its election timer keeps running, since that leader may be dead.
  */
 import { LIMITS } from "../../base/limits.ts";
 import type { Message } from "../../raft/types.ts";
@@ -27,5 +27,17 @@ export function appendsOf({ raft }: MemberParts["consensus"], call: RelayCall): 
   const { id: to, leader: from } = raft.status();
   if (from === undefined || from === to || term !== raft.term) return [];
   const commit = previousIndex + entries.length;
-  return [{ type: "append", from, to, term, previousIndex, previousTerm, entries, commit }];
+  return [
+    {
+      type: "append",
+      from,
+      to,
+      term,
+      previousIndex,
+      previousTerm,
+      entries,
+      commit,
+      isRelayed: true,
+    },
+  ];
 }

@@ -1,4 +1,5 @@
 /** Asks the other members again and again how their databases are, for as long as this member's is damaged. */
+import { messageOf } from "../../base/message-of.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { DATABASE_HEALTHS, type DatabaseHealth, type PeerReply } from "../../wire/peer-call.ts";
 import { electionMillisecondsOf } from "../peer.ts";
@@ -24,6 +25,8 @@ export class HealthSurvey {
   readonly #inFlight = new Set<NodeId>();
   /** The members whose latest reply showed them behind. */
   readonly #behind = new Set<NodeId>();
+  /** The index after which the log couldn't be read for a relay. */
+  #unreadableAfter: number | undefined;
   #askedAt = -Infinity;
   /** The index that this member wanted in the latest round. */
   #wantedIndex: number | undefined;
@@ -85,9 +88,17 @@ export class HealthSurvey {
 
   /** One append in each round costs little if the leader catches that member up too. */
   #relayTo(id: NodeId, appliedIndex: number): void {
-    const call = relayAfter(this.#parts, appliedIndex);
-    if (call === undefined) return;
-    this.#parts.host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
+    if (appliedIndex === this.#unreadableAfter) return;
+    const { host } = this.#parts;
+    try {
+      const call = relayAfter(this.#parts, appliedIndex);
+      if (call) host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
+    } catch (error) {
+      // This member has applied those entries, and giving its log up for them could cost the quorum.
+      this.#unreadableAfter = appliedIndex;
+      const fields = { index: appliedIndex + 1, reason: messageOf(error) };
+      host.report("warn", "can't read the log entries that another member lacks", fields);
+    }
   }
 
   #standingOf(reply: PeerReply | undefined): Standing {

@@ -58,13 +58,15 @@ test("nobody halts for a member that can't catch up", async () => {
   expect(first.peer.raftStatus().term).toBe(term);
 });
 
-test("the only whole member catches up from a halted one's log, and repairs both others", async () => {
-  const config = { compactLogEvery: 10, catchUpEntries: 10 };
-  const { first, second, third, clock, settled } = await start({ members: 3, config });
+/** The leader is damaged, the second member has halted, and the third is down and behind the leader's log. */
+async function startWithLaggingDonor(missedCount = 1) {
+  const config = { compactLogEvery: 10, catchUpEntries: 10 + missedCount };
+  const driven = await start({ members: 3, config });
+  const { first, second, third, clock, settled } = driven;
   third.backend.flush();
   await clock.advance(500);
   third.crash();
-  await settled(put(first, "missed", "value"));
+  for (let count = 0; count < missedCount; count += 1) await settled(put(first, "missed", "value"));
   await clock.advance(5000);
   failSnapshots(first);
   damage(first);
@@ -73,11 +75,47 @@ test("the only whole member catches up from a halted one's log, and repairs both
   await clock.advance(3000);
   await settled(put(first, "key", "later"));
   expect(first.log.firstIndex).toBeGreaterThan(third.log.lastIndex + 1);
+  return driven;
+}
+
+test("the only whole member catches up from a halted one's log, and repairs both others", async () => {
+  const { first, second, third, clock, settled } = await startWithLaggingDonor();
   third.start();
   await clock.advance(20_000);
   for (const member of [first, second, third]) {
     expect(valueOf(await settled(get(member, "key")))).toBe("later");
   }
+});
+
+test("relayed entries don't hide that the leader has died", async () => {
+  const { first, second, third, clock } = await startWithLaggingDonor(30);
+  const slice = second.log.slice.bind(second.log);
+  // Each entry fills an append, as a large one does.
+  second.log.slice = (low, high) => slice(low, high, 1);
+  const { lastIndex } = third.log;
+  third.start();
+  await clock.advance(3000);
+  expect(third.log.lastIndex).toBeGreaterThan(lastIndex);
+  const { term } = first.peer.raftStatus();
+  first.crash();
+  await clock.advance(6000);
+  expect(third.peer.raftStatus().term).toBeGreaterThan(term);
+});
+
+test("a member that can't read the entries to relay stays in the quorum, and tries only once", async () => {
+  const { first, second, third, clock, settled } = await startWithLaggingDonor();
+  const slice = second.log.slice.bind(second.log);
+  const missed = third.log.lastIndex + 1;
+  let failures = 0;
+  second.log.slice = (low, high, bytesMax) => {
+    if (low > missed) return slice(low, high, bytesMax);
+    failures += 1;
+    throw new StorageDamage("staged");
+  };
+  third.start();
+  await clock.advance(5000);
+  await settled(put(first, "key", "last"));
+  expect(failures).toBe(1);
 });
 
 test("after a failed copy, the attempt with the last donor runs to its end", async () => {
