@@ -95,6 +95,8 @@ export class DelayWindow {
   readonly #samples: number[] = [];
   /** The signal of the last interval. */
   #latency = 0;
+  /** The lowest signal ever, which is the round trip without a queue. */
+  #floor = Infinity;
   /** It covers only the time since the window has opened, so that a peak never becomes the usual load. */
   #trend = new RateTrend();
 
@@ -160,6 +162,7 @@ export class DelayWindow {
     // An interval that has run out of time may have seen only the front of a convoy.
     const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
     this.#latency = latency;
+    this.#floor = Math.min(this.#floor, latency);
     this.#startInterval();
     if (state.kind === "open") {
       this.#trend.update(started, now);
@@ -173,8 +176,8 @@ export class DelayWindow {
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     if (latency > target) return this.#shrink(state, { latency, isProven }, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
-    const hasSeenQueue = state.provenAt > -Infinity;
-    const factor = hasSeenQueue ? Math.max(GROW.min, Math.sqrt(target / latencyMax)) : GROW.max;
+    const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
+    const factor = isQueued ? Math.max(GROW.min, Math.sqrt(target / latencyMax)) : GROW.max;
     if (hasQueue) this.#resize(this.#size * Math.min(GROW.max, factor), now);
     else if (latency < target / TOLERANCE) this.open(latency);
   }

@@ -142,6 +142,19 @@ test("a window keeps its limit between two convoys of calls, and opens after a r
   expect(await sizeAfter(5000)).toBe(Infinity);
 });
 
+test("after a peak, a far store's window doubles while the latency shows no queue", () => {
+  const window = new DelayWindow();
+  let now = 0;
+  const sizeAfter = (latency: number): number => {
+    for (let call = 0; call < 500; call += 1) window.responded(now, now + latency);
+    now += latency;
+    window.adjust({ inFlight: 100, hasQueue: true, started: 0 }, now);
+    return window.size;
+  };
+  expect([600, 1500, 4000].map(sizeAfter)).toEqual([Infinity, Infinity, 25]);
+  expect([600, 600, 900].map(sizeAfter)).toEqual([50, 100, 110]);
+});
+
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {
   const { admission, sent, latency } = await offer(queueOf(20));
   expect(sent).toBeGreaterThanOrEqual(600);
