@@ -46,6 +46,11 @@ export interface Setup {
 
 type SdkCall = (store: Store<string>, index: number, checkout: Checkout) => Promise<unknown>;
 
+interface Calls {
+  readonly call: SdkCall;
+  readonly transport?: "post";
+}
+
 const put: SdkCall = (store, index) => store.put(`k/${index % KEYS}`, VALUE);
 const list: SdkCall = (store) => store.list({ prefix: "k/" });
 /** It is cheap to read and to refuse, and costly to apply. */
@@ -59,11 +64,13 @@ async function bySdk(
   { checkout, stack }: Setup,
   pids: readonly number[],
   target: { readonly edge: string } | { readonly endpoints: string[] },
-  call: SdkCall,
+  { call, transport }: Calls,
 ): Promise<Subject> {
   const connect = () => stack.use(checkout.client.connect(target));
   const observer = connect();
-  const clients = Array.from({ length: CLIENTS }, connect);
+  const clients = Array.from({ length: CLIENTS }, () =>
+    stack.use(checkout.client.connect({ ...target, ...(transport && { transport }) })),
+  );
   await Promise.all(Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout)));
   return {
     pids,
@@ -83,17 +90,19 @@ async function startMembers({ checkout, stack }: Setup, members: number): Promis
   return stack.adopt(await startCheckout(checkout.executable, members), (server) => server.stop());
 }
 
-function atMembers(members: number, call: SdkCall) {
+function atMembers(members: number, calls: Calls) {
   return async (setup: Setup): Promise<Subject> => {
     const { pids, addresses } = await startMembers(setup, members);
-    return bySdk(setup, pids, { endpoints: addresses.map((each) => `http://${each}`) }, call);
+    return bySdk(setup, pids, { endpoints: addresses.map((each) => `http://${each}`) }, calls);
   };
 }
 
-async function atVoter(setup: Setup): Promise<Subject> {
-  const subject = { voters: 1, metered: false, script: setup.checkout.script };
-  const worker = setup.stack.use(await BenchWorker.start(subject));
-  return bySdk(setup, [worker.pid], { edge: worker.url }, put);
+function atVoters(voters: number, calls: Calls) {
+  return async (setup: Setup): Promise<Subject> => {
+    const subject = { voters, metered: false, script: setup.checkout.script };
+    const worker = setup.stack.use(await BenchWorker.start(subject));
+    return bySdk(setup, [worker.pid], { edge: worker.url }, calls);
+  };
 }
 
 /** A response after the timeout counts as unknown, since a real client would have left by then. */
@@ -172,10 +181,13 @@ async function atEtcd(setup: Setup): Promise<Subject> {
 }
 
 export const CASES: Readonly<Record<string, (setup: Setup) => Promise<Subject>>> = {
-  "1 voter, socket puts": atVoter,
-  "1 member, socket puts": atMembers(1, put),
-  "1 member, socket listings": atMembers(1, list),
-  "1 member, socket transactions": atMembers(1, compareAll),
+  "1 voter, socket puts": atVoters(1, { call: put }),
+  "1 voter, POST puts": atVoters(1, { call: put, transport: "post" }),
+  "3 voters, socket puts": atVoters(3, { call: put }),
+  "1 member, socket puts": atMembers(1, { call: put }),
+  "1 member, POST puts": atMembers(1, { call: put, transport: "post" }),
+  "1 member, socket listings": atMembers(1, { call: list }),
+  "1 member, socket transactions": atMembers(1, { call: compareAll }),
   "1 member, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 1)),
   "3 members, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 3)),
   "etcd, gRPC puts": atEtcd,

@@ -34,8 +34,19 @@ export function rowOf({
   return `| ${cells.join(" | ")} |`;
 }
 
-/** Okabe and Ito's palette, which colour-blind readers can tell apart. */
-const COLOURS = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#000000"];
+/** Paul Tol's muted palette and black, which colour-blind readers can tell apart. */
+const COLOURS = [
+  "#332288",
+  "#88ccee",
+  "#44aa99",
+  "#117733",
+  "#999933",
+  "#ddcc77",
+  "#cc6677",
+  "#882255",
+  "#aa4499",
+  "#000000",
+];
 const FRAME = { left: 60, top: 20, width: 400, height: 240 };
 const LOAD_MAX = 4;
 
