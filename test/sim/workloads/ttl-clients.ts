@@ -39,6 +39,8 @@ export class TtlClients {
   readonly #ttlSeconds = new Map<string, number>();
   /** Writes that may yet be applied, each with the value that it gives a key that doesn't exist. */
   readonly #inFlight = new Set<{ key: string; value: string; sentAt: number }>();
+  /** By revision. While all members have ended their watches, a response shows a write long before its event. */
+  readonly #acknowledged = new Map<number, Pick<Shown, "sentAt" | "shownAt">>();
   #running = true;
   /** Keys that have expired. */
   ended = 0;
@@ -90,9 +92,14 @@ export class TtlClients {
   }
 
   async #track(key: string, value: string, asked: Promise<Operation>): Promise<void> {
-    const write = { key, value, sentAt: this.#cluster.world.now };
+    const { world } = this.#cluster;
+    const write = { key, value, sentAt: world.now };
     this.#inFlight.add(write);
-    if ((await asked).outcome !== "unknown") this.#inFlight.delete(write);
+    const { outcome } = await asked;
+    if (outcome === "unknown") return;
+    this.#inFlight.delete(write);
+    if (outcome === "refused" || this.#acknowledged.has(outcome.revision)) return;
+    this.#acknowledged.set(outcome.revision, { sentAt: write.sentAt, shownAt: world.now });
   }
 
   /** Must be called for every revision as soon as any member shows it. If that may lag, TTLs count from the send. */
@@ -121,11 +128,14 @@ export class TtlClients {
       const writes = [...this.#inFlight].filter(
         (each) => each.key === key && each.value === kv.value,
       );
-      const sentAt = Math.min(world.now, ...writes.map((each) => each.sentAt));
+      const { sentAt, shownAt } = this.#acknowledged.get(kv.modRevision) ?? {
+        sentAt: Math.min(world.now, ...writes.map((each) => each.sentAt)),
+        shownAt: world.now,
+      };
       const put = {
         lease,
         sentAt,
-        shownAt: mayLag ? sentAt : world.now,
+        shownAt: mayLag ? sentAt : shownAt,
         milliseconds: trustedMilliseconds(ttlSeconds),
       };
       this.#shown.set(key, isCounter && shown !== undefined ? shown : put);
