@@ -3,7 +3,7 @@
  * are the client's own, whether gRPC or the link carries them. This file adapts them to etcd's
  * messages, which commands print.
  */
-import { equalBytes, keyAfter } from "../../../shared/base/bytes.ts";
+import { EMPTY, equalBytes, keyAfter } from "../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type * as stored from "../../../shared/base/key-value.ts";
 import { Connection } from "../../../shared/transport/connection.ts";
@@ -28,6 +28,8 @@ export interface KeyRange {
   readonly key: Bytes;
   readonly range_end: Bytes;
 }
+
+export const ALL_KEYS: KeyRange = { key: keyAfter(EMPTY), range_end: OPEN_END };
 
 /** The store's calls and watches end when the client is closed. The caller ends its leases. */
 export async function storeOf(client: ClusterClient): Promise<Store<Bytes>> {

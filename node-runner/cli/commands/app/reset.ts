@@ -2,12 +2,12 @@
  * `reset`: deletes an app's data and jobs. It keeps the store's own keys, such as quotas, and what running code has
  * registered, because schedules and workers register only when they start.
  */
-import { EMPTY, compareBytes, keyAfter, prefixEnd, utf8 } from "../../../../shared/base/bytes.ts";
+import { compareBytes, keyAfter, prefixEnd, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { RESERVED } from "../../../../shared/base/key-value.ts";
 import { OPEN_END } from "../../../../shared/sdk/client/data/keys.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
-import { pagesOf } from "../../../network/client/store-of.ts";
+import { ALL_KEYS, pagesOf } from "../../../network/client/store-of.ts";
 import type { KeyRange } from "../../../network/client/store-of.ts";
 import { TxnBatcher } from "../../../network/client/txn-batcher.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
@@ -17,7 +17,6 @@ import { ProgressLine } from "../../output/progress.ts";
 import { withClient } from "../../target/target.ts";
 import { queueKeyOf } from "../../../../shared/app-health/queue-keys.ts";
 
-const ALL_KEYS: KeyRange = { key: keyAfter(EMPTY), range_end: OPEN_END };
 /** This is etcd's default limit. A store with dozens of schedules or workers needs several transactions. */
 const TXN_RANGES_MAX = 128;
 /** A schedule's tick may move among these folders during the reset. */

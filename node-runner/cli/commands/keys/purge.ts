@@ -1,11 +1,10 @@
 /** `purge TEXT...` removes what the members still store of data that was deleted, such as a user's address. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { EMPTY, keyAfter, textOf } from "../../../../shared/base/bytes.ts";
-import { OPEN_END } from "../../../../shared/sdk/client/data/keys.ts";
+import { textOf } from "../../../../shared/base/bytes.ts";
 import { PURGE_TEXTS } from "../../../../shared/wire/peer-call.ts";
 import type { ClusterClient } from "../../../network/client/cluster-client.ts";
-import { pagesOf } from "../../../network/client/store-of.ts";
+import { ALL_KEYS, pagesOf } from "../../../network/client/store-of.ts";
 import { CommandFailure, EXIT } from "../../command.ts";
 import type { Action, CommandOutput } from "../../command.ts";
 import { confirmDeletion } from "../../target/confirm.ts";
@@ -76,7 +75,7 @@ async function refuseLiveKeys(
   const listed: string[] = [];
   let found = 0;
   let read = 0;
-  for await (const { kvs } of pagesOf(client, { key: keyAfter(EMPTY), range_end: OPEN_END })) {
+  for await (const { kvs } of pagesOf(client, ALL_KEYS)) {
     for (const { key } of kvs.filter((each) => holds(each.key) || holds(each.value))) {
       found += 1;
       if (found <= LISTED_KEYS_MAX) listed.push(`  ${printable(textOf(key))}\n`);
