@@ -5,7 +5,7 @@ import { parseJobName } from "../../../sdk/client/jobs/job-layout.ts";
 import type { JobName } from "../../../sdk/client/jobs/job-layout.ts";
 import { DeadLetter, JobQueue } from "../../../sdk/client/jobs/job-queue.ts";
 import type { JobCounts } from "../../../sdk/client/jobs/job-queue.ts";
-import { readStacks } from "../../../sdk/client/jobs/job-scan.ts";
+import { readStacks } from "../../../sdk/client/jobs/dead-letter-stacks.ts";
 import { bytesOf, decoded } from "../key-name.ts";
 import type { KeyName } from "../key-name.ts";
 import type { Bytes, Entry, Store } from "../store.ts";

@@ -7,7 +7,6 @@ import { EMPTY, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { bytesFrom, checkOptions, invalid, refuse, textFrom } from "../../../api/arguments.ts";
-import { RpcError } from "../../../api/errors.ts";
 import { pickCallOptions } from "../../../transport/caller.ts";
 import type { CallOptions } from "../../../transport/caller.ts";
 import { get, key as keyIs, put, remove } from "../data/operations.ts";
@@ -27,7 +26,7 @@ import {
   stackKey,
 } from "./job-layout.ts";
 import type { JobName } from "./job-layout.ts";
-import { readStacks } from "./job-scan.ts";
+import { readStacks, unlessStackDenied } from "./dead-letter-stacks.ts";
 import { JobWorker } from "./job-worker.ts";
 import { MemberClock } from "./member-clock.ts";
 import { uniqueName } from "../../../transport/signals.ts";
@@ -378,10 +377,6 @@ export class DeadLetter<Value> extends Opaque {
     };
     const error = `${key}/error`;
     if (this.#stack === undefined) return moveDeleting([error]);
-    return moveDeleting([error, stackKey(key)]).catch((refusal: unknown) => {
-      // A role that retries letters may write only `dead/` and `ready/`. It leaves the stack behind.
-      if (!(refusal instanceof RpcError && refusal.status === "permissionDenied")) throw refusal;
-      return moveDeleting([error]);
-    });
+    return unlessStackDenied(moveDeleting([error, stackKey(key)]), () => moveDeleting([error]));
   }
 }

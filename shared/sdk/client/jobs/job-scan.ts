@@ -2,14 +2,12 @@
  * Reads a queue's own keys. An app may keep others among them, such as `orders/ready/A17` beside the
  * queue `orders`. **A key that is not the queue's is never run, moved, deleted or waited for.**
  */
-import { RpcError } from "../../../api/errors.ts";
-import type { CallOptions } from "../../../transport/caller.ts";
-import { type Bytes, keyAfter, textOf } from "../../../base/bytes.ts";
+import { type Bytes, keyAfter } from "../../../base/bytes.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { ONE_RESPONSE, fitting } from "../../../transport/shrink-page.ts";
 import type { Store } from "../store/store.ts";
 import type { Entry } from "../data/values.ts";
-import { isJobKey, isWorkerKey, stackKey } from "./job-layout.ts";
+import { isJobKey, isWorkerKey } from "./job-layout.ts";
 
 export interface QueueRange {
   readonly from: string;
@@ -71,28 +69,4 @@ export async function scanQueue(
     from = keyAfter(last.keyBytes);
     pageKeys = Math.min(PAGE_GROWTH * pageKeys, LIMITS.clientPageKeys);
   }
-}
-
-/**
- * Returns the stacks of the dead letters among `entries`, by each letter's key. A caller whose
- * permissions cover only `dead/` gets none.
- */
-export async function readStacks<Value>(
-  keys: Store<Value>,
-  entries: readonly { readonly key: string }[],
-  options: CallOptions = {},
-): Promise<ReadonlyMap<string, string>> {
-  const letters = entries.map(({ key }) => key).filter(isJobKey);
-  const stacks = new Map<string, string>();
-  if (letters.length === 0) return stacks;
-  try {
-    const found = await keys.getMany(letters.map(stackKey), options);
-    for (const [position, letter] of letters.entries()) {
-      const stack = found[position];
-      if (stack !== undefined) stacks.set(letter, textOf(stack.bytes));
-    }
-  } catch (error) {
-    if (!(error instanceof RpcError && error.status === "permissionDenied")) throw error;
-  }
-  return stacks;
 }

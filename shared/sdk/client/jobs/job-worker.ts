@@ -37,6 +37,7 @@ import {
   stackKey,
 } from "./job-layout.ts";
 import type { StoredJob } from "./job-layout.ts";
+import { unlessStackDenied } from "./dead-letter-stacks.ts";
 import { folder, scanQueue } from "./job-scan.ts";
 import { logFrames } from "./log-frames.ts";
 import type { MemberClock } from "./member-clock.ts";
@@ -480,11 +481,11 @@ export class JobWorker<Value> implements AsyncDisposable {
     const stack = { key: stackKey(key), value: utf8(framesOf(why.cause)) };
     const moveWith = (details: readonly (typeof error)[]): Promise<{ succeeded: boolean }> =>
       cleanUp(() => this.#keys.txn(moveJob(held, key, details)));
-    const { succeeded } = await moveWith(stack.value.length > 0 ? [error, stack] : [error])
+    const withAllDetails = moveWith(stack.value.length > 0 ? [error, stack] : [error]);
+    const { succeeded } = await unlessStackDenied(withAllDetails, () => moveWith([error]))
       .catch((refusal: unknown) => {
-        // A quota or a role may admit the error, but not the stack's key.
-        const isDenied = refusal instanceof RpcError && refusal.status === "permissionDenied";
-        if (!isDenied && !isFull(refusal)) throw refusal;
+        // A quota may have room for the error, but not for the stack's key.
+        if (!isFull(refusal)) throw refusal;
         return moveWith([error]);
       })
       .catch((refusal: unknown) => {
