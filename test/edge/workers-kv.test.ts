@@ -139,7 +139,7 @@ test("refusals have KV's form, and say what to do", async () => {
     writeOnly: "undefined",
     cachedElsewhere: expect.stringMatching(/^Error: KV GET failed: 403/),
     noEntrypoint: expect.stringMatching(/^Error: KV GET failed: 50. .*entrypoint = "KVEntrypoint"/),
-    notRunning: expect.stringMatching(/503 .*"app-store" not found. Is the local store running/),
+    notRunning: expect.stringMatching(/502 .*"app-store" not found. Is the local store running/),
     noService: expect.stringMatching(/^TypeError: kvBinding needs a service binding/),
     noOld: expect.stringMatching(/^TypeError: movingFrom must be a Workers KV binding/),
     oldAsOptions: "TypeError: Pass the old namespace as { movingFrom }.",

@@ -111,7 +111,7 @@ export class BindingStorage implements KvStorage {
     if (response.status === 503) {
       // The binding may well be right: wrangler responds so while the store's Worker isn't running.
       const reason = shortened((await response.text()).trim());
-      throw new KvFailure(503, withLocalAdvice(`The store's Worker is unavailable: ${reason}`));
+      throw new KvFailure(502, withLocalAdvice(`The store's Worker is unavailable: ${reason}`));
     }
     await response.body?.cancel();
     throw new KvFailure(502, `The service responded with status ${response.status}. ${advice}`);
