@@ -696,6 +696,15 @@ test("the command line chooses, forks, restores, lists and deletes stores", asyn
   expect(await run("stores delete c.2")).toBe("store c.2 is deleted\n");
   expect(await run("stores list c.")).toMatch(/^c\.1, ready, \d.*Z, 1, "cy"\nc\.3, ready, .*\n$/);
   expect(await run("get a --store=c.2")).toMatch(/^failed: .*was deleted/s);
+  for (const [name, state] of [
+    ["c.2", "was deleted"],
+    ["c.typo", "doesn't exist"],
+  ]) {
+    expect((await run(`doctor --store=${name}`)).trimEnd().split("\n")).toEqual([
+      `failed: PROBLEM  the store "${name}" ${state}`,
+      expect.stringContaining(`quorate stores create ${name}`),
+    ]);
+  }
   expect(await run("get a --store=")).toMatch(/^failed: .*not a store name/s);
   expect(await run("get a --store=c.1", `--endpoints=${edge.url}`)).toContain(
     "--store is for an edge",

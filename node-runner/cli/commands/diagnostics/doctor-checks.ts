@@ -76,6 +76,8 @@ const DISASTERS = "docs/operate/disasters.md";
 const NO_MAJORITY_ADVICE = `No hash has a majority, so delete nothing. Start the members that are down, or see ${DISASTERS}.`;
 
 export function findingsOf(cluster: ClusterReport): Finding[] {
+  const absent = absentStore(cluster);
+  if (absent !== undefined) return [absent];
   return [
     edgeFindings,
     voterFindings,
@@ -114,6 +116,17 @@ function orOk<Item>(
   healthy: string,
 ): Finding[] {
   return items.length === 0 ? [ok(healthy)] : items.map(finding);
+}
+
+/** A named store that doesn't exist has no voters, so no other check applies to it. */
+function absentStore({ reports }: ClusterReport): Finding | undefined {
+  for (const { problem = "" } of reports) {
+    const [text, name] = /^the store "([^"]+)" (?:doesn't exist|was deleted)/.exec(problem) ?? [];
+    if (text === undefined) continue;
+    const advice = `Check the name with \`quorate stores list\`, or run \`quorate stores create ${name}\`.`;
+    return { level: "problem", text, advice };
+  }
+  return undefined;
 }
 
 function edgeFindings({ edgeProblems = [] }: ClusterReport): Finding[] {
