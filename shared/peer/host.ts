@@ -50,6 +50,11 @@ export interface Host {
    * event of its own. The member then uses it where waiting would not enlarge a batch.
    */
   readonly endOfEvent?: ((callback: () => void) => void) | undefined;
+  /**
+   * Returns for how many milliseconds the latest write has held back all messages. A host that sleeps offers
+   * it if its log reports writes as durable at once, and delays the messages instead. It is called once a tick.
+   */
+  readonly outputDelay?: ((now: number) => number) | undefined;
   /** Unpredictable bytes, for ids and seeds. */
   randomBytes(count: number): Bytes;
   sha256(): Hasher;

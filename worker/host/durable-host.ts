@@ -26,6 +26,7 @@ export interface DurableHostOptions {
   readonly transport: PeerTransport;
   readonly timers: ObjectTimers;
   readonly sleep?: Host["sleep"];
+  readonly outputDelay?: Host["outputDelay"];
   readonly report: Host["report"];
   readonly onFatal: (error: Error) => void;
 }
@@ -44,6 +45,7 @@ export function createDurableHost(
     record,
     transport: options.transport,
     sleep: options.sleep,
+    outputDelay: options.outputDelay,
     now: timers.now,
     wallClock: timers.wallClock,
     schedule: (milliseconds, callback) => timers.after(milliseconds, callback),

@@ -13,6 +13,7 @@ import { SERVERLESS_BASE_VERSION } from "../../shared/wire/versions.ts";
 import type { CallDepth } from "./peer-transport/call-depth.ts";
 import { createDurableHost } from "./durable-host.ts";
 import { ObjectTimers } from "./object-timers.ts";
+import { OutputGate, type SyncedStorage } from "./output-gate.ts";
 import { CapacitySql } from "../sql/capacity-sql.ts";
 import { Fence } from "../sql/fence.ts";
 import { type RowCounts, RowMeter } from "../sql/row-meter.ts";
@@ -44,6 +45,8 @@ export interface PeerNodeOptions {
   readonly app?: PeerConfig["app"];
   /** Without it the voter never stops ticking. */
   readonly sleep?: Host["sleep"];
+  /** Without it the voter takes its own slow storage for the silence of the others. */
+  readonly objectStorage?: SyncedStorage;
   /** Without it the depth of the voter's calls is not bounded. */
   readonly depth?: CallDepth;
   readonly report: Host["report"];
@@ -114,6 +117,8 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     transport,
     timers,
     sleep,
+    outputDelay:
+      options.objectStorage && new OutputGate(options.objectStorage, fence, timers.now).delay,
     report,
     onFatal,
   });

@@ -47,6 +47,7 @@ export function guardHost(
     schedule: (milliseconds, callback) => host.schedule(milliseconds, guarded(callback)),
     defer: (callback) => host.defer(guarded(callback)),
     endOfEvent: host.endOfEvent,
+    outputDelay: host.outputDelay,
     randomBytes: (count) => host.randomBytes(count),
     sha256: () => host.sha256(),
     passwords: host.passwords,

@@ -589,7 +589,8 @@ export class Consensus {
         this.#lateHeartbeats += 1;
       }
       this.#tickedAt = now;
-      if (this.activity(now) === "busy") this.#raft.tick(this.#leaseNow());
+      const isDue = this.#onDemand?.tick(now, this.#state.members.membership.voters.length) ?? true;
+      if (isDue && this.activity(now) === "busy") this.#raft.tick(this.#leaseNow());
       this.#proposals.offerUnsent();
       this.#proposals.forwardAgain(this.#raft, now);
       const isBehind = this.#applier.isBehindLargeWrite(now);

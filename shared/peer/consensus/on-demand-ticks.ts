@@ -5,6 +5,9 @@
  *
  * A member that has work and no leader campaigns at once, with pre-vote. `quiescence.ts` has the
  * reactions of the others.
+ *
+ * Where slow storage holds back heartbeats and votes (`Host.outputDelay`), each term would end before it
+ * commits a write. So a member stretches Raft's ticks and the timeouts here in proportion to its own delay.
  */
 import type { Message, NodeId, RaftNode } from "../../raft/types.ts";
 import type { Host } from "../host.ts";
@@ -15,7 +18,7 @@ import type { ConfirmationOwner } from "./read-index.ts";
 export type Activity = "idle" | "busy" | "stuck";
 
 export interface OnDemandParts {
-  readonly host: Pick<Host, "now" | "randomBytes">;
+  readonly host: Pick<Host, "now" | "randomBytes" | "outputDelay">;
   readonly raft: RaftNode;
   readonly config: Pick<PeerConfig, "tickMilliseconds" | "electionTicks">;
   /** True while proposals or reads wait. Each of them has a deadline. */
@@ -36,10 +39,16 @@ const FOLLOWER_PATIENCE = 5;
  * candidate's and the voter's, and a new campaign would discard it.
  */
 const VOTE_TICKS = 5;
+/** The largest factor by which slow storage stretches the timeouts, so that a dead leader is still replaced. */
+const STRETCH_MAX = 8;
 
 export class OnDemandTicks {
   readonly #parts: OnDemandParts;
-  readonly #electionMilliseconds: number;
+  /** The host's ticks for each tick of Raft: `1 <= stretch <= STRETCH_MAX`. */
+  #stretch = 1;
+  #skippedTicks = 0;
+  /** The election timeout, multiplied by `#stretch`. */
+  #electionMilliseconds: number;
   #progressAt: number;
   #leaderHeardAt = Number.NEGATIVE_INFINITY;
   /** Since when this member has been campaigning without finding a leader. */
@@ -73,6 +82,20 @@ export class OnDemandTicks {
     if (this.#parts.hasRequests() || this.#parts.raft.hasReady()) return "busy";
     if (this.#check === "none" && !this.#hasUnfinishedWork()) return "idle";
     return this.#hasPatience(now) ? "busy" : "stuck";
+  }
+
+  /** Takes a tick of the host, and returns whether one of Raft is due. */
+  tick(now: number, voters: number): boolean {
+    const { host, config } = this.#parts;
+    const delay = voters > 1 ? (host.outputDelay?.(now) ?? 0) : 0;
+    // The plain timeouts suffice for a delay of two ticks.
+    const stretch = Math.round(delay / config.tickMilliseconds) - 1;
+    this.#stretch = Math.min(Math.max(1, stretch), STRETCH_MAX);
+    this.#electionMilliseconds = this.#stretch * electionMillisecondsOf(config);
+    this.#skippedTicks = this.#skippedTicks + 1 < this.#stretch ? this.#skippedTicks + 1 : 0;
+    if (this.#skippedTicks === 0) return true;
+    this.#campaignAt += config.tickMilliseconds;
+    return false;
   }
 
   progressed(): void {
@@ -175,7 +198,7 @@ export class OnDemandTicks {
   #postponeCampaign(now: number, ticksMin = 1): void {
     const { host, config } = this.#parts;
     const ticks = Math.max(ticksMin, 2 ** this.#campaigns);
-    const base = Math.min(config.tickMilliseconds * ticks, this.#electionMilliseconds);
+    const base = Math.min(config.tickMilliseconds * ticks, electionMillisecondsOf(config));
     this.#campaignAt = now + base * (0.5 + (host.randomBytes(1)[0] as number) / 256);
   }
 

@@ -277,7 +277,12 @@ export class ObjectInstance extends Invocation {
   }
 
   noteWrite(): void {
-    this.#disk.write(platform.rules.outputGateMilliseconds);
+    const { rules } = platform;
+    const own = rules.outputGateMillisecondsOf[this.#context.id.name ?? ""];
+    const flush = own ?? rules.outputGateMilliseconds;
+    // A flush that is queued behind the hung one begins only after the hang.
+    const mayHang = rules.storageHangsUntil > 0 && this.#disk.gate === undefined;
+    this.#disk.write(mayHang ? Math.max(flush, rules.storageHangsUntil - REAL.now()) : flush);
   }
 
   override outputGate(): Promise<void> | undefined {

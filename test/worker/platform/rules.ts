@@ -63,6 +63,10 @@ export interface Rules {
   readonly areAlarmsRepeated: boolean;
   /** How long a flush takes (`slow-disk.ts`). It holds back its object's results, calls and socket messages. */
   readonly outputGateMilliseconds: number;
+  /** The same for single objects, by their names. */
+  readonly outputGateMillisecondsOf: Readonly<Record<string, number>>;
+  /** All storage hangs: no flush of a new write ends before this time, in milliseconds since 1970. */
+  readonly storageHangsUntil: number;
   /** The latency of a call from one object to another, each way. */
   readonly latencyMilliseconds: number;
   /** Objects that match this pattern start without `id.name`. */
@@ -120,6 +124,8 @@ export const DEFAULT_RULES: Rules = {
   alarmDelayMilliseconds: 0,
   areAlarmsRepeated: false,
   outputGateMilliseconds: 0,
+  outputGateMillisecondsOf: {},
+  storageHangsUntil: 0,
   latencyMilliseconds: 0,
   nameless: null,
   isEveryEdgeNew: false,

@@ -79,6 +79,7 @@ export class VoterRole extends Role {
       versions: storeVersions(settings, settingsOf(env)),
       backup: readBackupSettings(env, settings),
       sleep,
+      objectStorage: context.storage,
       depth: this.#depth,
       report,
     };

@@ -1,9 +1,9 @@
-/** Three voters with the production tick, whose durable writes take 200 ms of virtual time. */
+/** Three voters with the production tick, whose durable writes take 200 ms of virtual time, or longer. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Prng } from "../../../../shared/base/prng.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import type { PeerNode } from "../../../../worker/host/peer-node.ts";
-import { rangeOp } from "../../peer/driven-cluster.ts";
+import { putOp, rangeOp } from "../../peer/driven-cluster.ts";
 import { settled, StoredVoters, useFakeTimers } from "./stored-voters.ts";
 
 const STORAGE = { quotaBytes: 2 ** 30 };
@@ -78,3 +78,40 @@ test.for([1, 2, 3])(
     expect(termOf(store)).toBe(2);
   },
 );
+
+test.for([1200, 2000])(
+  "a leader whose flushes take 2500 ms keeps its term and commits, with %i ms elsewhere",
+  async (elsewhere) => {
+    const store = await startVoters();
+    await vi.advanceTimersByTimeAsync(REST_MILLISECONDS);
+    const position = store.nodes.findIndex(({ peer }) => peer.raftStatus().role === "leader");
+    store.flushMilliseconds = elsewhere;
+    store.flushMillisecondsOf.set(position, 2500);
+    const { kv } = (store.nodes[position] as PeerNode).peer.services;
+    const puts: Promise<string>[] = [];
+    for (let count = 0; count < 8; count += 1) {
+      puts.push(kv.put(putOp("k", "v"), OWN_CALL).then(() => "written", String));
+      await vi.advanceTimersByTimeAsync(2000);
+    }
+    await vi.advanceTimersByTimeAsync(12_000);
+    expect(new Set(await Promise.all(puts))).toEqual(new Set(["written"]));
+    expect(termOf(store)).toBe(1);
+  },
+);
+
+test("voters with slow storage still replace a leader that has gone silent", async () => {
+  const store = await startVoters();
+  store.flushMilliseconds = 1200;
+  await store.put("k", 1);
+  const leader = store.nodes.find(({ peer }) => peer.raftStatus().role === "leader") as PeerNode;
+  store.disks[store.nodes.indexOf(leader)]?.write(600_000);
+  store.flushMillisecondsOf.set(store.nodes.indexOf(leader), 600_000);
+  const { kv } = store.services;
+  let written = 0;
+  for (let count = 0; count < 12; count += 1) {
+    kv.put(putOp("k", "v"), OWN_CALL).then(() => (written += 1), String);
+    await vi.advanceTimersByTimeAsync(5000);
+  }
+  expect(written).toBeGreaterThanOrEqual(6);
+  expect(termOf(store)).toBeOneOf([2, 3]);
+});

@@ -48,6 +48,8 @@ export class StoredVoters {
   tickMilliseconds = 50;
   /** How long a write holds back its voter's calls and their results. */
   flushMilliseconds = 0;
+  /** The same for single voters, by their positions. `flushMilliseconds` must not be zero. */
+  readonly flushMillisecondsOf = new Map<number, number>();
   disks: readonly SlowDisk[] = [];
   readonly #cluster: string;
 
@@ -89,6 +91,7 @@ export class StoredVoters {
         storage,
         backup: this.backup,
         tickMilliseconds: this.tickMilliseconds,
+        objectStorage: { sync: async () => this.disks[position]?.gate },
         sleep: {
           setAlarm: (time) => void (this.wakeAt[position] = time),
           failures: 0,
@@ -125,7 +128,8 @@ export class StoredVoters {
     if (this.flushMilliseconds === 0) return database;
     return {
       exec: (...statement) => {
-        if (!/^\s*SELECT/i.test(statement[0])) this.disks[position]?.write(this.flushMilliseconds);
+        const flush = this.flushMillisecondsOf.get(position) ?? this.flushMilliseconds;
+        if (!/^\s*SELECT/i.test(statement[0])) this.disks[position]?.write(flush);
         return database.exec(...statement);
       },
       get databaseSize() {
