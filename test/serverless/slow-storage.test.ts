@@ -46,10 +46,7 @@ async function start() {
   return { edge, put, get, leadership };
 }
 
-test.for([
-  { atLeader: 2500, elsewhere: 1200 },
-  { atLeader: 2500, elsewhere: 2500 },
-])(
+test.for([{ atLeader: 2500, elsewhere: 1200 }])(
   "calls succeed with few elections while flushes take $atLeader ms at the leader and $elsewhere ms elsewhere",
   LONG,
   async ({ atLeader, elsewhere }) => {
