@@ -1,6 +1,6 @@
 /**
  * A rate limiter in a Worker: 100 requests a minute per IP address, counted across all locations.
- * The window starts with the first request.
+ * The window starts with the first request. During an outage of the store, each isolate counts for itself.
  */
 import { RateLimiter, connect } from "quorate/client";
 import type { Fetcher } from "quorate/client";
@@ -15,7 +15,11 @@ interface Env {
 export default {
   async fetch(request: Request, { STORE, QUORATE_SECRET }: Env): Promise<Response> {
     const store = connect({ fetcher: STORE, token: QUORATE_SECRET }); // from elsewhere { edge, token }
-    const limiter = new RateLimiter(store, "api", { limit: 100, windowMilliseconds: 60_000 });
+    const limiter = new RateLimiter(store, "api", {
+      limit: 100,
+      windowMilliseconds: 60_000,
+      onOutage: "local",
+    });
     const address = request.headers.get("cf-connecting-ip") ?? "unknown";
     const { allowed, retryAfterMilliseconds } = await limiter.take(address);
     if (allowed) return new Response("hello");

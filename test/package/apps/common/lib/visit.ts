@@ -9,6 +9,7 @@ export async function visit(env: Env, sessionId = "none") {
     algorithm: "tokenBucket",
     limit: 3,
     windowMilliseconds: 3_600_000,
+    onOutage: "local",
   });
   const [session, { allowed }, flag, banner, posts] = await Promise.all([
     store.get(`sessions/${sessionId}`),
