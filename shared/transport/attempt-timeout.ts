@@ -6,8 +6,7 @@
 import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule, WaitBounds } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
-import { isEndpointFailure } from "./caller.ts";
-import type { EndpointHealth } from "./endpoint-health.ts";
+import { isEndpointFailure, type EndpointHealth } from "./endpoint-health.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
 import { endpointsOf, type Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";

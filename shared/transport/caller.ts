@@ -3,7 +3,6 @@
  * and `UnaryCaller` (POST) implement it. Both fail over between endpoints, and retry a
  * write that may have been applied only with its idempotency key (`retry-loop.ts`).
  */
-import { isOverloaded } from "../base/cloudflare-errors.ts";
 import { RpcError } from "../api/errors.ts";
 import type { ErrorCode, Outcome, StatusName } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -146,17 +145,6 @@ export function isClosed(error: unknown): boolean {
 /** Whether the call had no effect and a retry may succeed. */
 export function mayRepeat(error: unknown): error is RpcError {
   return error instanceof RpcError && error.outcome === "none" && error.status === "unavailable";
-}
-
-/**
- * Whether the next attempt should go to another endpoint. It is the one rule for that, on every
- * transport. A member that reports a new leader is healthy, and an overloaded object's callers would
- * only overload the next one.
- */
-export function isEndpointFailure(error: unknown): boolean {
-  const { status, code } = Object(error) as Partial<RpcError>;
-  if (code === "leaderChanged" || code === "timeoutDueToLeaderFail") return false;
-  return (status === "unavailable" || status === "deadlineExceeded") && !isOverloaded(error);
 }
 
 /** The codes with which a member that was reached says that it can't serve a call now. */

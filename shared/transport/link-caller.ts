@@ -31,7 +31,8 @@ import {
 } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { linkAdmission, type CallAdmission } from "./call-admission.ts";
-import { closedError, deadlineError, isClosed, isEndpointFailure } from "./caller.ts";
+import { closedError, deadlineError, isClosed } from "./caller.ts";
+import { reportFailure, type FailureKind } from "./endpoint-health.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { mayFollow, type Connectivity } from "./connectivity.ts";
 import type { Endpoints } from "./endpoints.ts";
@@ -314,12 +315,8 @@ export class LinkCaller implements Caller {
     try {
       return await connection.call(request, { ...how(), identity });
     } catch (error) {
-      const { status, code } = error as Partial<RpcError>;
-      // A timeout may be the call's own fault. The connection finds out whether its member responds.
-      const isBusy = code === "timeout" && connection.isCommitting;
-      if (status === "unavailable" && isEndpointFailure(error) && !isBusy)
-        this.#leave(connection, error);
-      if (code === "writeForgotten") {
+      this.#report(connection, "call", error);
+      if ((error as Partial<RpcError>).code === "writeForgotten") {
         // The applied index from the handshake is as old as the connection, so fetch a newer one.
         const newest = await connection.call({ method: "status" }, how());
         this.#options.lanes.heard((newest as LinkResponseOf<"status">).raftAppliedIndex);
@@ -347,7 +344,7 @@ export class LinkCaller implements Caller {
       {
         ...listener,
         end: (error) => {
-          this.#leave(connection, error);
+          this.#report(connection, "lost", error);
           listener.end(error);
         },
       },
@@ -388,14 +385,15 @@ export class LinkCaller implements Caller {
     );
   }
 
-  /** Retires a connection that failed, so that the next call tries another endpoint. */
-  #leave(connection: LinkConnection, error?: unknown): void {
+  /** Retires the connection if this failure counts, so that the next call tries another endpoint. */
+  #report(connection: LinkConnection, kind: FailureKind, error?: unknown): void {
     if (this.#open !== connection) return;
     const { endpoints } = this.#options;
     // A relay has no member ID. Its end says nothing about the endpoint.
-    if (connection.welcome?.server === "intermediary") endpoints.become("disconnected");
-    else endpoints.leave(connection.endpoint, error);
-    this.#transition({ kind: "idle" });
+    const isRelay = connection.welcome?.server === "intermediary";
+    const ring = isRelay ? { leave: () => endpoints.become("disconnected") } : endpoints;
+    if (reportFailure(ring, connection.endpoint, kind, error, connection.isCommitting))
+      this.#transition({ kind: "idle" });
   }
 
   /** Makes every change of the state. A connection that is left drains. */
@@ -424,7 +422,7 @@ export class LinkCaller implements Caller {
     { isUrgent } = { isUrgent: milliseconds <= clientTimeoutMilliseconds },
   ): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
-    if (this.#open?.closed || this.#open?.isStalled) this.#leave(this.#open);
+    if (this.#open?.closed || this.#open?.isStalled) this.#report(this.#open, "lost");
     const state = this.#state;
     if (state.kind === "ready") return state.dial;
     if (isUrgent)
@@ -518,7 +516,7 @@ export class LinkCaller implements Caller {
         // A handshake that is still in flight may complete first.
         if (!this.#handshakes.isPending) await probed;
         if (fallback?.isOn) break;
-        endpoints.leave(endpoint);
+        reportFailure(endpoints, endpoint, "lost");
       }
     }
     const until = platform.now() + backoff(this.#failedDials + 1, platform.random());

@@ -16,6 +16,7 @@ import { watchFrameOf } from "../wire/link.ts";
 import type { WatchCreate } from "../wire/link.ts";
 import { closedError, decodeReplies, errorOf } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
+import { reportFailure } from "./endpoint-health.ts";
 import { postUrl } from "./endpoints.ts";
 import type { CallerOptions } from "./link-caller.ts";
 import { ResponseError } from "./unary-call.ts";
@@ -132,7 +133,7 @@ export class EventLink {
             code: "unreachable",
             cause,
           });
-    if (error.status === "unavailable") this.#options.endpoints.leave(endpoint);
+    reportFailure(this.#options.endpoints, endpoint, "stream", error);
     return error;
   }
 }

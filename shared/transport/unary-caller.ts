@@ -17,7 +17,8 @@ import type {
 } from "../wire/link.ts";
 import { callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
-import { closedError, isEndpointFailure, isReportedByMember } from "./caller.ts";
+import { closedError, isReportedByMember } from "./caller.ts";
+import { isEndpointFailure, reportFailure } from "./endpoint-health.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { LinkCaller, heard } from "./link-caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
@@ -87,11 +88,15 @@ export class UnaryCaller implements Caller {
         return response;
       } catch (error) {
         // A proxy in front of one member may refuse what the others serve.
-        const isBlocked = error instanceof ResponseError && [403, 404].includes(error.httpStatus);
-        if (!isEndpointFailure(error) && !(isBlocked && attempt < count)) throw error;
+        const isBlocked =
+          error instanceof ResponseError &&
+          [403, 404].includes(error.httpStatus) &&
+          attempt < count;
+        const isServing = window?.healthOf(endpoint)?.isServingQueue;
+        reportFailure(endpoints, endpoint, isBlocked ? "unfit" : "attempt", error, isServing);
+        if (!isEndpointFailure(error) && !isBlocked) throw error;
         const { status, outcome, code } = error as RpcError;
         const late = status === "deadlineExceeded";
-        if (!late || !window?.healthOf(endpoint)?.isServingQueue) endpoints.leave(endpoint, error);
         reasons = [...reasons, reasonAt(endpoint.name, error as RpcError)].slice(-count);
         // Report the member's error if there is one; otherwise list the endpoints that were tried.
         if (late ? attempts.uncertain || outcome === "unknown" : isReportedByMember(error))

@@ -5,6 +5,7 @@
  * Calls in the link's form take `path/call-path.ts`.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { reportFailure } from "../../shared/transport/endpoint-health.ts";
 import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
 import { isRecent } from "./members/is-recent.ts";
@@ -64,7 +65,7 @@ export function requestPeer(
     if (response.status !== UNAVAILABLE) return { response, member };
     // This member has no leader or is shutting down. The others may be healthy.
     if (isOnce || turn.isLast) {
-      members.leave(member);
+      reportFailure(members, member, "unfit");
       return { response, member };
     }
     await response.body?.cancel();
@@ -79,7 +80,7 @@ export function requestPeer(
 function isTrusted({ members, settings, health }: Route, { name, isServerless }: Member): boolean {
   if (members.count === 1 && isServerless === true) return true;
   if (settings.probesEachWrite) return false;
-  return isRecent(health.of({ name }).servedAt, HEALTHY_MILLISECONDS);
+  return isRecent(health.of({ name }).proxiedAt, HEALTHY_MILLISECONDS);
 }
 
 async function noteHealth(
@@ -88,9 +89,9 @@ async function noteHealth(
   responding: Promise<Response>,
 ): Promise<Response> {
   const response = await responding.finally(() => {
-    health.of({ name }).servedAt = -Infinity;
+    health.of({ name }).proxiedAt = -Infinity;
   });
-  if (response.status !== UNAVAILABLE) health.of({ name }).servedAt = Date.now();
+  if (response.status !== UNAVAILABLE) health.of({ name }).proxiedAt = Date.now();
   return response;
 }
 

@@ -11,6 +11,7 @@ import { RpcError, errorText, rpcError } from "../../../shared/api/errors.ts";
 import { textOf, type Bytes } from "../../../shared/base/bytes.ts";
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import { HEARTBEAT_MILLISECONDS } from "../../../shared/peer/gateway/heartbeat.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
 export const SILENCE_MILLISECONDS = HEARTBEAT_MILLISECONDS + 5000;
@@ -34,7 +35,7 @@ export class StreamMonitor {
     if (response.length > ERROR_LENGTH_MAX) return;
     const text = typeof response === "string" ? response : textOf(response);
     if (text.includes(errorText("noLeader")))
-      this.#members.leave(this.#member, rpcError("noLeader"));
+      reportFailure(this.#members, this.#member, "unfit", rpcError("noLeader"));
   }
 
   /** Calls `failed` if the member stays silent from now on. It replaces the previous wait. */
@@ -55,7 +56,7 @@ export class StreamMonitor {
 
   /** Leaves the member, and returns the error for the client. */
   fail(): RpcError {
-    this.#members.leave(this.#member);
+    reportFailure(this.#members, this.#member, "lost");
     // A listed member's name is its URL, which not every reader may learn.
     const name = this.#member.name.includes("://") ? "the member" : this.#member.name;
     return new RpcError("unavailable", `${name} stopped responding`, {

@@ -3,24 +3,24 @@
  * Their client will retry at the edge, which must have failed over to another member by then.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";
-import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { errorOf } from "../../../shared/transport/caller.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { blameEdge } from "../../../shared/transport/unary-call.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
-/** Fails over from a member that reports being unavailable in these replies. */
-export function leaveIfUnavailable(
+/** Reports the failures in these replies, up to the first that counts against the member. */
+export function reportReplies(
   members: Members,
   member: Member,
   replies: readonly LinkReplyFrame[],
 ): void {
   for (const frame of replies) {
-    // The client has chosen the timeout, so a missed deadline says nothing about the member.
+    // No other status can count, and an error for each of a busy member's refusals would be costly.
     if (!("failure" in frame) || frame.failure.status !== "unavailable") continue;
-    const error = errorOf(frame.failure);
-    if (isEndpointFailure(error)) return members.leave(member, error);
+    if (reportFailure(members, member, "call", errorOf(frame.failure))) return;
   }
 }
 

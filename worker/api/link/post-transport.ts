@@ -5,7 +5,8 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { limit } from "../../../shared/base/time/timers.ts";
 import type { WaitBounds } from "../../../shared/base/time/timers.ts";
 import { Aborter } from "../../../shared/transport/aborter.ts";
-import { deadlineError, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { deadlineError } from "../../../shared/transport/caller.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { brokenError, checkGreeted, postedReplies } from "../../../shared/transport/unary-call.ts";
 import {
   attemptTimeout,
@@ -22,12 +23,7 @@ import type { CallRoute } from "../../upstream/path/call-route.ts";
 import { FORWARDED, timeLeft, type Call, type Forwarded } from "../../upstream/path/call.ts";
 import { secondMember, settleHedge } from "../../upstream/path/stages/hedge-read.ts";
 import { UnaryTransport } from "../../upstream/path/unary-transport.ts";
-import {
-  hasBackpressure,
-  knownFrames,
-  leaveIfUnavailable,
-  withEdgeBlamed,
-} from "./member-failure.ts";
+import { hasBackpressure, knownFrames, reportReplies, withEdgeBlamed } from "./member-failure.ts";
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
 export const REFUSAL_BYTES_MAX = 1024;
@@ -86,8 +82,8 @@ export class PostTransport extends UnaryTransport {
       return await (this.#sendHedged(member, frames, aborter, deadline) ??
         this.#send(member, sent, aborter));
     } catch (error) {
-      if (!(error instanceof RpcError) || !isEndpointFailure(error)) throw error;
-      members.leave(member, error);
+      if (!(error instanceof RpcError) || !reportFailure(members, member, "attempt", error))
+        throw error;
       // If the store is busy, an isolate that gave every member only one turn would never hear that.
       if (isTurnOfWrites && aborter.isAborted) route.config.health.of(members.current).queued();
       const { status, code, outcome } = error;
@@ -175,8 +171,7 @@ export class PostTransport extends UnaryTransport {
         return await this.#probe(member, this.#turnMilliseconds(deadline));
       } catch (error) {
         // The member is there, and will tell the write itself what is wrong.
-        if (!isEndpointFailure(error)) return;
-        members.leave(member, error);
+        if (!reportFailure(members, member, "attempt", error)) return;
       }
     }
   }
@@ -207,7 +202,7 @@ export class PostTransport extends UnaryTransport {
     let hasQueued = Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS;
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
       const decoded = knownFrames(replies);
-      leaveIfUnavailable(members, member, decoded);
+      reportReplies(members, member, decoded);
       hasQueued ||= hasBackpressure(decoded);
       if (typeof client.greeting.token !== "string") replies = withEdgeBlamed(member, replies);
     }

@@ -5,7 +5,7 @@
 import { RpcError } from "../../../shared/api/errors.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { within } from "../../../shared/base/time/timers.ts";
-import { isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { isEndpointFailure } from "../../../shared/transport/endpoint-health.ts";
 import { LinkConnection } from "../../../shared/transport/link-connection.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import type { MemberCaller, Reply } from "../../upstream/members/member-caller.ts";

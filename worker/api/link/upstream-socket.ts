@@ -10,7 +10,8 @@ import { LIMITS } from "../../../shared/base/limits.ts";
 import { withJitter } from "../../../shared/base/time/backoff.ts";
 import { runtimeTimer, type Schedule, type WaitBounds } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
-import { errorOf, isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { errorOf } from "../../../shared/transport/caller.ts";
+import { reportFailure, type FailureKind } from "../../../shared/transport/endpoint-health.ts";
 import { ClusterGuard } from "../../../shared/transport/cluster-guard.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import {
@@ -34,7 +35,7 @@ import { dialTimeout, dialWithin } from "../../upstream/members/dial-timeout.ts"
 import { QueuedDial } from "../../upstream/members/dial-window.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
-import { knownFrames, leaveIfUnavailable, withEdgeBlamed } from "./member-failure.ts";
+import { knownFrames, reportReplies, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
 import type { HealthTable } from "../../upstream/members/member-health.ts";
@@ -236,8 +237,7 @@ export class UpstreamSocket {
   #greeted(member: Member, firstBatch: Bytes): void {
     const [first] = knownFrames(firstBatch);
     if (first?.kind === "bye" && member.refused !== undefined && !this.#isUser) {
-      const error = member.refused(errorOf(first.failure));
-      if (isEndpointFailure(error)) this.#abandon(member, error);
+      this.#report(member, "attempt", member.refused(errorOf(first.failure)));
     }
     if (first?.kind !== "welcome") return;
     this.#reportsHealth = first.server === "member" || this.#members.count === 1;
@@ -252,19 +252,20 @@ export class UpstreamSocket {
         this.#followCensus(member, first);
         for (const batch of held) this.#deliver(member, batch);
       },
-      (error: unknown) => this.#abandon(member, error),
+      (error: unknown) => this.#report(member, "unfit", error),
     );
   }
 
   #followCensus(member: Member, welcome: LinkWelcome): void {
     const standing = member.standing?.(welcome, "");
     if (standing === undefined || this.#isClosed) return;
-    this.#guard = new ClusterGuard(standing, (error) => this.#abandon(member, error));
+    this.#guard = new ClusterGuard(standing, (error) => this.#report(member, "unfit", error));
     this.#guard.check();
   }
 
-  #abandon(member: Member, error: unknown): void {
-    this.#members.leave(member, error);
+  /** Ends the link if this failure counts against the member. */
+  #report(member: Member, kind: FailureKind, error: unknown): void {
+    if (!reportFailure(this.#members, member, kind, error)) return;
     this.#sayBye(error);
     this.#listener.end(TRY_AGAIN_LATER, "the edge can't use this member: try again");
   }
@@ -283,7 +284,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     // Looking at the first frame lets most batches pass undecoded.
     const hasFailure = beginsWithFailure(batch);
-    if (hasFailure) leaveIfUnavailable(this.#members, member, knownFrames(batch));
+    if (hasFailure) reportReplies(this.#members, member, knownFrames(batch));
     this.#listener.batch(hasFailure && !this.#isUser ? withEdgeBlamed(member, batch) : batch);
     this.#credit.received(batch.length);
   }
@@ -316,7 +317,7 @@ export class UpstreamSocket {
         this.ping();
       },
       failed: () => {
-        this.#members.leave(member);
+        reportFailure(this.#members, member, "lost");
         this.#listener.end(SERVICE_RESTART, "the member stopped responding");
       },
     });

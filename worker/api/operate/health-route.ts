@@ -1,6 +1,7 @@
 /** `GET /healthz` and etcd's `GET /health`: whether the store accepts reads and writes. */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { realTimer } from "../../../shared/base/time/real-time.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
 import { problemResponse } from "../../http/problem.ts";
 import { Upstream } from "../../upstream/upstream.ts";
@@ -155,7 +156,7 @@ async function healthOfMembers({ upstream, config }: Checked): Promise<Health> {
   let status = await ask();
   // A member without a leader may be partitioned from the others.
   for (let asked = 1; asked < members.count && status.leader === 0n; asked += 1) {
-    members.leave(members.current);
+    reportFailure(members, members.current, "unfit");
     status = await ask();
   }
   const alarms = status.errors.flatMap(

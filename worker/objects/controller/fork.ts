@@ -11,6 +11,7 @@ import { RpcError } from "../../../shared/api/errors.ts";
 import { storeCluster } from "../../../shared/api/stores.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { RESTORE_FORMAT, RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { headWithin } from "../../cluster/head-within.ts";
 import type { EdgeEnv } from "../../upstream/bindings.ts";
 import { StoreObjects } from "../../upstream/voters/store-objects.ts";
@@ -112,7 +113,7 @@ async function readPiece(
     } catch (error) {
       // After a round of failures the ring looks up who the voters are.
       if (error instanceof RpcError || attempt > 2 * source.count) throw error;
-      source.leave(voter);
+      reportFailure(source, voter, "lost");
     }
   }
 }

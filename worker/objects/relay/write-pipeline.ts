@@ -8,7 +8,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { deferred, type Deferred } from "../../../shared/base/deferred.ts";
 import type { Endpoint } from "../../../shared/transport/platform.ts";
-import { isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { isEndpointFailure } from "../../../shared/transport/endpoint-health.ts";
 import {
   decodeCallBatch,
   decodeReplyBatch,

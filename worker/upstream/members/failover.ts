@@ -7,7 +7,7 @@
  * keys make it safe to repeat a write.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
-import { isEndpointFailure } from "../../../shared/transport/caller.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { brokenError } from "../../../shared/transport/unary-call.ts";
 import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -56,8 +56,7 @@ export async function withMember<Result>(
       if (cause instanceof HttpError) throw cause;
       if (cause instanceof RpcError && cause.status !== "unavailable") throw cause;
       const error = brokenError(cause, write);
-      if (!isEndpointFailure(error)) throw error;
-      members.leave(member, error);
+      if (!reportFailure(members, member, "attempt", error)) throw error;
       if (error.outcome === "unknown") {
         const text = `the connection to ${member.name} broke: ${error.message}`;
         throw new RpcError("unavailable", text, { code: "unreachable", outcome: "unknown", cause });

@@ -6,7 +6,8 @@
  * A client holds no socket between calls, so it may outlive a request. A link from `openLink` may not.
  */
 import type { Schedule } from "../../../shared/base/time/timers.ts";
-import { isEndpointFailure, type Caller } from "../../../shared/transport/caller.ts";
+import type { Caller } from "../../../shared/transport/caller.ts";
+import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { SessionMark } from "../../../shared/sdk/client/data/consistency.ts";
 import type { ClientCore } from "../../../shared/sdk/client/store/core.ts";
 import { Endpoints, type Ring } from "../../../shared/transport/endpoints.ts";
@@ -113,7 +114,7 @@ export class MemberCaller extends UnaryCaller {
         how.heard?.(welcome);
       });
     } catch (error) {
-      if (isEndpointFailure(error)) this.options.endpoints.leave(member, error);
+      reportFailure(this.options.endpoints, member, "attempt", error);
       throw error;
     }
   }

@@ -34,7 +34,7 @@ export class HealthRecord implements EndpointHealth {
   /** The window of the whole store, if this member's name is its first. */
   dials: DialWindow | undefined;
   /** When it last served a proxied request. A later failure resets this. */
-  servedAt = -Infinity;
+  proxiedAt = -Infinity;
   /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
   acceptedAt = -Infinity;
   /** When another member last accepted a probe while this one's dials were waiting. */
@@ -68,7 +68,7 @@ export class HealthRecord implements EndpointHealth {
     this.hasFailed = this.isSilent;
   }
 
-  /** Reports the end of a read that went to this member first. Returns whether to leave the member. */
+  /** Reports the end of a read that went to this member first. Returns whether it has lost too many hedges. */
   readEnded(hasLostHedge: boolean): boolean {
     this.#hedgeLosses = hasLostHedge ? (this.#hedgeLosses + 1) % HEDGE_LOSSES_MAX : 0;
     return hasLostHedge && this.#hedgeLosses === 0;

@@ -5,7 +5,7 @@
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { turnMilliseconds } from "../../../../shared/transport/attempt-timeout.ts";
 import { Aborter } from "../../../../shared/transport/aborter.ts";
-import { isEndpointFailure } from "../../../../shared/transport/caller.ts";
+import { reportFailure } from "../../../../shared/transport/endpoint-health.ts";
 import { heard } from "../../../../shared/transport/link-caller.ts";
 import type { Ask, Hedged, Hedges } from "../../members/hedge.ts";
 import type { Reply } from "../../members/member-caller.ts";
@@ -82,7 +82,7 @@ async function race(
     if (reply.welcome !== undefined) heard(client.options, reply.welcome);
     return { kind: "responded", response: reply.response };
   } catch (error) {
-    if (isEndpointFailure(error)) client.options.endpoints.leave(first, error);
+    reportFailure(client.options.endpoints, first, "attempt", error);
     throw error;
   }
 }
@@ -98,7 +98,7 @@ export function settleHedge<Result>(
   first: Member,
   { response, by }: Hedged<Result>,
 ): Result {
-  if (config.health.of(first).readEnded(by === "second")) members.leave(first);
+  if (config.health.of(first).readEnded(by === "second")) reportFailure(members, first, "unfit");
   return response;
 }
 
