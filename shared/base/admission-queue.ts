@@ -21,7 +21,8 @@ const TAIL_SHARE = 1 / 4;
 /** However slow work is, it may wait for this share of its timeout. */
 const WAIT_SHARE_MIN = 0.1;
 /** Shedding begins if this share of the work expires for this long. The tail of a burst expires all at once. */
-const EXCESS = { share: 0.1, milliseconds: 1000 };
+const EXCESS_SHARE = 0.1;
+const EXCESS_MILLISECONDS = 1000;
 /** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
 const SHEDDING_SHARE = 1 / 3;
 /** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
@@ -163,9 +164,9 @@ export class AdmissionQueue<Work extends Queued> {
     const excess = this.#excess;
     excess.expired += 1;
     excess.timeouts += timeout;
-    if (now - excess.since < EXCESS.milliseconds) return;
+    if (now - excess.since < EXCESS_MILLISECONDS) return;
     this.#excess = undefined;
-    if (excess.expired < excess.left * EXCESS.share) return;
+    if (excess.expired < excess.left * EXCESS_SHARE) return;
     const timeoutMax = (excess.timeouts / excess.expired) * TIMEOUT_TOLERANCE;
     this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
   }

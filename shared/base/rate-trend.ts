@@ -1,6 +1,7 @@
 /** Tells whether calls start faster than they used to, by two moving averages of their rate. */
 
-const AVERAGED_MILLISECONDS = { recent: 1000, usual: 8000 };
+const RECENT_MILLISECONDS = 1000;
+const USUAL_MILLISECONDS = 8000;
 /** The usual rate starts at zero, so a constant one counts as rising for its first ten seconds. */
 const RISE_FACTOR = 1.4;
 
@@ -21,7 +22,7 @@ export class RateTrend {
     if (last === undefined || now <= last.at) return;
     const elapsed = now - last.at;
     const rate = (count - last.count) / elapsed;
-    this.#recent = rate + (this.#recent - rate) * Math.exp(-elapsed / AVERAGED_MILLISECONDS.recent);
-    this.#usual = rate + (this.#usual - rate) * Math.exp(-elapsed / AVERAGED_MILLISECONDS.usual);
+    this.#recent = rate + (this.#recent - rate) * Math.exp(-elapsed / RECENT_MILLISECONDS);
+    this.#usual = rate + (this.#usual - rate) * Math.exp(-elapsed / USUAL_MILLISECONDS);
   }
 }

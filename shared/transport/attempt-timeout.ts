@@ -14,7 +14,8 @@ import type { Endpoint } from "./platform.ts";
 /** A healthy store responds within this time anywhere on earth. Without a probe, no attempt is dropped sooner. */
 const TURN_MILLISECONDS_MIN = 1500;
 /** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
-const PROBE_DELAY = { factor: 1.5, decay: 0.9 };
+const PROBE_DELAY_FACTOR = 1.5;
+const PROBE_DELAY_DECAY = 0.9;
 
 export interface AttemptPlan<Each extends Endpoint> {
   readonly ring: Ring<Each>;
@@ -164,8 +165,8 @@ function racingTimer<Each extends Endpoint>(delay: number, plan: AttemptPlan<Eac
       race?.cancel();
       if (isOver) return;
       isOver = true;
-      const needed = Math.min(PROBE_DELAY.factor * (plan.now() - start), TURN_MILLISECONDS_MIN);
-      probeDelay.milliseconds = Math.max(needed, PROBE_DELAY.decay * probeDelay.milliseconds);
+      const needed = Math.min(PROBE_DELAY_FACTOR * (plan.now() - start), TURN_MILLISECONDS_MIN);
+      probeDelay.milliseconds = Math.max(needed, PROBE_DELAY_DECAY * probeDelay.milliseconds);
     };
   };
 }

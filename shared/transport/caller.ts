@@ -18,6 +18,7 @@ import type {
   WatchedEvent,
   LinkWatchResponse,
 } from "../wire/link.ts";
+import { unreachableError } from "./unreachable.ts";
 
 /** Options that every call accepts. */
 export interface CallOptions {
@@ -122,7 +123,7 @@ export function decodeReplies(
     return decodeReplyBatch(batch);
   } catch (cause) {
     const text = `${endpoint} does not speak the link protocol`;
-    throw new RpcError("unavailable", text, { code: "unreachable", outcome, cause });
+    throw unreachableError(text, { outcome, cause });
   }
 }
 

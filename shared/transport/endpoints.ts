@@ -11,6 +11,7 @@ import { fetchWelcome, postedReplies } from "./unary-call.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { clientConnectMilliseconds, clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import { RpcError } from "../api/errors.ts";
+import { unreachableError } from "./unreachable.ts";
 
 export interface Ring<Each extends Endpoint = Endpoint> {
   readonly count: number;
@@ -140,7 +141,7 @@ export function openSocket(
   if (!("then" in opening)) return opening;
   return within(opening, { milliseconds: clientTimeoutMilliseconds }, () => {
     opening.then((late) => late.close()).catch(() => undefined);
-    return new RpcError("unavailable", `${url} did not respond in time`, { code: "unreachable" });
+    return unreachableError(`${url} did not respond in time`);
   });
 }
 

@@ -7,12 +7,13 @@
  * added a socket every two seconds, it would never catch up. So an endpoint with a handshake in flight gets a spare
  * socket only if that handshake makes no progress, and with backoff unless a call is running out of time.
  */
-import { RpcError } from "../api/errors.ts";
+import type { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { doubledDelay } from "../base/time/backoff.ts";
 import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
 import { onWake, type Endpoint } from "./platform.ts";
+import { unreachableError } from "./unreachable.ts";
 
 /** The time between two sockets, once two have been silent. gRPC gives each connect 20 seconds. */
 const BACKOFF_MILLISECONDS = { first: 12_000, max: 20_000 };
@@ -117,10 +118,7 @@ export class Handshakes {
     milliseconds: number,
     latest?: LinkConnection,
   ): Promise<LinkConnection> {
-    const late = (): RpcError =>
-      new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
-        code: "unreachable",
-      });
+    const late = (): RpcError => unreachableError(`${endpoint.name} did not respond in time`);
     const first = Promise.race([...this.#pending].map((each) => each.opened));
     try {
       return this.#choose(await within(first, { milliseconds }, late));

@@ -47,7 +47,7 @@ import { markRequest } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { brokenError } from "./unary-call.ts";
-import { unreachableText } from "./unreachable.ts";
+import { unreachableText, unreachableError } from "./unreachable.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly token: Token | PresentedToken;
@@ -380,9 +380,7 @@ export class LinkCaller implements Caller {
     const connection = this.#open;
     if (connection === undefined) return;
     this.#transition({ kind: "idle" });
-    connection.endWatches(
-      new RpcError("unavailable", "the token was renewed", { code: "unreachable" }),
-    );
+    connection.endWatches(unreachableError("the token was renewed"));
   }
 
   /** Retires the connection if this failure counts, so that the next call tries another endpoint. */
@@ -520,7 +518,7 @@ export class LinkCaller implements Caller {
       }
     }
     const until = platform.now() + backoff(this.#failedDials + 1, platform.random());
-    const error = new RpcError("unavailable", unreachableText(reasons), { code: "unreachable" });
+    const error = unreachableError(unreachableText(reasons));
     this.#transition({ kind: "backoff", until, error });
     throw error;
   }

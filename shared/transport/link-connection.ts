@@ -42,6 +42,7 @@ import { FailureDetector, WATCH_TICK_MILLISECONDS } from "./failure-detector.ts"
 import { onWake, whenOpen } from "./platform.ts";
 import type { Endpoint, SocketLike } from "./platform.ts";
 import type { Greeting } from "./token.ts";
+import { unreachableError } from "./unreachable.ts";
 
 /** The largest header of a batch of frames. */
 const BATCH_HEAD_BYTES_MAX = 9;
@@ -120,11 +121,7 @@ export class LinkConnection {
     this.#options = options;
     this.dialedAt = this.#now();
     const off = limit({ milliseconds: LIMITS.clientHandshakeMilliseconds }, () => {
-      this.#fail(
-        new RpcError("unavailable", `${endpoint.name} did not respond in time`, {
-          code: "unreachable",
-        }),
-      );
+      this.#fail(unreachableError(`${endpoint.name} did not respond in time`));
     });
     this.opened = new Promise((resolve, reject) => {
       this.#welcomed = (error) => {
@@ -278,9 +275,7 @@ export class LinkConnection {
     socket.addEventListener("message", ({ data }) => this.#receive(data));
     socket.addEventListener("error", (event) => {
       const detail = event.message || "no connection";
-      this.#fail(
-        new RpcError("unavailable", `${this.endpoint.name}: ${detail}`, { code: "unreachable" }),
-      );
+      this.#fail(unreachableError(`${this.endpoint.name}: ${detail}`));
     });
     socket.addEventListener("close", ({ code, reason }) => {
       const text = reason || `code ${code ?? 1006}`;
@@ -353,9 +348,7 @@ export class LinkConnection {
    */
   #refused(error: RpcError): void {
     const expired = this.welcome && error.status === "unauthenticated";
-    this.#fail(
-      expired ? new RpcError("unavailable", error.message, { code: "unreachable" }) : error,
-    );
+    this.#fail(expired ? unreachableError(error.message) : error);
   }
 
   #monitor({ server, respondsToPings }: LinkWelcome): void {
@@ -386,12 +379,7 @@ export class LinkConnection {
         else this.#requestStatus();
       },
       probe: (socket) => this.#probe(socket),
-      failed: () =>
-        this.#fail(
-          new RpcError("unavailable", `${endpoint.name} stopped responding`, {
-            code: "unreachable",
-          }),
-        ),
+      failed: () => this.#fail(unreachableError(`${endpoint.name} stopped responding`)),
     });
     this.#state = { kind: "open" };
     this.#detector = detector;

@@ -22,6 +22,7 @@ import type { CallerOptions } from "./link-caller.ts";
 import { ResponseError } from "./unary-call.ts";
 import { onWake, type Endpoint } from "./platform.ts";
 import { withToken } from "./token.ts";
+import { unreachableError } from "./unreachable.ts";
 
 interface ChunkReader {
   read(): Promise<{ readonly value?: Bytes }>;
@@ -129,10 +130,7 @@ export class EventLink {
     const error =
       cause instanceof RpcError
         ? cause
-        : new RpcError("unavailable", `${endpoint.name}: ${messageOf(cause)}`, {
-            code: "unreachable",
-            cause,
-          });
+        : unreachableError(`${endpoint.name}: ${messageOf(cause)}`, { cause });
     reportFailure(this.#options.endpoints, endpoint, "stream", error);
     return error;
   }

@@ -33,6 +33,7 @@ import {
 } from "./caller.ts";
 import type { Greeting } from "./token.ts";
 import type { Endpoint, ResponseLike } from "./platform.ts";
+import { unreachableError } from "./unreachable.ts";
 
 export type CallFrame = LinkCallFrame & { readonly kind: "call" };
 
@@ -110,7 +111,7 @@ export async function fetchWelcome(
   const how = { greeting, timeoutMilliseconds, signal, write: false, heard: () => undefined };
   const [first] = await exchangeFrames(endpoint, [], how);
   if (first?.kind === "welcome") return first;
-  throw new RpcError("unavailable", `${endpoint.name} sent no response`, { code: "unreachable" });
+  throw unreachableError(`${endpoint.name} sent no response`);
 }
 
 /** Sends a single call and returns its response, or throws its error. */
@@ -132,10 +133,7 @@ export async function unaryCall<Method extends LinkMethod>(
     if (reply.kind === "error") throw errorOf(reply.failure);
   }
   const outcome = options.write ? "unknown" : "none";
-  throw new RpcError("unavailable", `${endpoint.name} sent no response`, {
-    code: "unreachable",
-    outcome,
-  });
+  throw unreachableError(`${endpoint.name} sent no response`, { outcome });
 }
 
 /** Relays merge equal reads, which must not differ by a millisecond of their timeouts. */
@@ -224,7 +222,7 @@ export function brokenError(cause: unknown, write: boolean): RpcError {
     return write || cause.outcome === "none" ? cause : withOutcome(cause, "none");
   }
   const outcome = write && !neverSent(cause) ? "unknown" : "none";
-  return new RpcError("unavailable", messageOf(cause), { code: "unreachable", outcome, cause });
+  return unreachableError(messageOf(cause), { outcome, cause });
 }
 
 /** Returns the outcome of a write whose POST got this status. A 4xx rejects it before any of its calls runs. */

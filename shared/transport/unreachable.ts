@@ -1,10 +1,18 @@
-/** The text of the error with which a call ends if no endpoint answers. */
+/** The error of a call that reaches no endpoint, and its text. */
+import { RpcError, type Outcome } from "../api/errors.ts";
 
 /** A developer's own store has such a URL. That of a service binding has no port. */
 const LOCAL_URL = /\/\/localhost:\d/;
 
 /** Wrangler responds so for a binding to a Worker that isn't running. Its older releases use the second text. */
 const MISSING_WORKER = /Worker "[^"]+" not found|find a local dev session/;
+
+export function unreachableError(
+  text: string,
+  details?: { readonly outcome?: Outcome; readonly cause?: unknown },
+): RpcError {
+  return new RpcError("unavailable", text, { code: "unreachable", ...details });
+}
 
 /** Each reason names an endpoint, and says why it has failed. */
 export function unreachableText(reasons: readonly string[]): string {

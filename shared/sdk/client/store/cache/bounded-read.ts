@@ -26,18 +26,23 @@ import type { Slot } from "./slots.ts";
 /** A larger result would evict too many others. */
 const RESULT_BYTES_MAX = 1024 * 1024;
 /** A reader waits for another's call until that is this old, and for this share of its own timeout. */
-const WAIT = { millisecondsMax: 1000, share: 0.25 };
+const WAIT_MILLISECONDS_MAX = 1000;
+const WAIT_SHARE = 0.25;
 /**
  * In a Worker, the other's request may have ended, and nothing reports that. So a reader takes over after this many
  * round trips. Until a result has measured the trip, it is assumed. The minimum allows for a near store's jitter.
  */
-const TAKEOVER = { trips: 2, assumedTripMilliseconds: 100, millisecondsMin: 50 };
+const TAKEOVER_TRIPS = 2;
+const TAKEOVER_ASSUMED_TRIP_MILLISECONDS = 100;
+const TAKEOVER_MILLISECONDS_MIN = 50;
 const POLL_MILLISECONDS = { first: 1, max: 16 };
 /**
  * A result with this many hits is refreshed this many round trips before it expires. The refresh allows only a
  * share of the bound, because a member would otherwise respond with a state that is about to expire too.
  */
-const REFRESH = { hitsMin: 16, trips: 2, ageShare: 0.25 };
+const REFRESH_HITS_MIN = 16;
+const REFRESH_TRIPS = 2;
+const REFRESH_AGE_SHARE = 0.25;
 
 /** What the cache needs to know of a result. Its other fields must be immutable. */
 export interface Cacheable {
@@ -150,29 +155,29 @@ export class BoundedRead<Result extends Cacheable> {
     return (
       Math.abs(this.#beganAt - sentAt) < maxAgeMilliseconds / 2 &&
       Math.abs(now - sentAt) < this.#waitMilliseconds &&
-      Math.abs(now - this.#beganAt) < WAIT.share * timeoutMilliseconds
+      Math.abs(now - this.#beganAt) < WAIT_SHARE * timeoutMilliseconds
     );
   }
 
   /** The store may only be slow, so each takeover doubles the wait. */
   get #waitMilliseconds(): number {
-    if (!isWorkerd()) return WAIT.millisecondsMax;
+    if (!isWorkerd()) return WAIT_MILLISECONDS_MAX;
     const { cached, takeovers = 0 } = this.#shared;
-    const trip = cached?.tripMilliseconds ?? TAKEOVER.assumedTripMilliseconds;
-    const first = Math.max(TAKEOVER.trips * trip, TAKEOVER.millisecondsMin);
-    return doubledDelay(takeovers, { first, max: WAIT.millisecondsMax });
+    const trip = cached?.tripMilliseconds ?? TAKEOVER_ASSUMED_TRIP_MILLISECONDS;
+    const first = Math.max(TAKEOVER_TRIPS * trip, TAKEOVER_MILLISECONDS_MIN);
+    return doubledDelay(takeovers, { first, max: WAIT_MILLISECONDS_MAX });
   }
 
   /** The reader waits for its refresh, because a Worker ends a request's calls with the response. */
   async #refreshIfDue(cached: Cached<Result>): Promise<void> {
     const { maxAgeMilliseconds } = this.#read;
-    const lead = Math.min(REFRESH.trips * cached.tripMilliseconds, maxAgeMilliseconds / 4);
+    const lead = Math.min(REFRESH_TRIPS * cached.tripMilliseconds, maxAgeMilliseconds / 4);
     const isDue = this.#beganAt - cached.freshAt > maxAgeMilliseconds - lead;
-    if (!isDue || cached.hits < REFRESH.hitsMin || this.#shared.sentAt !== undefined) return;
+    if (!isDue || cached.hits < REFRESH_HITS_MIN || this.#shared.sentAt !== undefined) return;
     cached.hits = 0;
-    const consistency = { maxAgeMilliseconds: Math.ceil(REFRESH.ageShare * maxAgeMilliseconds) };
+    const consistency = { maxAgeMilliseconds: Math.ceil(REFRESH_AGE_SHARE * maxAgeMilliseconds) };
     // The cached result is still within the bound. A failure is reported by the first read after that.
-    const milliseconds = Math.min(REFRESH.trips * cached.tripMilliseconds, this.#timeLeft);
+    const milliseconds = Math.min(REFRESH_TRIPS * cached.tripMilliseconds, this.#timeLeft);
     await settledWithin(this.#load({ consistency }), { milliseconds });
   }
 
