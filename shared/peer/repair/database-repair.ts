@@ -26,7 +26,6 @@ export class DatabaseRepair {
   #begunAt = 0;
   #failures = { count: 0, nextAt: -Infinity, servesUntil: -Infinity };
   #provokedCount = 0;
-  readonly #triedDonors = new Set<NodeId>();
 
   constructor(parts: MemberParts, others: () => readonly NodeId[]) {
     this.survey = new HealthSurvey(parts, others);
@@ -47,7 +46,7 @@ export class DatabaseRepair {
   }
 
   get #untriedDonor(): NodeId | undefined {
-    return this.survey.those("whole").find((id) => !this.#triedDonors.has(id));
+    return this.survey.those("whole").find((id) => !this.survey.triedDonors.has(id));
   }
 
   /** Returns whether Raft may see this message. */
@@ -77,7 +76,7 @@ export class DatabaseRepair {
     const donor = this.#untriedDonor ?? donors[count % Math.max(donors.length, 1)];
     this.#begunAt = this.#parts.host.now();
     if (donor !== undefined) {
-      this.#triedDonors.add(donor);
+      this.survey.triedDonors.add(donor);
       return new RequestedCopy(this.#parts, donor, index);
     }
     const timeout =

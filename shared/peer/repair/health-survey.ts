@@ -18,6 +18,8 @@ export const CALL_MILLISECONDS = 2000;
 export class HealthSurvey {
   /** Once this is false, a member up to 0.5.0 counts as one that only applies. */
   hasOlderDonors = true;
+  /** The members that were asked for a copy. An outage explains a failed copy, so it takes a member off this list. */
+  readonly triedDonors = new Set<NodeId>();
   readonly #parts: MemberParts;
   readonly #others: () => readonly NodeId[];
   /** The latest result for each member. One that doesn't respond, or is behind, is "unable". */
@@ -69,6 +71,7 @@ export class HealthSurvey {
     const call = { kind: "database", copyFrom: undefined } as const;
     const reply = await host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
     this.#inFlight.delete(id);
+    if (reply === undefined) this.triedDonors.delete(id);
     const before = this.best;
     if (reply?.kind !== "database" || reply.appliedIndex >= goal) {
       this.#behind.delete(id);

@@ -118,8 +118,8 @@ test("a member that can't read the entries to relay stays in the quorum, and tri
   expect(failures).toBe(1);
 });
 
-test("after a failed copy, the attempt with the last donor runs to its end", async () => {
-  const { third, clock } = await start({ members: 3 });
+test("each donor gets one whole attempt, and another after its outage", async () => {
+  const { second, third, clock } = await start({ members: 3 });
   let ticks = 0;
   // Each attempt takes ten ticks, and fails.
   using _ = vi.spyOn(RequestedCopy.prototype, "advance").mockImplementation(() => {
@@ -129,6 +129,13 @@ test("after a failed copy, the attempt with the last donor runs to its end", asy
   damage(third);
   await clock.advance(5000);
   expect(ticks).toBe(20);
+
+  second.crash();
+  await clock.advance(3000);
+  expect(ticks).toBe(20);
+  second.start();
+  await clock.advance(5000);
+  expect(ticks).toBe(30);
 });
 
 test("a leader that waits for its next copy hands over once a follower needs a snapshot", async () => {
