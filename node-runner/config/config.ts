@@ -54,6 +54,7 @@ export interface Config extends TlsConfig, MaintenanceSettings, LogSettings, Sto
   readonly electionMilliseconds: number;
   readonly initialElectionTickAdvance: boolean;
   readonly leaseReads: boolean;
+  readonly earlyCommits: boolean;
   readonly followsWrites: boolean;
   readonly forceNewCluster: boolean;
   /** What a recovery from the loss of quorum adds to the revision. Any other start ignores it. */
@@ -224,6 +225,7 @@ function check(
     electionMilliseconds,
     initialElectionTickAdvance: values.boolean("initial-election-tick-advance"),
     leaseReads: values.boolean("experimental-lease-reads"),
+    earlyCommits: values.boolean("early-commits"),
     followsWrites: values.boolean("leader-follows-writes"),
     forceNewCluster: values.boolean("force-new-cluster"),
     bumpRevision: parseBump(values),

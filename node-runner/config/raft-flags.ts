@@ -22,6 +22,12 @@ export const RAFT_FLAGS: readonly Flag[] = [
     "Shortens the first election after a start.",
   ),
   flag(
+    "early-commits",
+    "boolean",
+    "true",
+    "Lets a follower of three distant voters commit a write in one round trip.",
+  ),
+  flag(
     "leader-follows-writes",
     "boolean",
     "false",

@@ -513,6 +513,7 @@ function peerConfig(
     tickMilliseconds: config.heartbeatMilliseconds,
     electionTicks: Math.ceil(config.electionMilliseconds / config.heartbeatMilliseconds),
     leaseReads: config.leaseReads,
+    earlyCommits: config.earlyCommits,
     followsWrites: config.followsWrites,
     requestBytesMax: config.requestBytesMax,
     txnOpsMax: config.txnOpsMax,

@@ -139,6 +139,8 @@ export interface PeerTransport {
   idleMilliseconds(id: NodeId): number | undefined;
   /** The newest protocol version that this member supports; undefined if not connected. */
   versionOf(id: NodeId): number | undefined;
+  /** The network's round trip to this member, without queueing; undefined if it isn't measured. */
+  roundTripMilliseconds?(id: NodeId): number | undefined;
 }
 
 export interface PeerInbox {

@@ -66,6 +66,8 @@ export interface PeerConfig {
   readonly leaseReads?: boolean | undefined;
   /** Asks for the leadership while most writes come through this member (`leader-placement.ts`). Off by default. */
   readonly followsWrites?: boolean | undefined;
+  /** Lets a distant follower commit its writes in one round trip (`early-commit-switch.ts`). On by default. */
+  readonly earlyCommits?: boolean | undefined;
   readonly requestBytesMax: number;
   readonly txnOpsMax: number;
   /** Calls that take this long are logged. Without it, none is. */

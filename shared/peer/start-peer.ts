@@ -14,6 +14,7 @@ import { Admission } from "./admission/admission.ts";
 import { guardHost } from "./admission/guarded-host.ts";
 import { ContinuousBackup } from "./backup/continuous-backup.ts";
 import { Consensus } from "./consensus/consensus.ts";
+import { EarlyCommitSwitch } from "./consensus/early-commit-switch.ts";
 import { openMembership, openRaft } from "./consensus/open-raft.ts";
 import { IncomingSnapshots } from "./consensus/incoming-snapshots.ts";
 import { OutgoingSnapshots } from "./consensus/outgoing-snapshots.ts";
@@ -238,6 +239,7 @@ class RunningPeer implements Peer {
       hashes,
       compactor,
       ...(this.#backup === undefined ? [] : [this.#backup]),
+      new EarlyCommitSwitch(context),
       new QuotaCounter(context),
       // They must see that the compactor has work.
       ...spaceDuties,

@@ -5,6 +5,7 @@
  */
 import { assert, assertCount } from "../base/assert.ts";
 import { Prng } from "../base/prng.ts";
+import type { Announcer, EarlyCommitter } from "./early-commits.ts";
 import { ForwardedReads } from "./forwarded-reads.ts";
 import { LeaderLease } from "./leader-lease.ts";
 import { MessageOutbox } from "./outbox.ts";
@@ -82,6 +83,13 @@ export class Core {
   /** Leader: the voter that was the first to confirm the latest read round. */
   quickestFollower: NodeId | undefined = undefined;
 
+  /** The host lets this node take part in early commits (`early-commits.ts`). */
+  allowsEarlyCommits = false;
+  announcer: Announcer | undefined = undefined;
+  earlyCommitter: EarlyCommitter | undefined = undefined;
+  /** How often an announcement has advanced the commit index. */
+  earlyCommits = 0;
+
   readonly #prng: Prng;
 
   constructor(config: RaftConfig, reader: LogReader) {
@@ -131,6 +139,12 @@ export class Core {
   /** True while vote requests are ignored, because of a live leader or a lease promise. */
   get refusesVotes(): boolean {
     return (this.config.checkQuorum && this.hearsLeader) || this.lease.refusesVotes;
+  }
+
+  /** Gives the read that was forwarded under `number` its read point, unless it has one already. */
+  finishForwardedRead(number: number, index: number): void {
+    const context = this.forwardedReads.take(number);
+    if (context !== undefined) this.readStates.push({ context, index });
   }
 
   becomeFollower(term: number): void {
@@ -191,6 +205,8 @@ export class Core {
     this.replicationDue = false;
     this.tracker.resetVotes();
     this.tracker.resetProgress(this.log.lastIndex, { durableIndex: this.log.durableIndex });
+    this.announcer = undefined;
+    this.earlyCommitter = undefined;
     this.reads.reset();
   }
 

@@ -4,6 +4,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { Core } from "./core.ts";
+import { Announcer, mayAnnounce, takeFromAnnouncer } from "./early-commits.ts";
 import {
   awaitsSlowVoters,
   respondToVoteRequest,
@@ -33,7 +34,6 @@ import {
   broadcastHeartbeat,
   confirmReads,
   readRoundDue,
-  takeReadResponse,
 } from "./reading.ts";
 import {
   advanceCommit,
@@ -162,6 +162,10 @@ class Raft implements RaftNode {
     this.#core.isAbstaining = isAbstaining;
   }
 
+  allowEarlyCommits(isAllowed: boolean): void {
+    this.#core.allowsEarlyCommits = isAllowed;
+  }
+
   probe(to: NodeId): void {
     probe(this.#core, to);
   }
@@ -180,7 +184,9 @@ class Raft implements RaftNode {
     resumeLeadership(core, forwarded.term);
     if (core.role !== "leader" || forwarded.term !== core.term) return "noLeader";
     core.tracker.progress.get(forwarded.from)?.asked();
-    return proposeAsLeader(core, forwarded.entries);
+    const refusal = proposeAsLeader(core, forwarded.entries);
+    if (refusal === undefined) core.announcer?.forwardedBy(forwarded.from);
+    return refusal;
   }
 
   readIndex(context: number, now?: number): Refusal | undefined {
@@ -281,6 +287,8 @@ class Raft implements RaftNode {
     if (claim === undefined) return;
     ownVoteDurable(this.#core, claim);
     ownEntriesDurable(this.#core);
+    this.#core.announcer?.flushed();
+    this.#core.earlyCommitter?.advance();
   }
 
   applied(index: number): void {
@@ -339,6 +347,7 @@ class Raft implements RaftNode {
       transferee,
       hasRetired: retirement === "done",
       leaseReads,
+      earlyCommits: this.#core.earlyCommits,
       progress,
     };
   }
@@ -381,6 +390,8 @@ class Raft implements RaftNode {
     core.heartbeatElapsed = 0;
     for (const progress of core.tracker.peers) progress.heartbeatTicked();
     broadcastHeartbeat(core);
+    if (mayAnnounce(core)) core.announcer ??= new Announcer(core);
+    core.announcer?.ticked();
   }
 
   /**
@@ -436,7 +447,7 @@ class Raft implements RaftNode {
         askReadFor(core, request, now);
         return;
       case "readIndexReply":
-        takeReadResponse(core, request.context, request.index);
+        core.finishForwardedRead(request.context, request.index);
         return;
       case "transferLeader":
         // One hop only: a member that isn't the leader doesn't pass it on.
@@ -464,6 +475,17 @@ class Raft implements RaftNode {
         return;
       case "appendReply":
         if (core.role === "leader") takeAppendReply(core, message);
+        // A confirmed read round may have waited for this commit.
+        if (core.announcer !== undefined) confirmReads(core);
+        return;
+      case "durable":
+      case "durableQuery":
+        takeFromAnnouncer(core, message);
+        return;
+      case "durableReply":
+        if (core.announcer === undefined) return;
+        advanceCommit(core, core.announcer.takeReply(message));
+        confirmReads(core);
         return;
       case "heartbeatReply":
         if (core.role === "leader") this.#takeHeartbeatReply(message);

@@ -15,7 +15,7 @@ export interface PendingRead {
 
 interface Round {
   readonly round: number;
-  /** The commit index when the round began. */
+  /** The highest index that any member may have committed when the round began. */
   readonly index: number;
   readonly reads: readonly PendingRead[];
 }
@@ -60,12 +60,17 @@ export class ReadRounds {
   }
 
   /** Begins a round for all reads that wait; the heartbeats that name it go out after this. */
-  begin(commit: number): number {
+  begin(index: number): number {
     assert(this.#waiting.length > 0, "a round for no read");
     this.#newest += 1;
-    this.#rounds.push({ round: this.#newest, index: commit, reads: this.#waiting });
+    this.#rounds.push({ round: this.#newest, index, reads: this.#waiting });
     this.#waiting = [];
     return this.#newest;
+  }
+
+  /** Returns the newest round in flight whose index is at most `commit`, or 0. */
+  newestCoveredBy(commit: number): number {
+    return this.#rounds.findLast(({ index }) => index <= commit)?.round ?? 0;
   }
 
   /** The rounds up to this one are confirmed: calls `respond` for each of their reads. */

@@ -6,6 +6,8 @@
  * in the leader's term proves what a heartbeat response would: its sender was still in this term
  * after the read arrived. So no later leader was elected before the read, which takes one round
  * trip instead of two.
+ *
+ * A follower may have committed more than the leader. `early-commits.ts` has the rule for reads then.
  */
 import { assert } from "../base/assert.ts";
 import type { Core } from "./core.ts";
@@ -44,8 +46,11 @@ export function askRead(core: Core, context: number, now: number | undefined): R
 /** Handles a follower's read. One that reaches no leader is lost, and its host retries. */
 export function askReadFor(core: Core, read: Question, now: number | undefined): void {
   if (core.role !== "leader") return;
-  if (!hasLease(core, now) && confirmsItself(core, read)) respond(core, read, core.log.commit);
-  else takeRead(core, read, now);
+  if (hasLease(core, now) || !confirmsItself(core, read)) return takeRead(core, read, now);
+  const { announcer } = core;
+  if (announcer?.isOpen !== true) return respond(core, read, core.log.commit);
+  announcer.offer(read);
+  core.reads.add(read);
 }
 
 function confirmsItself(core: Core, { from, term }: Question): boolean {
@@ -67,12 +72,6 @@ function takeRead(core: Core, read: PendingRead, now: number | undefined): void 
 /** True while nobody else can have been elected, and this leader knows all that is committed. */
 function hasLease(core: Core, now: number | undefined): boolean {
   return isEstablished(core) && core.lease.covers(now, core.tracker.leasedUntil());
-}
-
-/** Handles the leader's response. */
-export function takeReadResponse(core: Core, number: number, index: number): void {
-  const context = core.forwardedReads.take(number);
-  if (context !== undefined) core.readStates.push({ context, index });
 }
 
 /** True when the reads that wait can begin a round now. */
@@ -98,6 +97,7 @@ export function beginReadRound(core: Core): void {
   for (const progress of core.tracker.peers) {
     if (!progress.learner) sendHeartbeat(core, progress);
   }
+  core.announcer?.queryOpen();
 }
 
 /**
@@ -112,7 +112,7 @@ export function broadcastHeartbeat(core: Core): void {
 /** Starts a new round, which heartbeats carry from here on. */
 function nameRound(core: Core): void {
   assert(core.role === "leader" && core.committedInTerm, "only an established leader confirms");
-  const round = core.reads.begin(core.log.commit);
+  const round = core.reads.begin(Math.max(core.log.commit, core.announcer?.index ?? 0));
   const { self } = core.tracker;
   if (self !== undefined) self.round = round;
   confirmReads(core);
@@ -120,7 +120,12 @@ function nameRound(core: Core): void {
 
 /** Completes the reads of all rounds that a quorum has confirmed. */
 export function confirmReads(core: Core): void {
-  core.reads.confirm(core.tracker.confirmedRound(), (read, index) => respond(core, read, index));
+  const { announcer, log, reads } = core;
+  let round = core.tracker.confirmedRound();
+  if (announcer !== undefined) {
+    round = Math.min(round, Math.max(reads.newestCoveredBy(log.commit), announcer.reportedRound));
+  }
+  reads.confirm(round, (read, index) => respond(core, read, Math.min(index, log.commit)));
   retireWhenConfirmed(core);
 }
 

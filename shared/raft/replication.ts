@@ -132,8 +132,7 @@ export function ownEntriesDurable(core: Core): void {
  * Commits what a quorum holds durably, but only up to an entry of the own term: earlier ones are
  * committed along with it, never by counting alone (section 3.6.2, figure 3.7).
  */
-export function advanceCommit(core: Core): void {
-  const index = core.tracker.committed();
+export function advanceCommit(core: Core, index: number = core.tracker.committed()): void {
   if (index < core.termStart) return;
   assert(index <= core.log.lastIndex, "committed {}, log up to {}", index, core.log.lastIndex);
   if (!core.log.commitTo(index)) return;

@@ -123,6 +123,20 @@ export type Message = Envelope &
         readonly commitTerm: number;
       }
     | { readonly type: "snapshot"; readonly snapshot: SnapshotMark }
+    | {
+        /** The leader's log is durable up to `index` (`early-commits.ts`). */
+        readonly type: "durable";
+        readonly index: number;
+        /** Names a forwarded read for which `index` is a read point. */
+        readonly context?: number | undefined;
+      }
+    | { readonly type: "durableQuery"; readonly round: number }
+    | {
+        readonly type: "durableReply";
+        readonly round: number;
+        /** The follower's log is durable and matches up to here, or is committed up to here. */
+        readonly index: number;
+      }
     | { readonly type: "timeoutNow" }
     | { readonly type: "propose"; readonly entries: readonly ProposedEntry[] }
     | { readonly type: "readIndex"; readonly context: number }
@@ -300,6 +314,8 @@ export interface RaftStatus {
   readonly hasRetired: boolean;
   /** Reads served under the leader lease since the start, including forwarded ones. */
   readonly leaseReads: number;
+  /** How often this node has committed ahead of its leader since the start. */
+  readonly earlyCommits: number;
   /** The leader's view of each member; empty elsewhere. */
   readonly progress: ReadonlyMap<NodeId, FollowerProgress>;
 }
@@ -332,6 +348,8 @@ export interface RaftNode {
   forgetLeader(): void;
   /** A node that abstains replicates as usual, but it neither votes nor campaigns. */
   setAbstaining(isAbstaining: boolean): void;
+  /** Lets this node take part in early commits. That is off at first, and may change at any time. */
+  allowEarlyCommits(isAllowed: boolean): void;
   /** With `quiesces`: makes `to` show itself if it leads, or seek a leader if it knows none. */
   probe(to: NodeId): void;
   /**

@@ -13,6 +13,13 @@
  *  12 readIndex      [context]                 13 readIndexReply   [context, index]
  *  14 transferLeader [transferee]
  *
+ * Members of 0.5.0 close the link at an unknown tag, and a new protocol version would reach the stored cluster version.
+ * So the messages of early commits travel as an `appendReply` with a `hintTerm` that no cluster reaches. Every release
+ * ignores that message unless it leads the message's term, and a leader gets `durableReply` only if it has asked.
+ *
+ *   durable  [index, false, context or 0, 2^48]     durableQuery  [0, false, round, 2^48 + 1]
+ *                                                   durableReply  [index, false, round, 2^48 + 2]
+ *
  * Entries are one byte string, because a generic encoder spends most of its time on their framing (100 entries of 300
  * bytes: 51 us as nested arrays, 21 us packed). For each entry, with numbers in base 128 (`ByteWriter`):
  *
@@ -36,6 +43,8 @@ const ENTRY_OVERHEAD_BYTES = 8 + 1 + 8;
 
 /** A generous bound on a message's size without its entries. */
 const MESSAGE_OVERHEAD_BYTES = 128;
+
+const HINT_TERMS = { durable: 2 ** 48, durableQuery: 2 ** 48 + 1, durableReply: 2 ** 48 + 2 };
 
 /** An upper bound of a message's encoded size, so that senders can cut batches (a snapshot's members are few). */
 export function messageBytesMax(message: Message): number {
@@ -78,6 +87,12 @@ export function messageToCbor(message: Message): unknown {
     }
     case "appendReply":
       return [2, term, message.index, message.reject, message.hintIndex, message.hintTerm];
+    case "durable":
+      return [2, term, message.index, false, message.context ?? 0, HINT_TERMS.durable];
+    case "durableQuery":
+      return [2, term, 0, false, message.round, HINT_TERMS.durableQuery];
+    case "durableReply":
+      return [2, term, message.index, false, message.round, HINT_TERMS.durableReply];
     case "heartbeat":
       return [3, term, message.commit, message.round, ...present(message.sentAt)];
     case "heartbeatReply": {
@@ -135,13 +150,8 @@ function readMessage(tag: number, fields: FieldReader, envelope: Envelope): Mess
   switch (tag) {
     case 1:
       return readAppend(fields, envelope);
-    case 2: {
-      const index = fields.count();
-      const reject = fields.flag();
-      const hintIndex = fields.count();
-      const hintTerm = fields.count();
-      return { type: "appendReply", from, to, term, index, reject, hintIndex, hintTerm };
-    }
+    case 2:
+      return readAppendReply(fields, envelope);
     case 3:
       return readHeartbeat(fields, envelope);
     case 4:
@@ -180,6 +190,30 @@ function readMessage(tag: number, fields: FieldReader, envelope: Envelope): Mess
       return { type: "transferLeader", from, to, term, transferee: fields.id().toString() };
     default:
       throw new WireError(`unknown message ${tag}`);
+  }
+}
+
+function readAppendReply(fields: FieldReader, { from, to, term }: Envelope): Message {
+  const index = fields.count();
+  const reject = fields.flag();
+  const hintIndex = fields.count();
+  const hintTerm = fields.count();
+  switch (hintTerm) {
+    case HINT_TERMS.durable:
+      return {
+        type: "durable",
+        from,
+        to,
+        term,
+        index,
+        context: hintIndex > 0 ? hintIndex : undefined,
+      };
+    case HINT_TERMS.durableQuery:
+      return { type: "durableQuery", from, to, term, round: hintIndex };
+    case HINT_TERMS.durableReply:
+      return { type: "durableReply", from, to, term, index, round: hintIndex };
+    default:
+      return { type: "appendReply", from, to, term, index, reject, hintIndex, hintTerm };
   }
 }
 

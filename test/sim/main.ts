@@ -18,6 +18,7 @@ Runs whole clusters in a simulated world, with faults, and checks what their cli
   --jointChanges 0|1 --lostDisks 0|1 --badDisks 0|1 --onDemand 0|1 --strikes 3,9
                    a smaller or other run
   --ttl 0|1        with keys that expire
+  --distant 0|1    three voters at unequal distances, whose followers commit early
   --merges 1       with Deno KV's sum, min and max
   --readLeases 1   replicas that read under read leases
   --shrink 1       a cluster shrinks to one voter, while the leaving members restart

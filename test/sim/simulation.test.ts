@@ -25,7 +25,7 @@ const regressions = readdirSync(folder).map((name) => ({
 describe("regressions", () => {
   test.each(regressions)("$name stays fixed", async (each) => {
     expect(each.found).not.toBe("");
-    await expectClean(each.runs);
+    await expectClean(each.runs.map((run) => ({ distant: 0, ...run })));
   });
 });
 
@@ -48,6 +48,7 @@ test("fresh seeds: faults, then healing, then progress and clean histories", asy
     "refusals",
     "diskFaults",
     "leaseReads",
+    "earlyCommits",
     "jointChanges",
     "losses",
     "allowed",

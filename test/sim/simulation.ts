@@ -41,6 +41,8 @@ export interface SimulationOptions {
   readonly watchers?: number;
   /** 1: reads under the leader lease and leadership transfers. By default in a quarter of the seeds. */
   readonly leaderLease?: number;
+  /** 1: three distant voters, so followers commit early. By default a third of the seeds has distances, at any size. */
+  readonly distant?: number;
   /** 1: membership changes, including joint ones. By default in three eighths of the seeds. */
   readonly jointChanges?: number;
   /** 1: disks are replaced by empty ones. By default in a quarter of the seeds. */
@@ -144,7 +146,10 @@ async function runCluster(
   const { prng } = world;
   // Derived from the seed, not drawn, so that the run's random numbers don't depend on these
   // options.
-  const leaderLease = (options.leaderLease ?? Number(options.seed % 4 === 1)) > 0;
+  const isDistant = (options.distant ?? Number(race === undefined && options.seed % 3 === 0)) > 0;
+  const forcesEarlyCommits = options.distant === 1;
+  const isLeaseSeed = options.seed % 4 === 1;
+  const leaderLease = (options.leaderLease ?? Number(isLeaseSeed && !forcesEarlyCommits)) > 0;
   const changesSeveral = (options.jointChanges ?? Number(JOINT_SEEDS.has(options.seed % 8))) > 0;
   const losesDisks = (options.lostDisks ?? Number(LOST_DISK_SEEDS.has(options.seed % 8))) > 0;
   const hasUsers = (options.users ?? Number(options.seed % 8 === USER_SEED)) > 0;
@@ -163,8 +168,10 @@ async function runCluster(
     backendOrder: prng.pick(["behind the log", "ahead of the log"]),
     strictReconfigCheck: prng.chance(0.7),
     leaseReads: leaderLease,
+    isDistant,
     onDemand,
     hasBadDisks,
+    ...(forcesEarlyCommits && { size: 3 }),
     ...race?.cluster,
   });
   const stepFaults = options.steps === 1 ? new StepFaults(cluster) : undefined;
@@ -186,7 +193,7 @@ async function runCluster(
     changesSeveral,
     losesDisks: losesDisks && !hasBadDisks,
     hasBadDisks,
-    movesLeader: leaderLease,
+    movesLeader: leaderLease || (forcesEarlyCommits && isLeaseSeed),
     contestsElections,
     keepsWallClocks: hasTtl || onDemand,
   });
@@ -422,6 +429,7 @@ function summary(
       orphaned: Number(parts.isOrphaned),
       finishedRaces: Number(parts.stage.isOver),
       leaseReads: cluster.leaseReads,
+      earlyCommits: cluster.earlyCommits,
       steps: cluster.stepFaults?.steps ?? 0,
       stepCrashes: cluster.stepFaults?.crashes ?? 0,
     },

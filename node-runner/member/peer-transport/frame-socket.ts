@@ -42,6 +42,7 @@ export class FrameSocket implements FrameLink {
   /** A frame other than a ping was sent since the last `#keepAlive`. */
   #hasSent = false;
   #pings = 0;
+  #roundTripMilliseconds: number | undefined;
   #pingedAt = 0;
   #closeReason: string | undefined;
   #helloPending: boolean;
@@ -93,6 +94,11 @@ export class FrameSocket implements FrameLink {
   /** When the last frame arrived, on the monotonic clock. */
   get lastReceived(): number {
     return this.#lastReceived;
+  }
+
+  /** The duration of the fastest ping so far, so that a busy member doesn't look distant. */
+  get roundTripMilliseconds(): number | undefined {
+    return this.#roundTripMilliseconds;
   }
 
   get bufferedBytes(): number {
@@ -151,7 +157,9 @@ export class FrameSocket implements FrameLink {
 
   #ponged(number: number): void {
     if (number !== this.#pings) return;
-    this.#traffic?.roundTrip(this.#ends.from, (performance.now() - this.#pingedAt) / 1000);
+    const milliseconds = performance.now() - this.#pingedAt;
+    this.#roundTripMilliseconds = Math.min(this.#roundTripMilliseconds ?? Infinity, milliseconds);
+    this.#traffic?.roundTrip(this.#ends.from, milliseconds / 1000);
   }
 
   #keepAlive(): void {

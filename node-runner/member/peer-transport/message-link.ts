@@ -88,6 +88,10 @@ export class MessageLink {
     return this.#isUp ? 0 : performance.now() - this.#since;
   }
 
+  get roundTripMilliseconds(): number | undefined {
+    return this.#link?.roundTripMilliseconds;
+  }
+
   /** The connection's protocol version; undefined while it is down. */
   get version(): number | undefined {
     return this.#version;

@@ -166,6 +166,10 @@ export class WsPeerTransport implements PeerTransport {
     return Math.max(0, performance.now() - Math.max(outgoing ?? 0, incoming ?? 0));
   }
 
+  roundTripMilliseconds(id: NodeId): number | undefined {
+    return this.#destinations.get(id)?.link.roundTripMilliseconds;
+  }
+
   versionOf(id: NodeId): number | undefined {
     // A member in a Durable Object never dials, so the outgoing connection's version applies.
     return this.#listener.versionOf(BigInt(id)) ?? this.#destinations.get(id)?.link.version;

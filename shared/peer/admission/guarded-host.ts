@@ -149,6 +149,10 @@ class GuardedTransport implements Required<PeerTransport> {
     return this.#transport.idleMilliseconds(id);
   }
 
+  roundTripMilliseconds(id: NodeId): number | undefined {
+    return this.#transport.roundTripMilliseconds?.(id);
+  }
+
   versionOf(id: NodeId): number | undefined {
     return this.#transport.versionOf(id);
   }

@@ -63,6 +63,11 @@ export class MemoryNetwork {
     return PEER_VERSION;
   }
 
+  /** Returns the distance between two members, for a network that delays its messages. */
+  roundTripMilliseconds(_from: NodeId, _to: NodeId): number {
+    return 0;
+  }
+
   /** Carries a snapshot's stream. Subclasses inject faults here. */
   carry(chunks: AsyncIterable<Bytes>): AsyncIterable<Bytes> {
     return chunks;
@@ -141,6 +146,10 @@ class MemoryTransport implements PeerTransport {
   idleMilliseconds(id: NodeId): number | undefined {
     const isThere = this.#network.inbox(this.#self, id) !== undefined;
     return isThere && this.#network.inbox(id, this.#self) !== undefined ? 0 : undefined;
+  }
+
+  roundTripMilliseconds(id: NodeId): number | undefined {
+    return this.#network.roundTripMilliseconds(this.#self, id);
   }
 
   versionOf(id: NodeId): number | undefined {

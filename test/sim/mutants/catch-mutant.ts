@@ -115,6 +115,7 @@ function* seedsOf(mutant: Mutant): Generator<SimulationOptions> {
       lostDisks: lostDisks === true ? 1 : 0,
       users: users === true ? 1 : 0,
       ttl: ttl === true ? 1 : 0,
+      distant: 0,
       ...(mutant.readLeases && { readLeases: 1 }),
       ...(mutant.badDisks && { badDisks: 1 }),
       ...(mutant.merges && { merges: 1 }),

@@ -11,6 +11,7 @@ import { STEP_MUTANTS } from "./step-mutants.ts";
 import { WATCH_AND_LEASE_MUTANTS } from "./watch-and-lease-mutants.ts";
 import { DIVERGENCE, STALE_READ, TWO_LEADERS, UNEXPLAINED_WRITE } from "./violations.ts";
 import { DAMAGE_MUTANTS } from "./damage-mutants.ts";
+import { EARLY_COMMIT_MUTANTS } from "./early-commit-mutants.ts";
 import { REPAIR_MUTANTS } from "./repair-mutants.ts";
 
 export const MUTANTS: readonly Mutant[] = [
@@ -213,9 +214,9 @@ export const MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "shared/raft/raft.ts",
-        find: "    return proposeAsLeader(core, forwarded.entries);",
+        find: "    const refusal = proposeAsLeader(core, forwarded.entries);",
         replace: `    if (core.log.lastIndex % 16 === 0) proposeAsLeader(core, forwarded.entries);
-    return proposeAsLeader(core, forwarded.entries);`,
+    const refusal = proposeAsLeader(core, forwarded.entries);`,
       },
     ],
     seedsMax: 20,
@@ -234,8 +235,8 @@ export const MUTANTS: readonly Mutant[] = [
       },
       {
         file: "shared/raft/raft.ts",
-        find: "    return proposeAsLeader(core, forwarded.entries);",
-        replace: "    return propose(core, forwarded.entries);",
+        find: "    const refusal = proposeAsLeader(core, forwarded.entries);",
+        replace: "    const refusal = propose(core, forwarded.entries);",
       },
     ],
     race: "lateProposal",
@@ -533,6 +534,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...READ_LEASE_MUTANTS,
   ...SHRINK_MUTANTS,
   ...DAMAGE_MUTANTS,
+  ...EARLY_COMMIT_MUTANTS,
   ...REPAIR_MUTANTS,
   ...SERVERLESS_MUTANTS,
   ...MEMBER_SET_MUTANTS,

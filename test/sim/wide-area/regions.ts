@@ -170,6 +170,9 @@ export async function inRegions(
     const milliseconds = roundTrip(Number(from) - 1, Number(to) - 1) / 2;
     host.after(milliseconds, () => this.handOver(from, to, messages));
   });
+  const measured = vi
+    .spyOn(MemoryNetwork.prototype, "roundTripMilliseconds")
+    .mockImplementation((from, to) => roundTrip(Number(from) - 1, Number(to) - 1));
   let isOver = false;
   host.after(0, () => {
     startRegions(host, roundTrip, members)
@@ -181,6 +184,7 @@ export async function inRegions(
   });
   await world.run(RUN_MILLISECONDS_MAX, () => isOver);
   host.kill();
+  measured.mockRestore();
   delayed.mockRestore();
   release();
   if (!isOver) throw new Error(`seed ${seed} ${world.failure ?? "hangs"}`, { cause: world.cause });

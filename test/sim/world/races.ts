@@ -10,6 +10,7 @@ import type { ClusterOptions, SimCluster, SimMember } from "./sim-cluster.ts";
 import { PERFECT } from "./sim-network.ts";
 import { DAMAGE_RACES } from "./damage-races.ts";
 import { DISK_RACES } from "./disk-races.ts";
+import { EARLY_COMMIT_RACES } from "./early-commit-races.ts";
 
 const POLL_MILLISECONDS = 5;
 /** By then all members of a new cluster follow their leader. */
@@ -26,6 +27,7 @@ export interface Race {
 export const RACES: Readonly<Record<RaceName, Race>> = {
   ...DAMAGE_RACES,
   ...DISK_RACES,
+  ...EARLY_COMMIT_RACES,
 
   /** A member crashes when its log's truncation is durable, and its database's flush may not be. */
   crashAfterTruncation: {

@@ -68,6 +68,8 @@ export interface ClusterOptions {
   readonly onDemand: boolean;
   /** Logs keep receipts, and members repair themselves. */
   readonly hasBadDisks?: boolean;
+  /** The members are far enough apart for early commits, at unequal distances. */
+  readonly isDistant?: boolean;
 }
 
 export class SimCluster {
@@ -106,6 +108,7 @@ export class SimCluster {
   readonly #former = new Set<bigint>();
   /** Reads under the leader lease, counted before members restarted. */
   #leaseReadsBefore = 0;
+  #earlyCommitsBefore = 0;
   #leadersRecoveredAt = 0;
   readonly #options: ClusterOptions;
   readonly #bootstrapMembers: readonly PeerMember[];
@@ -117,6 +120,7 @@ export class SimCluster {
     this.world = world;
     this.#options = options;
     this.network = new SimNetwork(world);
+    this.network.isDistant = options.isDistant === true;
     this.network.observe = (message) => this.#observe(message);
     this.members = Array.from({ length: options.size }, (_, place) =>
       this.#newMember(BigInt(place + 1), `m${place + 1}`, { joins: false }),
@@ -177,8 +181,14 @@ export class SimCluster {
     return now.reduce((sum, each) => sum + each, this.#leaseReadsBefore);
   }
 
+  get earlyCommits(): number {
+    const now = this.members.map(({ peer }) => peer?.raftStatus().earlyCommits ?? 0);
+    return now.reduce((sum, each) => sum + each, this.#earlyCommitsBefore);
+  }
+
   crash(member: SimMember): void {
     if (member.process === undefined) return;
+    this.#earlyCommitsBefore += member.peer?.raftStatus().earlyCommits ?? 0;
     this.#leaseReadsBefore += member.peer?.raftStatus().leaseReads ?? 0;
     this.world.note(`${member.name} crashes`);
     member.process.kill();

@@ -43,6 +43,12 @@ export class SimNetwork {
   quality: NetworkQuality = PERFECT;
   /** Called for each message sent. */
   observe: (message: Message) => void = () => {};
+  /** Selects Raft messages that are lost, until the network heals. */
+  loses: (message: Message) => boolean = () => false;
+  /** Whether the members are in different regions. */
+  isDistant = false;
+  /** The one-way delay in milliseconds, by pair of members. */
+  readonly #distances = new Map<string, number>();
   /** Snapshots that were received and installed. */
   snapshots = 0;
   readonly #endpoints = new Map<NodeId, Endpoint>();
@@ -76,12 +82,22 @@ export class SimNetwork {
   }
 
   heal(): void {
+    this.loses = () => false;
     this.#cuts.clear();
     this.#late.clear();
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
     return this.#cuts.has(`${from}>${to}`);
+  }
+
+  /** Each pair of distant members has its own distance, which is drawn at their first message. */
+  distance(from: NodeId, to: NodeId): number {
+    if (!this.isDistant) return 0;
+    const pair = from < to ? `${from} ${to}` : `${to} ${from}`;
+    const milliseconds = this.#distances.get(pair) ?? this.world.prng.between(5, 30);
+    this.#distances.set(pair, milliseconds);
+    return milliseconds;
   }
 
   delay(): number {
@@ -94,7 +110,7 @@ export class SimNetwork {
   carry(from: NodeId, to: NodeId, deliver: (inbox: PeerInbox) => void): void {
     if (this.isCut(from, to) || this.world.prng.chance(this.quality.loss)) return;
     const late = this.#late.get(`${from}>${to}`) ?? 0;
-    this.world.schedule(this.delay() + late, () => {
+    this.world.schedule(this.delay() + late + this.distance(from, to), () => {
       const endpoint = this.endpoint(to);
       if (endpoint === undefined || this.isCut(from, to)) return;
       endpoint.process.enter(() => {
@@ -117,6 +133,7 @@ export class SimNetwork {
 
   carryMessage(from: NodeId, to: NodeId, message: Message): void {
     this.observe(message);
+    if (this.loses(message)) return;
     const copy = overTheWire({ kind: "messages", messages: [message] }, from, to);
     const deliver = (inbox: PeerInbox): void => inbox.messages(from, copy.messages);
     this.carry(from, to, deliver);
@@ -247,6 +264,10 @@ class SimTransport implements PeerTransport {
     if (heard === undefined || this.#network.endpoint(id) === undefined) return undefined;
     const idle = this.#process.now() - heard;
     return idle > 5000 ? undefined : idle;
+  }
+
+  roundTripMilliseconds(id: NodeId): number | undefined {
+    return 2 * this.#network.distance(this.#id, id);
   }
 
   versionOf(id: NodeId): number | undefined {

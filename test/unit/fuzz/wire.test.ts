@@ -153,6 +153,10 @@ const messages: readonly Message[] = [
   { ...envelope, type: "vote", lastIndex: 1, lastTerm: 2, transfer: true },
   { ...envelope, type: "voteReply", reject: false, commit: 7, commitTerm: 2 },
   { ...envelope, type: "snapshot", snapshot: { index: 70, term: 6, membership } },
+  { ...envelope, type: "durable", index: 7, context: undefined },
+  { ...envelope, type: "durable", index: 7, context: 2 ** 53 - 1 },
+  { ...envelope, type: "durableQuery", round: 3 },
+  { ...envelope, type: "durableReply", round: 3, index: 7 },
   { ...envelope, type: "readIndexReply", context: 12, index: 2 ** 53 - 1 },
 ];
 const hello = { version: 2, versionMin: 1, cluster: 2n ** 64n - 1n, from: 1n, to: 2n };

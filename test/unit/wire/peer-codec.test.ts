@@ -47,6 +47,10 @@ const messages: readonly Message[] = [
   { ...envelope, type: "timeoutNow" },
   { ...envelope, type: "propose", entries: [{ kind: "normal", data: utf8("put") }] },
   { ...envelope, type: "readIndex", context: 12 },
+  { ...envelope, type: "durable", index: 7, context: undefined },
+  { ...envelope, type: "durable", index: 7, context: 2 ** 53 - 1 },
+  { ...envelope, type: "durableQuery", round: 3 },
+  { ...envelope, type: "durableReply", round: 3, index: 7 },
   { ...envelope, type: "readIndexReply", context: 12, index: 2 ** 53 - 1 },
   { ...envelope, type: "transferLeader", transferee: "3" },
 ];
