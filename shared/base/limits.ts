@@ -68,7 +68,7 @@ export const LIMITS = {
   /** Applied entries that stay in the log for slow followers (etcd: --snapshot-catchup-entries). */
   catchUpEntries: 5000,
   /**
-   * The most bytes of those entries, because the log is in memory. Entries of up to 50 KB don't
+   * The most bytes of those entries, because a restart verifies them all. Entries of up to 50 KB don't
    * reach it. While a member receives a snapshot, all later entries stay, up to this size: a
    * million small ones.
    */

@@ -188,12 +188,5 @@ function count(core: Core, voter: NodeId, granted: boolean): void {
  * the oldest membership includes a node that has it, and rejects a candidate without it.
  */
 function hasUnappliedMembership(core: Core): boolean {
-  const { log, config } = core;
-  let next = log.applied + 1;
-  while (next <= log.commit) {
-    const entries = log.slice(next, log.commit + 1, config.committedBytesMax);
-    if (entries.some((entry) => entry.kind === "membership")) return true;
-    next += entries.length;
-  }
-  return false;
+  return core.log.hasCommittedMembershipAfter(core.log.applied);
 }

@@ -35,6 +35,12 @@ export interface LogStore extends Omit<LogReader, "snapshot"> {
    * first `append`.
    */
   onDurable: (sequence: number) => void;
+  /** Called when a read that `fetch` began has ended. */
+  onFetched?: () => void;
+  /** The last entry that is known to be damaged, or 0. A store provides it if it can go on without such entries. */
+  readonly unreadableIndex?: number;
+  /** Called at each tick, so that a store can drop the applied entries from its cache. */
+  ticked?(appliedIndex: number): void;
   /** A number that identifies the disk write in flight, if any. A store provides it if its disk can hang. */
   readonly writeInFlight?: number | undefined;
   /**

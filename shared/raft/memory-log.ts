@@ -1,5 +1,5 @@
 /**
- * The entries since the last compaction, in memory: the readable part of every log store. It
+ * Consecutive entries in memory: a whole log, or the cached end of one on disk. It
  * implements the contract of `LogReader`, and promises nothing about durability.
  */
 import { assert } from "../base/assert.ts";

@@ -8,7 +8,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { bytesOf } from "./memory-log.ts";
-import type { Entry, LogReader, SnapshotMark } from "./types.ts";
+import type { Entry, Fetch, LogReader, SnapshotMark } from "./types.ts";
 import { Unstable } from "./unstable.ts";
 import { type DurableClaim, PendingWrites } from "./pending-writes.ts";
 
@@ -108,6 +108,11 @@ export class RaftLog {
     const rest = bytesMax - bytesOf(lower);
     const upper = this.#unstable.slice(offset, high, { bytesMax: rest, mayBeEmpty: true });
     return upper.length === 0 ? lower : [...lower, ...upper];
+  }
+
+  /** See `LogReader.fetch`. Returns undefined if there is nothing to wait for. */
+  fetch(index: number): Fetch | undefined {
+    return index < this.#unstable.offset ? this.#reader.fetch?.(index) : undefined;
   }
 
   /** A snapshot that can be sent now. */
@@ -229,10 +234,24 @@ export class RaftLog {
     return entries;
   }
 
-  /** The committed entries after `index` that have not been handed out yet. */
-  backlogAfter(index: number): readonly Entry[] {
-    const first = Math.max(index, this.#applying) + 1;
-    return first > this.#commit ? NO_ENTRIES : this.slice(first, this.#commit + 1, Infinity);
+  /** Whether a committed membership entry after `index` has not been handed out yet. */
+  hasMembershipInBacklog(index: number): boolean {
+    return this.hasCommittedMembershipAfter(Math.max(index, this.#applying));
+  }
+
+  hasCommittedMembershipAfter(index: number): boolean {
+    let next = index + 1;
+    const stableEnd = Math.min(this.#commit + 1, this.#unstable.offset);
+    if (next < stableEnd && this.#reader.hasMembership !== undefined) {
+      if (this.#reader.hasMembership(next, stableEnd)) return true;
+      next = stableEnd;
+    }
+    while (next <= this.#commit) {
+      const entries = this.slice(next, this.#commit + 1, this.#committedBytesMax);
+      if (entries.some((entry) => entry.kind === "membership")) return true;
+      next += entries.length;
+    }
+    return false;
   }
 
   /** The state machine holds all entries up to `index`. */

@@ -153,6 +153,10 @@ class Raft implements RaftNode {
     return log.slice(index, log.commit + 1, config.committedBytesMax);
   }
 
+  entriesFetched(): void {
+    if (this.#core.role === "leader") this.#core.replicationDue = true;
+  }
+
   forgetLeader(): void {
     if (this.#core.role !== "leader") this.#core.becomeFollower(this.#core.term);
   }
@@ -262,7 +266,7 @@ class Raft implements RaftNode {
     // not need its vote to learn the commit index again. That index is therefore synced, and before
     // any message leaves that could tell the removed member to go.
     const changesMembers =
-      committed.some(isMembership) || core.log.backlogAfter(commitBefore).some(isMembership);
+      committed.some(isMembership) || core.log.hasMembershipInBacklog(commitBefore);
     if (changesMembers) this.#changeSequence = this.#sequence;
     if (this.isSyncingMembership) core.outbox.holdUntilDurable();
     return {

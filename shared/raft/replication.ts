@@ -49,6 +49,10 @@ function sendAppend(core: Core, progress: Progress, shared: Shared): boolean {
   }
   const room = progress.state === "probe" || !progress.inflights.full;
   const entries = room ? entriesFrom(core, progress.next, shared) : NO_ENTRIES;
+  if (typeof entries === "string") {
+    if (entries === "unreadable") sendSnapshot(core, progress);
+    return false;
+  }
   core.outbox.send({
     type: "append",
     from: core.id,
@@ -63,17 +67,26 @@ function sendAppend(core: Core, progress: Progress, shared: Shared): boolean {
   return true;
 }
 
-function entriesFrom(core: Core, low: number, shared: Shared): readonly Entry[] {
+function entriesFrom(
+  core: Core,
+  low: number,
+  shared: Shared,
+): readonly Entry[] | "loading" | "unreadable" {
   const { log, config } = core;
   if (low > log.lastIndex) return NO_ENTRIES;
   if (shared.low !== low) {
-    shared.entries = log.slice(low, log.lastIndex + 1, config.appendBytesMax);
+    const fetched = log.fetch(low);
+    if (fetched?.kind === "loading") return "loading";
+    // A snapshot can replace only applied entries. For any other, `slice` throws, and the host repairs its log.
+    if (fetched?.kind === "unreadable" && low <= log.applied) return "unreadable";
+    const last = Math.min(log.lastIndex, fetched?.kind === "ready" ? fetched.lastIndex : Infinity);
+    shared.entries = log.slice(low, last + 1, config.appendBytesMax);
     shared.low = low;
   }
   return shared.entries;
 }
 
-/** The entries that this member needs next are compacted: it gets a snapshot (chapter 5). */
+/** The entries that this member needs next are compacted or unreadable: it gets a snapshot (chapter 5). */
 function sendSnapshot(core: Core, progress: Progress): void {
   // An inactive member would only tie up the stream; a heartbeat response reactivates it.
   const snapshot = progress.recentlyActive ? core.log.snapshot() : undefined;

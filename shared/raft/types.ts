@@ -231,11 +231,25 @@ export interface LogReader {
    */
   slice(low: number, high: number, bytesMax: number): readonly Entry[];
   /**
+   * Says whether `slice` can return the entry at `index` without waiting for a disk, and starts to load it if not.
+   * A log provides this if it can read in the background.
+   */
+  readonly fetch?: ((index: number) => Fetch) | undefined;
+  /** Whether [low, high) has a membership entry. A log provides this if it can tell without reading them. */
+  readonly hasMembership?: ((low: number, high: number) => boolean) | undefined;
+  /**
    * A snapshot that the host can send now, at or after `firstIndex - 1`; `undefined`: not now, ask
    * again later.
    */
   snapshot(): SnapshotMark | undefined;
 }
+
+export type Fetch =
+  /** The entries up to `lastIndex` are in memory. */
+  | { readonly kind: "ready"; readonly lastIndex: number }
+  /** The host will call `RaftNode.entriesFetched`. */
+  | { readonly kind: "loading" }
+  | { readonly kind: "unreadable" };
 
 export interface RaftConfig {
   readonly id: NodeId;
@@ -393,6 +407,8 @@ export interface RaftNode {
    * had them. Returns none if the log doesn't hold that index.
    */
   committedFrom(index: number): readonly Entry[];
+  /** A read that `LogReader.fetch` began has ended. */
+  entriesFetched(): void;
   hasReady(): boolean;
   ready(): Ready;
   /** All writes of the batches up to `sequence` are durable. */

@@ -1,4 +1,4 @@
-/** Finds, checks and decodes records in the bytes of a segment. Used at start only. */
+/** Finds, checks and decodes records in the bytes of a segment. */
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { Item } from "./layout.ts";
 import {

@@ -1,16 +1,16 @@
 /**
  * Rebuilds the log at startup from the items that `replay.ts` finds: the entries that are still
- * needed, the last hard state, and the segments that hold them.
+ * needed, the last hard state, and the segments that hold them. Only the newest entries stay in memory.
  *
  * Compaction deletes segments one by one. If it is interrupted, the oldest remaining segment may be
  * one whose base was overwritten; the log then starts with a later one.
  */
-import { MemoryLog } from "../../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../../shared/raft/types.ts";
 import type { Files } from "../../system/files/files.ts";
+import { type CacheLimits, EntryIndex } from "./entry-index.ts";
 import type { Item, LogIdentity, LogPosition } from "./layout.ts";
 import { WalDamageError, replay } from "./replay.ts";
-import type { FoundSegment, LogEnd } from "./replay.ts";
+import type { LogEnd, RecordPlace } from "./replay.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { readReceipt } from "./receipt.ts";
 import { proofOfLoss, tornRemains } from "./tail.ts";
@@ -24,7 +24,7 @@ export interface Segment {
 }
 
 export interface RecoveredLog {
-  readonly entries: MemoryLog;
+  readonly entries: EntryIndex;
   readonly hardState: HardState | undefined;
   readonly segments: Segment[];
   readonly end: LogEnd;
@@ -34,6 +34,7 @@ export interface RecoveryOptions {
   readonly files: Files;
   readonly directory: string;
   readonly identity: LogIdentity;
+  readonly cache?: CacheLimits;
   /** Where the receipt is kept (`receipt.ts`). Without one, any bad last record counts as torn. */
   readonly receiptPath?: string | undefined;
   /** Drops damaged records at the end as if they were torn. */
@@ -55,8 +56,8 @@ export interface DroppedTail {
 export function recoverLog(options: RecoveryOptions): RecoveredLog {
   const { files, directory } = options;
   files.makeDirectory(directory);
-  const found = new Recovery();
-  const end = replay(options, (item, segment) => found.take(item, segment));
+  const found = new Recovery(new EntryIndex(options.cache));
+  const end = replay(options, (item, record) => found.take(item, record));
   found.finish(end.position);
   examineTail(options, end);
   for (const path of end.unfinished) files.remove(path);
@@ -84,20 +85,28 @@ export function noteRewritten(segments: readonly Segment[], index: number): void
 }
 
 class Recovery {
-  readonly entries = new MemoryLog();
+  readonly entries: EntryIndex;
   readonly segments: Segment[] = [];
   hardState: HardState | undefined;
   /** The position after which the log starts. */
   #begin: LogPosition = { index: 0, term: 0 };
   /** True while the log can't start there, and a later segment must provide the start. */
   #skipping = false;
+  /** The record whose items are being taken. */
+  #record: RecordPlace | undefined;
 
-  take(item: Item, { path }: FoundSegment): void {
+  constructor(entries: EntryIndex) {
+    this.entries = entries;
+  }
+
+  take(item: Item, record: RecordPlace): void {
+    if (record !== this.#record) this.#endRecord();
+    this.#record = record;
     switch (item.kind) {
       case "segment": {
         const { sequence, base } = item.start;
         if (this.segments.length === 0 || this.#skipping) this.#beginAfter(base);
-        this.segments.push({ path, sequence, base, rewritten: false });
+        this.segments.push({ path: record.path, sequence, base, rewritten: false });
         return;
       }
       case "hardState":
@@ -117,9 +126,16 @@ class Recovery {
 
   /** `offset` is where the log ends in its last segment. */
   finish(offset: number): void {
+    this.#endRecord();
     this.#raiseCommit();
     const last = this.segments.at(-1);
     if (last !== undefined) this.#checkEnd(last.path, offset);
+  }
+
+  #endRecord(): void {
+    if (this.#record === undefined || !this.entries.recorded(this.#record)) return;
+    // The applied index isn't known yet, so the lower limit holds for all entries.
+    this.entries.evict({ durableOrdinal: Infinity, appliedIndex: Infinity });
   }
 
   #beginAfter(base: LogPosition): void {

@@ -43,6 +43,14 @@ export interface FoundSegment {
   readonly start: SegmentStart;
 }
 
+/** A record, in the bytes [start, end) of its segment. All its items are visited with the same object. */
+export interface RecordPlace {
+  readonly path: string;
+  readonly start: number;
+  readonly end: number;
+  readonly ordinal: number;
+}
+
 /** Where the log ends and the next record goes. */
 export interface LogEnd {
   /** Empty when no record was ever durable. */
@@ -65,12 +73,15 @@ interface Segment {
 
 export function replay(
   options: { files: Files; directory: string; identity: LogIdentity },
-  visit: (item: Item, segment: FoundSegment) => void,
+  visit: (item: Item, record: RecordPlace) => void,
 ): LogEnd {
   const reader = new SegmentReader(options, visit);
   const paths = segmentPaths(options);
+  // The reader holds two segments at a time. With a new buffer for each, most of the log would wait for a collection.
+  const buffers: Bytes[] = [];
   for (const [place, path] of paths.entries()) {
-    const segment = { path, bytes: readFile(options.files, path) };
+    const segment = { path, bytes: readFile(options.files, path, buffers[place % 2]) };
+    buffers[place % 2] = new Uint8Array(segment.bytes.buffer);
     if (!reader.read(segment)) return reader.end(paths.slice(place));
   }
   return reader.end([]);
@@ -91,7 +102,7 @@ function segmentPaths(options: { files: Files; directory: string }): readonly st
 class SegmentReader {
   readonly #files: Files;
   readonly #identity: LogIdentity;
-  readonly #visit: (item: Item, segment: FoundSegment) => void;
+  readonly #visit: (item: Item, record: RecordPlace) => void;
   readonly #segments: FoundSegment[] = [];
   #salt: number | undefined;
   #previous = 0;
@@ -102,7 +113,7 @@ class SegmentReader {
 
   constructor(
     options: { files: Files; identity: LogIdentity },
-    visit: (item: Item, segment: FoundSegment) => void,
+    visit: (item: Item, record: RecordPlace) => void,
   ) {
     this.#files = options.files;
     this.#identity = options.identity;
@@ -130,7 +141,7 @@ class SegmentReader {
       this.#ordinal = record.ordinal;
       record = recordAt(segment.bytes, position, salt);
       if (record === undefined || !this.#fits(record)) break;
-      this.#readRecord(segment, record, this.#segments.at(-1) as FoundSegment);
+      this.#decode(segment, record, this.#visit);
     }
     this.#last = segment;
     this.#position = position;
@@ -145,7 +156,7 @@ class SegmentReader {
 
   #readFirst(segment: Segment, record: RecordHead): void {
     let found: FoundSegment | undefined;
-    this.#decode(segment, record, (item) => {
+    this.#decode(segment, record, (item, place) => {
       if (found === undefined) {
         if (item.kind !== "segment") throw new UnknownItemError("no segment item comes first");
         this.#checkIdentity(segment.path, item.start.identity);
@@ -153,17 +164,23 @@ class SegmentReader {
         found = { path: segment.path, start: item.start };
         this.#segments.push(found);
       }
-      this.#visit(item, found);
+      this.#visit(item, place);
     });
   }
 
-  #readRecord(segment: Segment, record: RecordHead, found: FoundSegment): void {
-    this.#decode(segment, record, (item) => this.#visit(item, found));
-  }
-
-  #decode(segment: Segment, record: RecordHead, visit: (item: Item) => void): void {
+  #decode(
+    segment: Segment,
+    record: RecordHead,
+    visit: (item: Item, record: RecordPlace) => void,
+  ): void {
+    const place = {
+      path: segment.path,
+      start: record.start,
+      end: record.end,
+      ordinal: record.ordinal,
+    };
     try {
-      readItems(segment.bytes, record, (item) => visit(item));
+      readItems(segment.bytes, record, (item) => visit(item, place));
     } catch (cause) {
       if (!(cause instanceof UnknownItemError)) throw cause;
       const text = `${segment.path}, offset ${record.start}: ${cause.message}; a newer version wrote it?`;

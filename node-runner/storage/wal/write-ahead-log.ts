@@ -19,25 +19,27 @@
  *
  * Segments. The record after a full segment starts a new one, which takes a few synchronous calls
  * (about a millisecond). `compact` deletes the oldest segments that hold nothing needed, and keeps
- * one as the next segment's file, since overwriting blocks is cheaper than allocating them. Entries
- * since the last compaction stay in memory.
+ * one as the next segment's file, since overwriting blocks is cheaper than allocating them.
+ *
+ * Memory. Only the newest entries stay in memory (`entry-index.ts`), and older ones are read back (`span-reader.ts`).
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { concatBytes } from "../../../shared/base/bytes.ts";
 import type { LogStore, LogWrite } from "../../../shared/raft/log-store.ts";
-import type { MemoryLog } from "../../../shared/raft/memory-log.ts";
-import type { Entry, HardState } from "../../../shared/raft/types.ts";
+import type { Entry, Fetch, HardState } from "../../../shared/raft/types.ts";
 import type { OpenFile } from "../../system/files/files.ts";
+import type { EntryIndex } from "./entry-index.ts";
 import type { LogPosition } from "./layout.ts";
 import { SPARE_NAME, encodeSegmentHeader, segmentName } from "./layout.ts";
 import { RecordWriter } from "./record-writer.ts";
 import { noteRewritten, recoverLog } from "./recovery.ts";
 import type { RecoveredLog, RecoveryOptions, Segment } from "./recovery.ts";
 import { ReceiptWriter } from "./receipt.ts";
+import { SpanReader } from "./span-reader.ts";
 
 /**
  * The size of a write-ahead log segment. Compaction removes whole segments, and a restart reads
- * all that remain: 64 MiB (etcd: SegmentSizeBytes) cost it 0.6 s and as much memory.
+ * all that remain: 64 MiB (etcd: SegmentSizeBytes) cost it 0.6 s, and twice their size in memory.
  */
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 
@@ -52,6 +54,8 @@ export interface WalOptions extends RecoveryOptions {
    */
   readonly schedule?: (run: () => void) => void;
   readonly segmentBytes?: number;
+  /** Called when entries can't be read back. The log goes on, and only a `slice` of those entries throws. */
+  readonly onUnreadable?: (damage: Error) => void;
 }
 
 /** Counters, for metrics. */
@@ -65,6 +69,8 @@ export interface WalFacts {
 
 /** Bytes of writes that needed no flush, past which they are flushed all the same. */
 const UNFLUSHED_BYTES_MAX = 64 * 1024;
+
+const IN_MEMORY: Fetch = { kind: "ready", lastIndex: Infinity };
 
 type WriteDone = (fault: Error | undefined) => void;
 
@@ -80,11 +86,14 @@ function afterBoth(done: WriteDone): WriteDone {
 
 export class WriteAheadLog implements LogStore {
   onDurable: (sequence: number) => void = () => {};
+  onFetched: () => void = () => {};
 
   readonly #options: WalOptions;
   readonly #segmentBytes: number;
   readonly #schedule: (run: () => void) => void;
-  readonly #entries: MemoryLog;
+  readonly #entries: EntryIndex;
+  readonly #reader: SpanReader;
+  #appliedIndex = 0;
   #hardState: HardState | undefined;
   readonly #salt: number;
   readonly #receipt: ReceiptWriter | undefined;
@@ -144,6 +153,16 @@ export class WriteAheadLog implements LogStore {
     this.#sealedLast = this.#lastPosition();
     this.#durableIndex = entries.lastIndex;
     this.#inFlightIndex = entries.lastIndex;
+    this.#reader = new SpanReader({
+      files: options.files,
+      salt: this.#salt,
+      onFetched: () => this.onFetched(),
+      onDamage: (damage) => {
+        entries.reviewDamage();
+        options.onUnreadable?.(damage);
+      },
+    });
+    for (const { path } of segments) this.#reader.openSegment(path);
     const last = segments.at(-1);
     if (last === undefined) this.#beginSegment();
     else this.#continueSegment(last.path, end.position);
@@ -188,12 +207,34 @@ export class WriteAheadLog implements LogStore {
     };
   }
 
+  get unreadableIndex(): number {
+    return this.#entries.unreadableIndex;
+  }
+
   termOf(index: number): number | undefined {
     return this.#entries.termOf(index);
   }
 
   slice(low: number, high: number, bytesMax: number): readonly Entry[] {
-    return this.#entries.slice(low, high, bytesMax);
+    return this.#entries.slice(low, high, bytesMax, this.#reader);
+  }
+
+  hasMembership(low: number, high: number): boolean {
+    return this.#entries.hasMembership(low, high);
+  }
+
+  fetch(index: number): Fetch {
+    const span = this.#entries.evictedSpanOf(index);
+    if (span === undefined) return IN_MEMORY;
+    if (span.damage !== undefined) return { kind: "unreadable" };
+    if (this.#reader.fetch(span)) return { kind: "ready", lastIndex: span.last };
+    return { kind: this.#reader.isHung && index <= this.#appliedIndex ? "unreadable" : "loading" };
+  }
+
+  ticked(appliedIndex: number): void {
+    this.#appliedIndex = appliedIndex;
+    this.#evict();
+    this.#reader.ticked();
   }
 
   append(write: LogWrite): void {
@@ -256,11 +297,18 @@ export class WriteAheadLog implements LogStore {
         if (this.#file !== undefined) this.#receipt?.close();
         this.#file?.close();
         this.#file = undefined;
+        this.#reader.close();
         resolve();
       };
       this.#mustSync ||= this.#open.itemBytes > 0;
       if (!this.#writing) this.#startGroup();
     });
+  }
+
+  #evict(): void {
+    if (this.#faulted) return;
+    const durableOrdinal = this.#writing ? this.#ordinal - 1 : this.#ordinal;
+    this.#entries.evict({ durableOrdinal, appliedIndex: this.#appliedIndex });
   }
 
   #restart(position: LogPosition): void {
@@ -312,6 +360,8 @@ export class WriteAheadLog implements LogStore {
     this.#writing = true;
     const position = this.#position;
     this.#position += sealed.length;
+    const place = { path: file.path, start: position, end: this.#position, ordinal: this.#ordinal };
+    if (this.#entries.recorded(place)) this.#evict();
     let done: WriteDone = (fault) => this.#writeReceipt(fault);
     if (this.#hardState !== undefined && this.#receipt?.holdsVote(this.#hardState) === false) {
       done = afterBoth(done);
@@ -423,6 +473,7 @@ export class WriteAheadLog implements LogStore {
     if (!reused) files.syncDirectory(directory);
     this.#file?.close();
     this.#file = file;
+    this.#reader.openSegment(path);
     this.#position = bytes.length;
     // The first record of this segment was opened while the base was still the last entry.
     this.#segments.push({ path, sequence, base, rewritten: this.#openLowest <= base.index });
@@ -435,6 +486,7 @@ export class WriteAheadLog implements LogStore {
     const { files, directory } = this.#options;
     const spare = `${directory}/${SPARE_NAME}`;
     for (const segment of this.#segments.splice(0, start)) {
+      this.#reader.closeSegment(segment.path);
       if (files.exists(spare) || segment.sequence <= this.#retiredThrough)
         files.remove(segment.path);
       else files.rename(segment.path, spare);

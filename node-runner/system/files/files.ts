@@ -20,8 +20,10 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 export interface OpenFile {
   readonly path: string;
   size(): number;
-  /** The bytes of [position, position + length), fewer at the end of the file. */
-  read(position: number, length: number): Bytes;
+  /** The bytes of [position, position + length), fewer at the end of the file. They may be put into `buffer`. */
+  read(position: number, length: number, buffer?: Bytes): Bytes;
+  /** `read` without blocking. It calls `done` once, and never synchronously. The file may be closed meanwhile. */
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void;
   write(position: number, bytes: Bytes): void;
   writeBuffered(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void;
   writeDurable(position: number, bytes: Bytes, done: (fault: Error | undefined) => void): void;

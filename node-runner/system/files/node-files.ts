@@ -43,6 +43,8 @@ class NodeFile implements OpenFile {
   #durableDescriptor: number | undefined;
   /** The offset from which the file has no blocks allocated; `Infinity` if it has all. */
   #blocksEnd = Infinity;
+  /** The owner, and each read in flight. The last of them closes the file, because descriptors are reused. */
+  #holders = 1;
 
   constructor(path: string, create: boolean) {
     this.path = path;
@@ -54,8 +56,10 @@ class NodeFile implements OpenFile {
     return fs.fstatSync(this.#descriptor).size;
   }
 
-  read(position: number, length: number): Bytes {
-    const target = new Uint8Array(Math.max(0, Math.min(length, this.size() - position)));
+  read(position: number, length: number, buffer?: Bytes): Bytes {
+    const wanted = Math.max(0, Math.min(length, this.size() - position));
+    const fits = buffer !== undefined && buffer.length >= wanted;
+    const target = fits ? buffer.subarray(0, wanted) : new Uint8Array(wanted);
     let filled = 0;
     while (filled < target.length) {
       const count = fs.readSync(this.#descriptor, target, {
@@ -67,6 +71,30 @@ class NodeFile implements OpenFile {
       filled += count;
     }
     return target.subarray(0, filled);
+  }
+
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void {
+    const target = new Uint8Array(length);
+    const end = (result: Bytes | Error): void => {
+      this.#release();
+      done(result);
+    };
+    const readFrom = (filled: number): void => {
+      fs.read(
+        this.#descriptor,
+        target,
+        filled,
+        length - filled,
+        position + filled,
+        (fault, count) => {
+          if (fault) end(fault);
+          else if (count > 0 && filled + count < length) readFrom(filled + count);
+          else end(target.subarray(0, filled + count));
+        },
+      );
+    };
+    this.#holders += 1;
+    readFrom(0);
   }
 
   write(position: number, bytes: Bytes): void {
@@ -150,6 +178,12 @@ class NodeFile implements OpenFile {
   }
 
   close(): void {
+    this.#release();
+  }
+
+  #release(): void {
+    this.#holders -= 1;
+    if (this.#holders > 0) return;
     fs.closeSync(this.#descriptor);
     if (this.#durableDescriptor !== undefined) fs.closeSync(this.#durableDescriptor);
   }

@@ -2,11 +2,11 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { Files } from "./files.ts";
 
-/** Throws if the file is absent. */
-export function readFile(files: Files, path: string): Bytes {
+/** Throws if the file is absent. The result may be a view of `buffer`. */
+export function readFile(files: Files, path: string, buffer?: Bytes): Bytes {
   const file = files.open(path, { create: false });
   try {
-    return file.read(0, file.size());
+    return file.read(0, file.size(), buffer);
   } finally {
     file.close();
   }

@@ -32,8 +32,12 @@ class TimedFile implements OpenFile {
     return this.#file.size();
   }
 
-  read(position: number, length: number): Bytes {
-    return this.#file.read(position, length);
+  read(position: number, length: number, buffer?: Bytes): Bytes {
+    return this.#file.read(position, length, buffer);
+  }
+
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void {
+    this.#file.readInBackground(position, length, done);
   }
 
   write(position: number, bytes: Bytes): void {

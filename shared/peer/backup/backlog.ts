@@ -4,6 +4,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
+import { findDamage } from "../../base/storage-damage.ts";
 import type { Entry } from "../../raft/types.ts";
 import { commandOf } from "../../wire/command-codec.ts";
 import type { Command } from "../../wire/command.ts";
@@ -84,7 +85,7 @@ export class Backlog {
     return Math.min(this.#position.behindSince ?? Infinity, this.#firstWrite?.time ?? Infinity);
   }
 
-  /** False if the log lacks entries after the position, because of a long outage or a snapshot. */
+  /** False if the log lacks entries after the position, because of a long outage, a snapshot or damage. */
   get isInLog(): boolean {
     return this.#logHolds((this.#position?.index ?? 0) + 1);
   }
@@ -101,6 +102,16 @@ export class Backlog {
       if ((this.#firstWrite?.index ?? 0) <= this.#scannedIndex) this.#firstWrite = undefined;
     }
     if (this.#position !== undefined) this.#firstWrite ??= this.#findWrite(this.#position);
+  }
+
+  /** Runs a read of the log. Returns undefined if it meets damage that has made `isInLog` false. */
+  ifReadable<Result>(read: () => Result): Result | undefined {
+    try {
+      return read();
+    } catch (error) {
+      if (findDamage(error) === undefined || this.isInLog) throw error;
+      return undefined;
+    }
   }
 
   /** Encodes the next entries after the position. `isInLog` must be true. */
@@ -143,6 +154,7 @@ export class Backlog {
   #logHolds(first: number): boolean {
     const { log } = this.#host;
     const { appliedIndex, appliedTerm } = this.#state;
+    if (first <= (log.unreadableIndex ?? 0)) return false;
     return log.firstIndex <= first && log.termOf(appliedIndex) === appliedTerm;
   }
 
@@ -172,11 +184,17 @@ export class Backlog {
     const first = this.#scannedIndex + 1;
     if (first > appliedIndex) return undefined;
     this.#scannedIndex = appliedIndex;
-    if (!this.#logHolds(first)) {
-      const isWritten = store.revision !== position.revision;
-      return isWritten ? { index: first, time: this.#times.at(first).time } : undefined;
+    if (this.#logHolds(first)) {
+      const write = this.ifReadable(() => this.#scanForWrite(first, appliedIndex));
+      // The scan may have met damage.
+      if (this.#logHolds(first)) return write;
     }
-    for (const entries of this.slices(first, appliedIndex)) {
+    const isWritten = store.revision !== position.revision;
+    return isWritten ? { index: first, time: this.#times.at(first).time } : undefined;
+  }
+
+  #scanForWrite(first: number, last: number): Omit<Point, "revision"> | undefined {
+    for (const entries of this.slices(first, last)) {
       const index = entries.find(isWrite)?.index;
       if (index !== undefined) return { index, time: this.#times.at(index).time };
     }

@@ -110,7 +110,9 @@ export class ContinuousBackup implements Duty {
     const archive = openArchive(this.#settings, host, new Deadlines(host, FLUSH_MILLISECONDS));
     let from = position;
     for (let bytes = 0; bytes < FLUSH_BYTES_MAX && from.index < newest.index;) {
-      const { segment, pieces } = this.#backlog.cut(from, objectBytes);
+      const cut = this.#backlog.ifReadable(() => this.#backlog.cut(from, objectBytes));
+      if (cut === undefined) break;
+      const { segment, pieces } = cut;
       from = { ...from, ...segment };
       for (const piece of pieces) bytes += piece.length;
       const written = archive.write(segmentName(segment), ...pieces).catch((error: unknown) => {
@@ -166,7 +168,9 @@ export class ContinuousBackup implements Duty {
     const id = position && pendingRequest(position);
     if (position === undefined || id === undefined || !isInLog) return;
     const { objectBytes } = this.#settings.sizes ?? BACKUP_SIZES;
-    const { segment, pieces } = this.#backlog.cut(position, objectBytes);
+    const cut = this.#backlog.ifReadable(() => this.#backlog.cut(position, objectBytes));
+    if (cut === undefined) return;
+    const { segment, pieces } = cut;
     this.#requestedUploads += 1;
     const written = openArchive(this.#settings, host, this.#deadlines)
       .write(segmentName({ ...segment, id: id + segment.id }), ...pieces)

@@ -28,7 +28,7 @@ import { sleepTraits } from "../sleep-traits.ts";
 
 /** Half of the promised 10 s. The other half is for the upload. */
 const ROUND_MILLISECONDS = 5000;
-/** So many entries start a round early. Every member keeps them in memory until they are uploaded. */
+/** So many entries start a round early. Every member keeps them in its log until they are uploaded. */
 const ROUND_ENTRIES = 5000;
 const RETRY_MILLISECONDS_MIN = 500;
 /** How often the leader checks that the bucket still holds the backup: while it uploads, and while idle. */
@@ -139,7 +139,7 @@ export class Shipper {
     const { position, behindSince } = this.#backlog;
     if (position === undefined || behindSince === Infinity || this.#proposed !== undefined) return;
     this.#nextRecordAt = this.#context.host.now() + ROUND_MILLISECONDS;
-    const times = this.#backlog.unrecordedTimes(position);
+    const times = this.#backlog.ifReadable(() => this.#backlog.unrecordedTimes(position));
     if (times === undefined && position.behindSince !== undefined) return;
     const timedIndex = times?.marks.at(-1)?.index ?? position.timedIndex;
     await this.#commit({ ...position, behindSince, timedIndex }, times).catch(() => undefined);

@@ -191,6 +191,7 @@ export class Consensus {
         confirm: (owner, milliseconds) =>
           this.#confirmations.join(owner, options.host.now() + milliseconds),
       });
+    options.host.log.onFetched = () => this.with((raft) => raft.entriesFetched());
     options.host.log.onDurable = (sequence) => {
       this.#durable.durable(sequence - options.sequenceOffset);
       if (!this.#inTurn) this.#turn();

@@ -1,6 +1,6 @@
 /**
  * Decides how much of the log is retained. A member that lags by less gets entries, and any other a
- * snapshot. The log is in memory, and is read whole at startup, so it is truncated up to what the
+ * snapshot. The log takes disk space, and is verified whole at startup, so it is truncated up to what the
  * backend holds durably, except for:
  *
  * - some entries for slow members;
@@ -18,8 +18,8 @@ import type { StateMachine } from "../state/state-machine.ts";
 import { LogWeight } from "./log-weight.ts";
 
 /**
- * This many log entries are dropped without a flush once the database has them, because the log is
- * in memory too.
+ * This many log entries are dropped without a flush once the database has them, because a shorter log
+ * makes a restart faster.
  */
 export const COMPACT_LOG_STEP = 1000;
 
@@ -65,6 +65,7 @@ export class LogKeeper {
     const { log } = host;
     const { backend } = state;
     const { compactLogEvery, catchUpEntries } = config;
+    log.ticked?.(applied);
     const stored = log.surplusIndex?.(config.catchUpBytes ?? LIMITS.catchUpBytes) ?? 0;
     const tooHeavy = Math.min(Math.max(this.#weight.surplusIndex, stored), applied);
     const unneeded = Math.min(

@@ -1,13 +1,13 @@
 /**
- * Bounds the bytes of the committed entries that are retained for lagging members. The log is in
- * memory, and is read whole at startup; five thousand of the largest requests would take 7 GB.
+ * Bounds the bytes of the committed entries that are retained for lagging members. The log is
+ * verified whole at startup; five thousand of the largest requests would take 7 GB.
  * Bytes are counted in parts of several entries, so the bound may be exceeded by one entry per
  * part.
  */
 import type { Entry } from "../../raft/types.ts";
 
 const PARTS = 64;
-/** An entry's memory overhead. */
+/** Each entry counts as this much more, because decoding it takes time whatever its size. */
 const ENTRY_BYTES = 200;
 
 export class LogWeight {

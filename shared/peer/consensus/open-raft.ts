@@ -76,6 +76,8 @@ export function openRaft(
     },
     termOf: (index) => log.termOf(index),
     slice: (low, high, bytesMax) => log.slice(low, high, bytesMax),
+    fetch: log.fetch?.bind(log),
+    hasMembership: log.hasMembership?.bind(log),
     snapshot: () => options.snapshot(),
   };
   const raft = createRaft(

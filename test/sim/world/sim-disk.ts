@@ -36,6 +36,8 @@ import type { LogStore } from "../../../shared/raft/log-store.ts";
 
 const DIRECTORY = "wal";
 const PLACE = { directory: DIRECTORY, receiptPath: "receipt", damagedFolder: "damaged" };
+/** The cache holds about a dozen entries, so that most catch-ups and restarts read the segments. */
+const CACHE = { bytes: 4096, unappliedBytes: 8192 };
 const HANG_POLL_MILLISECONDS = 20;
 /** The marker of a record (`node-runner/storage/wal/layout.ts`); no value of the workload holds it. */
 const RECORD_MARKER = Buffer.from("QREC");
@@ -231,6 +233,12 @@ export class SimDisk {
     this.#hasBadLog = true;
   }
 
+  /** Returns a function that damages the record which the running member writes next. */
+  aimAtNextRecord(): () => void {
+    const { path, offset } = (this.#stores[0] as WriteAheadLog).end;
+    return () => this.#files.rot(path, offset);
+  }
+
   get isRotten(): boolean {
     return this.#rot !== undefined;
   }
@@ -368,7 +376,14 @@ export class SimDisk {
   #openLog(files: Files, options: LogOptions): WriteAheadLog {
     const { clusterId, memberId, segmentBytes } = this.#options;
     const identity = { clusterId, memberId };
-    return WriteAheadLog.open({ ...options, files, directory: DIRECTORY, identity, segmentBytes });
+    return WriteAheadLog.open({
+      ...options,
+      files,
+      directory: DIRECTORY,
+      identity,
+      segmentBytes,
+      cache: CACHE,
+    });
   }
 
   /** As in production, restarts the log at the backend's applied index. */

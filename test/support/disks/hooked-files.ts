@@ -94,8 +94,12 @@ class HookedFile implements OpenFile {
     return this.#inner.size();
   }
 
-  read(position: number, length: number): Bytes {
-    return this.#inner.read(position, length);
+  read(position: number, length: number, buffer?: Bytes): Bytes {
+    return this.#inner.read(position, length, buffer);
+  }
+
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void {
+    this.#inner.readInBackground(position, length, done);
   }
 
   write(position: number, bytes: Bytes): void {

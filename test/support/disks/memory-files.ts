@@ -114,6 +114,14 @@ class MemoryFile implements OpenFile {
     return this.#inode.content.slice(position, position + length);
   }
 
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void {
+    this.#assertOpen();
+    this.#disk.schedule(() => {
+      if (this.#boot === this.#disk.boot)
+        done(this.#inode.content.slice(position, position + length));
+    });
+  }
+
   write(position: number, bytes: Bytes): void {
     this.#assertOpen();
     this.#disk.assertWorks();

@@ -203,6 +203,10 @@ class UnsyncedFile implements OpenFile {
     return Uint8Array.from(this.#inode.content.subarray(position, position + length));
   }
 
+  readInBackground(position: number, length: number, done: (result: Bytes | Error) => void): void {
+    setImmediate(() => done(this.read(position, length)));
+  }
+
   write(position: number, bytes: Bytes): void {
     this.#inode.change({ kind: "write", position, bytes: bytes.slice() });
   }

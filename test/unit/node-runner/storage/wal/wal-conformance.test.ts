@@ -7,7 +7,7 @@ import { WriteAheadLog } from "../../../../../node-runner/storage/wal/write-ahea
 import { Prng } from "../../../../../shared/base/prng.ts";
 import type { LogStore } from "../../../../../shared/raft/log-store.ts";
 import { logStoreConformance } from "../../../raft/log-store-conformance.ts";
-import { IDENTITY, ManualDisk, openLog } from "./wal-fixture.ts";
+import { IDENTITY, ManualDisk, openLog, SMALL_CACHE } from "./wal-fixture.ts";
 
 logStoreConformance("write-ahead log, power failures", () => {
   const disk = new ManualDisk();
@@ -32,6 +32,7 @@ logStoreConformance("write-ahead log, real disk", async () => {
       directory,
       identity: IDENTITY,
       salt: 9,
+      cache: SMALL_CACHE,
       segmentBytes: 8192,
       onFault: (fault) => {
         throw fault;

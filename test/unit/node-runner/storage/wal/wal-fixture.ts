@@ -6,6 +6,8 @@ import type { Entry, HardState } from "../../../../../shared/raft/types.ts";
 
 export const DIRECTORY = "wal";
 export const IDENTITY = { clusterId: 0xc1n, memberId: 0xffff_ffff_ffff_fff1n };
+/** It holds a few entries, so that the tests read most of them back. */
+export const SMALL_CACHE = { bytes: 2048, unappliedBytes: 4096 };
 
 /** A disk whose completions wait until `step` runs the oldest, or `drain` all of them. */
 export class ManualDisk {
@@ -39,6 +41,7 @@ export function openLog(
     identity: { ...IDENTITY, memberId: options.memberId ?? IDENTITY.memberId },
     salt: 0xfeed_f00d,
     schedule: disk.schedule,
+    cache: SMALL_CACHE,
     segmentBytes: options.segmentBytes ?? 64 * 1024,
     onFault:
       options.onFault ??
