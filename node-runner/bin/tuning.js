@@ -7,9 +7,13 @@ import { availableParallelism } from "node:os";
 
 /**
  * Limits the young generation to twice 16 MiB instead of twice 64. That saves 100 MB under writes, at the same CPU time
- * per request. Smaller sizes cost about a tenth more CPU.
+ * per request. Smaller sizes cost about a tenth more CPU, so only containers of under 1 GiB get them.
  */
-const FLAGS = ["--max-semi-space-size=16"];
+function semiSpaceMebibytes() {
+  const limitMebibytes = (process.constrainedMemory?.() || Infinity) / 2 ** 20;
+  if (limitMebibytes >= 1024) return 16;
+  return limitMebibytes >= 512 ? 8 : 4;
+}
 
 /** Internal flags of V8, by Node's major version. Node refuses to start with a flag that its V8 doesn't know. */
 const INTERNAL_FLAGS = {
@@ -27,6 +31,8 @@ const INTERNAL_FLAGS = {
     // The memory reducer's collection, about 9 s after a start, discards over 100 optimized functions. Without it, a
     // lone client's next thousands of puts take a fifth less CPU, and the member up to 20 MiB more over an hour.
     "--no-memory-reducer",
+    // `system/memory-reducer.ts` takes its place, and collects only after a burst.
+    "--expose-gc",
     // Maglev compiles hot functions sooner (defaults: 400 and 500), which saves 1 to 10 % of CPU in the first seconds.
     "--invocation-count-for-maglev=200",
     "--minimum-invocations-after-ic-update=100",
@@ -57,7 +63,11 @@ export function tuning({ nodeMajor, execArgv, env }) {
   if (setting === "off") return { flags: [], env };
   if (setting !== "on") throw new Error(`QUORATE_TUNING is "${setting}"; expected "on" or "off"`);
   const given = [...execArgv, ...(env["NODE_OPTIONS"] ?? "").split(/\s+/)].map(flagName);
-  const wanted = [...FLAGS, ...threadFlags(), ...(INTERNAL_FLAGS[nodeMajor] ?? [])];
+  const wanted = [
+    `--max-semi-space-size=${semiSpaceMebibytes()}`,
+    ...threadFlags(),
+    ...(INTERNAL_FLAGS[nodeMajor] ?? []),
+  ];
   return {
     flags: wanted.filter((flag) => !given.includes(flagName(flag))),
     env: { ...ENVIRONMENT, ...env },

@@ -13,11 +13,13 @@ import { openLogOutputs } from "../member/logging/log-outputs.ts";
 import type { StopTimes } from "../network/drain.ts";
 import { Logger } from "../system/logging/logger.ts";
 import { startMember } from "../member/member.ts";
+import { memoryShare } from "../member/memory-budgets.ts";
 import type { RunningMember } from "../member/running-member.ts";
 import { DataLostError } from "../../shared/peer/admission/admission.ts";
 import { MemberRemovedError } from "../../shared/peer/consensus/membership-keeper.ts";
 import { TwinError } from "../../shared/peer/member-links/twin-check.ts";
 import { LogLostError } from "../../shared/raft/log-lost-error.ts";
+import { startMemoryReducer } from "../system/memory-reducer.ts";
 import { onParentGone } from "../system/parent-pipe.ts";
 import { SystemdNotifier } from "../system/systemd.ts";
 import { QUORATE_VERSION, VERSION_TEXT } from "../system/version.ts";
@@ -49,6 +51,7 @@ export async function runMember(args: readonly string[], onRunning?: () => void)
 
 async function run(config: Config, logger: Logger, onRunning?: () => void): Promise<void> {
   captureConsoleOutput(logger);
+  startMemoryReducer({ isContainerSmall: memoryShare() < 1 });
   for (const warning of config.warnings) logger.report("warn", warning);
   const systemd = new SystemdNotifier(process.env, (...line) => logger.report(...line));
   const stop = stopper(logger, config, systemd);

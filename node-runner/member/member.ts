@@ -6,7 +6,6 @@ import { randomBytes } from "node:crypto";
 import nodeModule from "node:module";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { getHeapStatistics } from "node:v8";
 import { Registry } from "prom-client";
 import { CleanupStack } from "../system/cleanup-stack.ts";
 import type { Backend } from "../../shared/backend/backend.ts";
@@ -76,6 +75,7 @@ import {
   type Open,
   type OpenMember,
 } from "./restarting-member.ts";
+import { budgetsFor, memoryShare, nominalHeapBytes } from "./memory-budgets.ts";
 
 /** JS heap per key that a write reads: about twice what it takes. Its value is outside the heap. */
 const READ_KEY_HEAP_BYTES = 768;
@@ -171,6 +171,7 @@ async function openMember(options: StartOptions, opened: CleanupStack): Promise<
     onRemoval: (directory) => logger.report("error", REMOVED, { directory }),
     appliedTerm: appliedTermOf,
     times: diskMetrics(metrics),
+    memoryShare: memoryShare(),
     ...options.disk,
   });
   opened.defer(() => storage.close());
@@ -499,7 +500,8 @@ function peerConfig(
   config: Config,
   identity: DirectoryIdentity,
 ): Omit<PeerConfig, "forceNewCluster" | "quotaBytes"> {
-  const heapBytes = getHeapStatistics().heap_size_limit;
+  const share = memoryShare();
+  const heapBytes = nominalHeapBytes(share);
   return {
     clusterId: identity.clusterId,
     memberId: identity.memberId,
@@ -519,6 +521,7 @@ function peerConfig(
     txnOpsMax: config.txnOpsMax,
     slowRequestMilliseconds: config.slowRequestMilliseconds,
     logsSlowKeys: config.logsSlowKeys,
+    budgets: budgetsFor(share),
     writeBounds: {
       response: {
         keys: Math.floor(heapBytes / READ_KEY_HEAP_BYTES),

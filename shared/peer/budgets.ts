@@ -11,6 +11,8 @@ export interface Budgets {
   readonly readsBytes: number;
   /** Large results that connections haven't sent yet. Past it, those connections' reads wait. */
   readonly unsentResultBytes: number;
+  /** Whether a read that alone exceeds `readsBytes` also waits for other connections' unsent results. */
+  readonly awaitsUnsentResults?: boolean;
   /** Proposed commands that aren't committed (etcd-io/raft: MaxUncommittedEntriesSize). */
   readonly uncommittedBytes: number;
   /** Commands that wait on this member until they are applied. Without a leader nothing else bounds them. */

@@ -19,6 +19,7 @@ import {
 } from "./growth.ts";
 import { measureIdle } from "./idle.ts";
 import { WORKLOADS, type Workload } from "./load.ts";
+import { measureMemory } from "./memory.ts";
 import {
   bigStoreTable,
   floorTable,
@@ -49,6 +50,7 @@ warm. The loads are those of etcd's own load tool, with keys of 32 bytes and val
                         serializable (a get from a member's own data), txn (compare-and-set of an own key)
                         idle (memory and CPU of connections), floor (h2load's view, one member),
                         bigstore (a million keys: memory, size, restart; one member),
+                        memory (at the peak of bursts and at rest, also with a limit of 256 MiB; one member),
                         edge (CPU of a request through the edge, beside a Worker that only passes it on),
                         serverless (the store in Durable Objects, beside a plain SQLite Durable Object),
                         relays (what one serverless store takes behind its relays: counts, CPU and a queueing model)
@@ -100,7 +102,7 @@ const DEFAULT_CLIENTS: Partial<Record<Workload, number[]>> = {
   keepalive: [100],
   watch: [1000],
 };
-const OTHERS = ["idle", "floor", "bigstore", "edge", "serverless", "relays"] as const;
+const OTHERS = ["idle", "floor", "bigstore", "memory", "edge", "serverless", "relays"] as const;
 const BIG_STORE_KEYS = 1_000_000;
 
 function list<Item extends string>(text: string, allowed: readonly Item[], flag: string): Item[] {
@@ -337,6 +339,16 @@ function reportTable(
   if (options.write) writeSection(`npm run bench -- --workload ${workload} --write`, text);
 }
 
+/** Returns false if a member has exceeded its memory limit. */
+async function reportMemory(options: Options): Promise<boolean> {
+  if (!options.others.includes("memory")) return true;
+  console.log("\nmemory");
+  const { lines, fits } = await measureMemory(options.compare.sides, options.compare.etcd);
+  reportTable(options, "memory", lines, lines.join("\n"));
+  if (!fits) console.log("\nThe limited member has exceeded its limit.");
+  return fits;
+}
+
 async function reportEdge({ others, compare, seconds, write }: Options): Promise<void> {
   if (!others.includes("edge")) return;
   console.log("\nedge");
@@ -413,12 +425,13 @@ async function main(): Promise<number> {
   reportTable(options, "idle", idleRows, idleTable(idleRows));
   const stores = await measureBigStores(options);
   reportTable(options, "bigstore", stores, bigStoreTable(stores));
+  const fits = await reportMemory(options);
   await reportEdge(options);
   await reportServerless(options);
   await reportRelays(options);
   const runs = results.flatMap((result) => [...result.rounds.values()].flat());
   const failed = floors.some(({ result }) => result.failed > 0);
-  return failed || runs.some((run) => run.errors > 0) ? 1 : 0;
+  return failed || !fits || runs.some((run) => run.errors > 0) ? 1 : 0;
 }
 
 process.exitCode = await main();

@@ -39,10 +39,18 @@ const EXECUTABLE = fileURLToPath(new URL("../../node-runner/bin/quorate.js", imp
 export async function startMembers(
   side: Side,
   members: number,
-  { etcd, flags = [] }: { readonly etcd?: string | undefined; readonly flags?: string[] } = {},
+  {
+    etcd,
+    flags = [],
+    env = {},
+  }: {
+    readonly env?: Readonly<Record<string, string>>;
+    readonly etcd?: string | undefined;
+    readonly flags?: string[];
+  } = {},
 ): Promise<Cluster> {
-  if (side === "etcd") return startEtcd({ members, flags, command: etcd });
-  return startQuorate({ members, flags, program: programOf(EXECUTABLE) });
+  if (side === "etcd") return startEtcd({ members, flags, env, command: etcd });
+  return startQuorate({ members, flags, env, program: programOf(EXECUTABLE) });
 }
 
 function programOf(executable: string): Program {

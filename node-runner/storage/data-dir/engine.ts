@@ -30,6 +30,8 @@ export interface EngineOptions {
   readonly commitLimit?: () => number;
   /** Called at the first fault, no later than a call throws it; the member must stop. */
   readonly onFault?: (fault: BackendError) => void;
+  /** Scales the bytes that may wait in memory, for a small container. The default is 1. */
+  readonly memoryShare?: number | undefined;
   /** Receives the duration of each commit, in seconds. */
   readonly onCommit?: ((seconds: number) => void) | undefined;
 }

@@ -52,6 +52,7 @@ import {
   withoutMajority,
 } from "../../../shared/peer/repair/repair-record.ts";
 import { readReceipt, type Receipt } from "../wal/receipt.ts";
+import { CACHE_LIMITS } from "../wal/entry-index.ts";
 import { LostTailError, type DroppedTail } from "../wal/recovery.ts";
 import { WalDamageError } from "../wal/replay.ts";
 import {
@@ -64,6 +65,8 @@ import {
 import { type CheckOptions, guardAgainstAborts, type NoteCleanEnd } from "./abort-guard.ts";
 
 const DROPPED_TAIL = "dropped an incomplete record at the end of the write-ahead log";
+const UNREADABLE =
+  "can't read old entries of the write-ahead log: check this disk. A member that lacks them gets a snapshot";
 const LOST_TAIL_REMEDY = `${REMEDIES.members}. To go on without the last writes instead, start this member once with --force-new-cluster`;
 
 export interface StorageOptions extends Pick<CheckOptions, "serveProbes"> {
@@ -79,6 +82,8 @@ export interface StorageOptions extends Pick<CheckOptions, "serveProbes"> {
   /** Reads the term of the backend's applied index. It is needed to finish a snapshot install. */
   readonly appliedTerm?: (backend: Backend) => number | undefined;
   readonly walSegmentBytes?: number | undefined;
+  /** Scales the bytes that may wait in memory, for a small container. The default is 1. */
+  readonly memoryShare?: number | undefined;
   /** The file system for everything but the file that LMDB maps. */
   readonly files?: Files | undefined;
   /** Receives the durations of log syncs and database commits. */
@@ -314,7 +319,7 @@ function claim(files: Files, options: StorageOptions): boolean {
 
 function openLog(files: Files, options: StorageOptions): WriteAheadLog {
   const directory = logDirectory(options);
-  const { times } = options;
+  const { times, memoryShare = 1 } = options;
   try {
     return WriteAheadLog.open({
       files: times === undefined ? files : timedFiles(files, (seconds) => times.logged(seconds)),
@@ -323,6 +328,8 @@ function openLog(files: Files, options: StorageOptions): WriteAheadLog {
       receiptPath: logPlace(options).receiptPath,
       acceptsLoss: options.forcesCluster,
       onDroppedTail: (tail) => reportDroppedTail(files, options, tail),
+      cache: { ...CACHE_LIMITS, unappliedBytes: CACHE_LIMITS.unappliedBytes * memoryShare },
+      onUnreadable: ({ message }) => options.report?.("error", UNREADABLE, { reason: message }),
       salt: randomInt(2 ** 32),
       onFault: options.onFault,
       ...(options.walSegmentBytes !== undefined && { segmentBytes: options.walSegmentBytes }),
@@ -340,6 +347,7 @@ function openBackend(files: Files, options: StorageOptions, log: WriteAheadLog):
     directory: `${memberPath(options.dataDir)}/db`,
     // Without this limit, a crash could leave the database ahead of the log.
     commitLimit: () => log.durableIndex,
+    memoryShare: options.memoryShare,
     onFault: options.onFault,
     onCommit: (seconds) => options.times?.committed(seconds),
   });

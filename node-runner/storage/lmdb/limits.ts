@@ -13,6 +13,12 @@ const MIB = 1024 * 1024;
 export const BATCH_ROWS_MAX = 96_000;
 export const BATCH_BYTES_MAX = 24 * MIB;
 /**
+ * Large values share no pages, so they gain nothing from a large batch, which is copied twice on its way. A batch also
+ * starts once it has this many bytes more than the same number of small rows would.
+ */
+export const BATCH_LARGE_BYTES_MAX = 4 * MIB;
+export const SMALL_ROW_BYTES = 512;
+/**
  * The largest batch that LMDB gets in one transaction. Queuing a row takes the main thread a
  * microsecond, and LMDB up to a page of memory.
  */

@@ -43,6 +43,8 @@ import { LmdbShadow } from "./shadow.ts";
 import {
   BATCH_ROWS_MAX,
   BATCH_BYTES_MAX,
+  BATCH_LARGE_BYTES_MAX,
+  SMALL_ROW_BYTES,
   PENDING_ROWS_MAX,
   PENDING_BYTES_MAX,
   DEFRAGMENT_BYTES_MAX,
@@ -60,6 +62,8 @@ export interface LmdbBackendOptions {
   readonly commitLimit?: () => number;
   /** Called at the first fault, no later than a call throws it; the member must stop, unless it is damage. */
   readonly onFault?: (fault: BackendError) => void;
+  /** Scales the bytes that may wait in memory, for a small container. The default is 1. */
+  readonly memoryShare?: number | undefined;
   /** Receives the duration of each LMDB transaction, in seconds. */
   readonly onCommit?: ((seconds: number) => void) | undefined;
 }
@@ -78,6 +82,7 @@ function roomBeside(frozen: number, max: number): number {
 export class LmdbBackend implements Backend {
   readonly #options: LmdbBackendOptions;
   readonly #folders: EnvironmentFolders;
+  readonly #memoryShare: number;
   #base: HeldEnvironment;
   #active = new Overlay();
   #frozen: Batch | undefined;
@@ -117,6 +122,7 @@ export class LmdbBackend implements Backend {
   ) {
     this.#options = options;
     this.#folders = folders;
+    this.#memoryShare = options.memoryShare ?? 1;
     this.#base = new HeldEnvironment(environment);
     try {
       this.#visibleIndex = environment.index;
@@ -152,7 +158,8 @@ export class LmdbBackend implements Backend {
   get congested(): boolean {
     const { rows, bytes } = this.#active;
     if (rows > roomBeside(this.#frozen?.rowsLeft ?? 0, PENDING_ROWS_MAX)) return true;
-    if (bytes > roomBeside(this.#frozen?.bytesLeft ?? 0, PENDING_BYTES_MAX)) return true;
+    const bytesMax = PENDING_BYTES_MAX * this.#memoryShare;
+    if (bytes > roomBeside(this.#frozen?.bytesLeft ?? 0, bytesMax)) return true;
     return (this.#defragmentation?.work.keptBytes ?? 0) > DEFRAGMENT_BYTES_MAX;
   }
 
@@ -222,6 +229,7 @@ export class LmdbBackend implements Backend {
     this.#assertUsable();
     const { number, path } = this.#folders.begin();
     return new LmdbShadow(Environment.open(path, this.#base.environment.format), {
+      pendingBytesMax: PENDING_BYTES_MAX * this.#memoryShare,
       install: (environment, index) => this.#install(environment, index, number),
       discard: () => this.#folders.remove(number),
     });
@@ -345,7 +353,8 @@ export class LmdbBackend implements Backend {
 
   get #isBatchFull(): boolean {
     const { rows, bytes } = this.#active;
-    return rows >= BATCH_ROWS_MAX || bytes >= BATCH_BYTES_MAX;
+    if (bytes - rows * SMALL_ROW_BYTES >= BATCH_LARGE_BYTES_MAX) return true;
+    return rows >= BATCH_ROWS_MAX || bytes >= BATCH_BYTES_MAX * this.#memoryShare;
   }
 
   #startBatchSoon(): void {

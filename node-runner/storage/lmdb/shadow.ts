@@ -9,12 +9,14 @@ import type { BatchWriter, ShadowBackend } from "../../../shared/backend/backend
 import type { Environment } from "./environment.ts";
 import { layersHaveLonger } from "./layers.ts";
 import { Overlay, OverlayWalk } from "../../../shared/backend/overlay.ts";
-import { UNCUT_ROWS_MAX, PENDING_BYTES_MAX } from "./limits.ts";
+import { UNCUT_ROWS_MAX } from "./limits.ts";
 
 /** Two batches keep the disk busy; latency doesn't matter here. */
 const BATCHES_WAITING_MAX = 2;
 
 export interface ShadowOwner {
+  /** Past this many bytes that wait for the disk, the shadow is congested. */
+  readonly pendingBytesMax: number;
   /** Switches to the environment, whose content is durable. */
   install(environment: Environment, index: number): void;
   /** Removes the files of the environment, which is closed. */
@@ -40,7 +42,7 @@ export class LmdbShadow implements ShadowBackend {
   /** True while too many rows wait for the disk. */
   get congested(): boolean {
     const rowsMax = BATCHES_WAITING_MAX * UNCUT_ROWS_MAX;
-    return this.#pendingRows > rowsMax || this.#pendingBytes > PENDING_BYTES_MAX;
+    return this.#pendingRows > rowsMax || this.#pendingBytes > this.#owner.pendingBytesMax;
   }
 
   /** Throws if rows of earlier calls couldn't be written. */

@@ -18,6 +18,7 @@ import type { Access, Need } from "./auth/access.ts";
 import { CallerLimits } from "./auth/caller-limits.ts";
 import type { Passwords } from "./auth/passwords.ts";
 import { ReadScheduler } from "./kv/read-scheduler.ts";
+import { UnsentResults } from "./kv/unsent-results.ts";
 import { freeLeaseId } from "./lease/lease-ids.ts";
 import { checkReadLeaseRequest } from "./lease/read-lease-requests.ts";
 import { SharedLeases } from "./lease/shared-leases.ts";
@@ -70,7 +71,9 @@ export class ServiceContext {
     const { host, state, config } = parts;
     this.budgets = budgetsOf(config);
     this.callerLimits = new CallerLimits(host, state, config.callerLimits ?? {}, this.budgets);
-    this.turns = new ReadScheduler(host, this.budgets);
+    const { awaitsUnsentResults = false, unsentResultBytes } = this.budgets;
+    const unsent = awaitsUnsentResults ? new UnsentResults(host, unsentResultBytes) : undefined;
+    this.turns = new ReadScheduler(host, this.budgets, unsent);
     this.#sharedLeases = new SharedLeases({
       now: () => host.now(),
       wallClock: () => (state.members.supports("storedExpiry") ? host.wallClock() : undefined),

@@ -172,7 +172,7 @@ function runSteps<Result>(
         fail(error);
         window.ended(read, false, turns.now());
       }
-      turns.ended(step);
+      turns.ended(step, caller?.call.connection);
     };
     const wake = (): void => {
       window.cancelled(read, turns.now());

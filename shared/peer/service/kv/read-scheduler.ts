@@ -11,7 +11,9 @@
  */
 import { type Budgets, NODE_BUDGETS } from "../../budgets.ts";
 import type { Host } from "../../host.ts";
+import type { Connection } from "../../services.ts";
 import { ReadWindow } from "./read-window.ts";
+import type { UnsentResults } from "./unsent-results.ts";
 
 /**
  * The approximate duration of one step of a long read. A put takes several event-loop iterations,
@@ -31,6 +33,7 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   readonly window = new ReadWindow();
   readonly #host: Pick<Host, "defer" | "now">;
   readonly #bytesMax: number;
+  readonly #unsent: UnsentResults | undefined;
   /** Holds at most one step for each read in progress. */
   readonly #waiting: Step[] = [];
   /** The bytes that each large read holds, oldest first. The oldest is never paused. */
@@ -40,7 +43,12 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   /** When the previous step ended. */
   #steppedAt = -Infinity;
 
-  constructor(host: Pick<Host, "defer" | "now">, budgets: Budgets = NODE_BUDGETS) {
+  constructor(
+    host: Pick<Host, "defer" | "now">,
+    budgets: Budgets = NODE_BUDGETS,
+    unsent?: UnsentResults,
+  ) {
+    this.#unsent = unsent;
     this.#host = host;
     this.#bytesMax = budgets.readsBytes;
   }
@@ -69,12 +77,16 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
     if (heldBytes > this.#bytesMax * LARGE_SHARE) {
       this.#largeBytes += heldBytes - (this.#large.get(step) ?? 0);
       this.#large.set(step, heldBytes);
+      if (this.#unsent !== undefined && heldBytes > this.#bytesMax) {
+        return this.#unsent.whenSent(() => this.defer(step));
+      }
     }
     this.defer(step);
   }
 
   /** Reports that a read has released its memory, or will at its next step, which is never paused. */
-  ended(step: Step): void {
+  ended(step: Step, receiver?: Connection): void {
+    if (this.#large.has(step) && receiver !== undefined) this.#unsent?.add(receiver);
     this.#largeBytes -= this.#large.get(step) ?? 0;
     this.#large.delete(step);
     this.#wake(step);

@@ -192,6 +192,15 @@ describe("LMDB backend's own", () => {
     expect(store.congested).toBe(false);
   });
 
+  test("a batch of large values starts after a few megabytes", async () => {
+    const store = await start();
+    const value = new Uint8Array(3 * 2 ** 20);
+    store.apply(1, (writer) => writer.put("key", utf8("a"), value));
+    expect(store.writeInFlight).toBeUndefined();
+    store.apply(2, (writer) => writer.put("key", utf8("b"), value));
+    expect(store.writeInFlight).toBeDefined();
+  });
+
   test("views of very many commits may be pinned, and each shows its own", async () => {
     const store = await start();
     // LMDB has room for 126 readers unless told.

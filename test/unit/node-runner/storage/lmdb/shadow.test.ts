@@ -21,7 +21,7 @@ test("writes after one that the disk has refused fail at once", async () => {
     discarded += 1;
     return Promise.resolve();
   };
-  const owner = { install: () => undefined, discard };
+  const owner = { pendingBytesMax: PENDING_BYTES_MAX, install: () => undefined, discard };
   const shadow = new LmdbShadow(full, owner);
   const value = new Uint8Array(LIMITS.stepBytesMax);
   const fill = async (): Promise<void> => {
@@ -43,7 +43,11 @@ test("rows that wait for the disk make it congested, however small they are", as
     commit: () => disk.promise,
     close: () => Promise.resolve(),
   } as unknown as Environment;
-  const owner = { install: () => undefined, discard: () => Promise.resolve() };
+  const owner = {
+    pendingBytesMax: PENDING_BYTES_MAX,
+    install: () => undefined,
+    discard: () => Promise.resolve(),
+  };
   const shadow = new LmdbShadow(slow, owner);
   let rows = 0;
   while (!shadow.congested && rows <= PENDING_ROWS_MAX) {
