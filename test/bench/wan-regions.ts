@@ -10,6 +10,7 @@
  * Milliseconds are measured at the distances of `WORLD`. For the round trips, all regions are then
  * moved equally far apart, and the latency is divided by that distance. The fraction is local work.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { startWorkerd } from "../edge/edge.ts";
 import { startEtcd, startQuorate } from "../support/processes/cluster.ts";
@@ -25,6 +26,9 @@ import { markdownTable, quantile } from "./wan-report.ts";
 
 const EQUIDISTANT: Distances = { us: 50, eu: 50, ap: 50 };
 const TRIP_MILLISECONDS = roundTrip(EQUIDISTANT, "us", "eu");
+
+/** The proxies add their delay after the start, and the members need three pings to notice it. */
+const SETTLE_MILLISECONDS = 4000;
 
 const ORDERS: readonly (readonly Region[])[] = [
   ["us", "eu", "ap"],
@@ -134,6 +138,7 @@ const quorate = await RegionalCluster.start(startQuorate);
 try {
   await etcd.moveLeader(leader);
   await quorate.moveLeader(leader);
+  await sleep(SETTLE_MILLISECONDS);
   const rows: string[][] = [];
   for (const from of REGIONS) {
     console.log(`calling from ${from}`);

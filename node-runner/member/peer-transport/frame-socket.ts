@@ -6,6 +6,7 @@
  * Each ping wakes both processes. So the dialler pings, and the listener only if it has sent nothing
  * for a while: the dialler's pings may be queued behind megabytes of entries.
  */
+import { performance as nodePerformance } from "node:perf_hooks";
 import type { Duplex } from "node:stream";
 import type { RawData, WebSocket } from "ws";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -18,6 +19,7 @@ import {
   encodePeerFrame,
 } from "../../../shared/wire/peer-codec.ts";
 import type { LinkEnds, PeerFrame } from "../../../shared/wire/peer-codec.ts";
+import { RoundTripEstimate } from "./round-trip-estimate.ts";
 import { SHORT_FRAME_BYTES_MAX, shortFrame } from "./short-frame.ts";
 import type { PeerTraffic } from "./traffic.ts";
 
@@ -42,7 +44,9 @@ export class FrameSocket implements FrameLink {
   /** A frame other than a ping was sent since the last `#keepAlive`. */
   #hasSent = false;
   #pings = 0;
-  #roundTripMilliseconds: number | undefined;
+  readonly #roundTrip = new RoundTripEstimate();
+  /** The event loop's total idle time when the last ping left. */
+  #idleAtPing = 0;
   #pingedAt = 0;
   #closeReason: string | undefined;
   #helloPending: boolean;
@@ -96,9 +100,8 @@ export class FrameSocket implements FrameLink {
     return this.#lastReceived;
   }
 
-  /** The duration of the fastest ping so far, so that a busy member doesn't look distant. */
   get roundTripMilliseconds(): number | undefined {
-    return this.#roundTripMilliseconds;
+    return this.#roundTrip.milliseconds;
   }
 
   get bufferedBytes(): number {
@@ -158,7 +161,8 @@ export class FrameSocket implements FrameLink {
   #ponged(number: number): void {
     if (number !== this.#pings) return;
     const milliseconds = performance.now() - this.#pingedAt;
-    this.#roundTripMilliseconds = Math.min(this.#roundTripMilliseconds ?? Infinity, milliseconds);
+    const idleMilliseconds = nodePerformance.nodeTiming.idleTime - this.#idleAtPing;
+    this.#roundTrip.add({ milliseconds, idleMilliseconds });
     this.#traffic?.roundTrip(this.#ends.from, milliseconds / 1000);
   }
 
@@ -170,6 +174,7 @@ export class FrameSocket implements FrameLink {
     if (this.#helloPending || (hasSent && !this.#hasDialled)) return;
     this.#pings += 1;
     this.#pingedAt = performance.now();
+    this.#idleAtPing = nodePerformance.nodeTiming.idleTime;
     this.send({ kind: "ping", number: this.#pings });
   }
 }

@@ -33,7 +33,10 @@ export class EarlyCommitSwitch implements Duty {
     if (config.earlyCommits === false || sleepTraits(host).electsOnDemand) return false;
     if (leader === undefined || storage.state.kind !== "healthy") return false;
     if (!leads) return this.#isDistant(leader);
-    return state.members.membership.voters.every((id) => id === leader || this.#isDistant(id));
+    for (const { id, isLearner } of state.members.members) {
+      if (id !== config.memberId && !isLearner && !this.#isDistant(String(id))) return false;
+    }
+    return true;
   }
 
   #isDistant(id: NodeId): boolean {
