@@ -15,6 +15,7 @@ import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import { deflateMessage, inflateMessage } from "./compression.ts";
 import type { CallDeadlines, Expiring } from "./deadline.ts";
 import { MessageReader, type MessageSink } from "./message-reader.ts";
+import type { CallThrottle, Surplus } from "./call-throttle.ts";
 import type { GrpcQueue } from "./grpc-queue.ts";
 import type { CallContext, GrpcObserver, Method, MethodInfo } from "./service.ts";
 import { DEADLINE_EXCEEDED, GZIP_REPLY_HEADERS, OK_TRAILERS, REPLY_HEADERS } from "./status.ts";
@@ -36,10 +37,13 @@ export interface CallEnvironment {
 export interface CallHead {
   readonly method: Method;
   readonly info: MethodInfo;
-  readonly deadline: number;
+  readonly timeoutMilliseconds: number;
   readonly isGzip: boolean;
-  /** The queue that a unary call must pass, if any. */
+  /** The queue that a unary call must pass, if any, and the throttle before it. */
   readonly queue: GrpcQueue | undefined;
+  readonly throttle: CallThrottle | undefined;
+  /** Defined if the call has begun during a peak of its connection. */
+  readonly surplus: Surplus | undefined;
 }
 
 /** Reused for every message; the stream copies it. */
@@ -55,7 +59,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   protected readonly environment: CallEnvironment;
   protected readonly reader: MessageReader;
   protected readonly isGzip: boolean;
-  protected readonly queue: GrpcQueue | undefined;
+  protected readonly head: CallHead;
   readonly #startedAt: number;
   #cancelCallbacks: (() => void)[] | undefined;
   #isOver = false;
@@ -68,15 +72,17 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   ) {
     this.method = head.method;
     this.info = head.info;
-    this.deadline = head.deadline;
+    const timeout = head.timeoutMilliseconds;
+    this.deadline = timeout === Infinity ? timeout : performance.now() + timeout;
     this.isGzip = head.isGzip;
-    this.queue = head.queue;
+    this.head = head;
+    if (head.surplus) head.surplus.open += 1;
     this.stream = listener.stream;
     this.connection = listener.connection;
     this.environment = listener.environment;
     this.reader = new MessageReader(this, listener.environment.messageBytesMax);
     this.#startedAt = listener.environment.observer === undefined ? 0 : performance.now();
-    if (head.deadline !== Infinity) this.#ticket = listener.environment.deadlines.add(this);
+    if (timeout !== Infinity) this.#ticket = listener.environment.deadlines.add(this);
     listener.environment.observer?.started(head.info, this.metadata("client-api-version"));
   }
 
@@ -255,6 +261,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   #end(code: number): void {
     assert(!this.#isOver, "a call ends once");
     this.#isOver = true;
+    if (this.head.surplus) this.head.surplus.open -= 1;
     this.#cancelCallbacks = undefined;
     this.reader.stop();
     const { deadlines, observer } = this.environment;

@@ -6,7 +6,8 @@
  * or get, a refusal by the services costs about half of what the call does.
  *
  * So the window here is a time: each iteration starts calls for a few milliseconds, and only reads the others.
- * Connections take turns, and `admission-queue.ts` says how long a call may wait.
+ * Connections take turns, and `admission-queue.ts` says how long a call may wait. `call-throttle.ts` keeps a lasting
+ * surplus out of this queue.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
 
@@ -18,7 +19,7 @@ const CALLS_PER_CHECK = 32;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** What a waiting call holds beside its request. */
 const CALL_BYTES = 512;
-const RATE_MILLISECONDS = 1000;
+const PERIOD_MILLISECONDS = 1000;
 /** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
 const ITERATIONS_PER_CALL = 4;
 
@@ -36,9 +37,7 @@ export class GrpcQueue {
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
-  /** The calls per millisecond that left the queue in the last period. */
-  #rate = Infinity;
-  #period = { since: 0, startedBefore: 0, iterations: 0 };
+  #period = { since: 0, iterations: 0 };
 
   get size(): number {
     return this.#queue.size;
@@ -47,19 +46,6 @@ export class GrpcQueue {
   /** How long the last call to leave the queue has waited; 0 while the queue is empty. */
   get delayMilliseconds(): number {
     return this.size > 0 ? this.#waitedMilliseconds : 0;
-  }
-
-  /** Returns true, and counts a refusal, if the queue is shedding and a new call's turn would come too late. */
-  refuses(connection: object, deadline: number): boolean {
-    const queue = this.#queue;
-    if (queue.size === 0) return false;
-    const now = performance.now();
-    if (!queue.isShedding(deadline - now, now)) return false;
-    const ahead = Math.min(queue.size, queue.sizeOf(connection) * queue.flowCount);
-    // The rate varies, and a call that is refused only after its wait has cost more.
-    if (ahead / this.#rate < queue.waitMax(deadline - now, now) / 2) return false;
-    this.refusedCount += 1;
-    return true;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */
@@ -113,14 +99,13 @@ export class GrpcQueue {
     const period = this.#period;
     const milliseconds = now - period.since;
     period.iterations += 1;
-    if (milliseconds < RATE_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
-    this.#rate = (this.#startedCount - period.startedBefore) / milliseconds;
+    if (milliseconds < PERIOD_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
     this.#queue.finishMilliseconds = (ITERATIONS_PER_CALL * milliseconds) / period.iterations;
     this.#beginPeriod(now);
   }
 
   #beginPeriod(now: number): void {
-    this.#period = { since: now, startedBefore: this.#startedCount, iterations: 0 };
+    this.#period = { since: now, iterations: 0 };
   }
 
   /** Starts the next call that can still finish, and refuses those before it. */

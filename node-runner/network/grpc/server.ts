@@ -9,6 +9,7 @@ import type { Http2Connection } from "../http2/connection.ts";
 import { ERROR } from "../http2/protocol.ts";
 import type { RequestHead } from "../http2/request-head.ts";
 import { IGNORED, type Http2Stream, type StreamListener } from "../http2/stream.ts";
+import { CallThrottle } from "./call-throttle.ts";
 import type { GrpcQueue } from "./grpc-queue.ts";
 import type { CallEnvironment, CallHead } from "./call.ts";
 import { parseTimeout } from "../../../shared/api/grpc-timeout.ts";
@@ -47,7 +48,7 @@ export function isGrpc(head: RequestHead): boolean {
 }
 
 export class GrpcServer {
-  readonly #methods = new Map<string, Pick<CallHead, "method" | "info" | "queue">>();
+  readonly #methods = new Map<string, Pick<CallHead, "method" | "info" | "queue" | "throttle">>();
   readonly #services: ReadonlySet<string>;
   readonly #environment: CallEnvironment;
   readonly #callsMax: number;
@@ -58,7 +59,8 @@ export class GrpcServer {
       for (const [name, method] of Object.entries(methods)) {
         const info: MethodInfo = { service, method: name, type: TYPES[method.kind] };
         const queue = method.kind === "unary" ? options.queues?.[service] : undefined;
-        this.#methods.set(`/${service}/${name}`, { method, info, queue });
+        const throttle = queue && new CallThrottle();
+        this.#methods.set(`/${service}/${name}`, { method, info, queue, throttle });
         options.observer?.serves?.(info);
       }
     }
@@ -99,8 +101,8 @@ export class GrpcServer {
       return refuse(stream, STATUS.unimplemented, message);
     }
     const timeout = head.header("grpc-timeout");
-    const deadline = timeout === undefined ? Infinity : deadlineAfter(timeout);
-    if (deadline === undefined) {
+    const timeoutMilliseconds = timeout === undefined ? Infinity : parseTimeout(timeout);
+    if (timeoutMilliseconds === undefined) {
       const message = `malformed grpc-timeout: ${quote(timeout ?? "")}`;
       return refuse(stream, STATUS.internal, message, 400);
     }
@@ -108,10 +110,14 @@ export class GrpcServer {
       stream.reset(ERROR.refusedStream);
       return IGNORED;
     }
-    const { method, info, queue } = found;
-    if (queue?.refuses(connection, deadline) === true) return new ShedCall(stream);
+    const { method, info, queue, throttle } = found;
+    const surplus = throttle?.surplusOf(connection);
+    if (queue && surplus?.refuses(timeoutMilliseconds, performance.now()) === true) {
+      queue.refusedCount += 1;
+      return new ShedCall(stream);
+    }
     return this.#begin(
-      { method, info, queue, deadline, isGzip: encoding === "gzip" },
+      { method, info, queue, throttle, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" },
       stream,
       connection,
     );
@@ -161,11 +167,6 @@ function isContentType(contentType: string | undefined): boolean {
     contentType.startsWith(CONTENT_TYPE) &&
     (next === undefined || next === "+" || next === ";")
   );
-}
-
-function deadlineAfter(timeout: string): number | undefined {
-  const milliseconds = parseTimeout(timeout);
-  return milliseconds === undefined ? undefined : performance.now() + milliseconds;
 }
 
 function refuse(

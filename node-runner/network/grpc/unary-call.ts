@@ -49,7 +49,8 @@ export class UnaryCall extends ServedCall {
     this.#request = undefined;
     this.#requestBytes = bytes.length;
     this.hold(-bytes.length);
-    if (this.queue === undefined || this.queue.admits()) return this.#start(bytes);
+    const { queue } = this.head;
+    if (queue === undefined || queue.admits()) return this.#start(bytes);
     this.#queued = {
       flow: this.connection,
       queuedAt: performance.now(),
@@ -58,7 +59,7 @@ export class UnaryCall extends ServedCall {
       start: () => this.#start(bytes),
       refuse: () => this.fail(OVERLOAD),
     };
-    this.queue.add(this.#queued);
+    queue.add(this.#queued);
   }
 
   #start(bytes: Buffer): void {
@@ -95,6 +96,8 @@ export class UnaryCall extends ServedCall {
 
   #reply(response: unknown): void {
     if (this.isOver) return;
+    const surplus = this.head.throttle?.surplusOf(this.connection);
+    if (surplus) surplus.successes += 1;
     const message = this.method.encode(response);
     if (this.isGzip && lengthOf(message) > DEFLATED_AT_ONCE_BYTES_MAX) {
       void this.#replyDeflated(message);
@@ -117,6 +120,8 @@ export class UnaryCall extends ServedCall {
   }
 
   protected override fail(failure: Failure): void {
+    const { throttle, timeoutMilliseconds } = this.head;
+    if (failure === OVERLOAD) throttle?.queueRefused(this.connection, timeoutMilliseconds);
     const request = { bytes: this.#requestBytes, deadline: this.deadline };
     const isPaced = !this.isOver && isRefusal(failure.code);
     const delay = isPaced ? this.environment.refusals.delay(request, performance.now()) : 0;
@@ -129,7 +134,7 @@ export class UnaryCall extends ServedCall {
   }
 
   protected override over(): void {
-    if (this.#queued !== undefined) this.queue?.delete(this.#queued);
+    if (this.#queued !== undefined) this.head.queue?.delete(this.#queued);
     this.#request = undefined;
   }
 }

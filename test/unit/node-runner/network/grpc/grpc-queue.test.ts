@@ -8,7 +8,7 @@ afterEach(() => void vi.restoreAllMocks());
 function server() {
   const queue = new GrpcQueue();
   const immediates: (() => void)[] = [];
-  const seen = { now: 0, started: [] as object[], refusedEarly: 0, refusedLate: 0 };
+  const seen = { now: 0, started: [] as object[], refusedLate: 0 };
   vi.spyOn(performance, "now").mockImplementation(() => seen.now);
   vi.spyOn(globalThis, "setImmediate").mockImplementation(
     untyped((run: () => void) => immediates.push(run)),
@@ -27,8 +27,7 @@ function server() {
       start,
       refuse,
     };
-    if (queue.refuses(flow, call.expiresAt)) seen.refusedEarly += 1;
-    else if (queue.admits()) start();
+    if (queue.admits()) start();
     else queue.add(call);
     return call;
   };
@@ -47,24 +46,6 @@ test("a burst starts over many iterations, without its cancelled calls, and anot
   for (let iteration = 0; iteration < 110; iteration += 1) iterate();
   expect(seen.started.indexOf(OTHER)).toBe(33);
   expect([seen.started.length, queue.refusedCount, queue.size]).toEqual([3401, 0, 0]);
-});
-
-test("a lasting surplus is refused unread, and only from the connection that brings it", () => {
-  const { queue, seen, arrive, iterate } = server();
-  const offer = (iterations: number): void => {
-    for (let iteration = 0; iteration < iterations; iteration += 1) {
-      for (let call = 0; call < 128; call += 1) arrive(BUSY);
-      arrive(OTHER);
-      iterate();
-    }
-  };
-  offer(300);
-  const { refusedLate } = seen;
-  offer(100);
-  expect(seen.refusedLate).toBe(refusedLate);
-  expect(queue.refusedCount).toBe(seen.refusedEarly + refusedLate);
-  expect(queue.delayMilliseconds).toBeLessThan(1000);
-  expect(seen.started.filter((flow) => flow === OTHER)).toHaveLength(400);
 });
 
 test("large requests start early, so that the queue holds at most 64 MiB", () => {

@@ -1,0 +1,100 @@
+/**
+ * Refuses a connection's lasting surplus of one method unread. A call that first waits in a queue, here or in the
+ * services, outlives the young generation, and its refusal then costs about as much as serving a small put.
+ *
+ * A connection is throttled only once queues keep refusing its calls, so a burst that fits its timeout is never cut.
+ * By Little's law, a new call would take `open calls / successes per second`.
+ */
+
+const PERIOD_MILLISECONDS = 1000;
+/** Responses come in convoys, so the rate is averaged over about this many periods. */
+const PERIODS_SMOOTHED = 3;
+/** Calls are admitted while they would take less than this share of their timeout. */
+const TIMEOUT_SHARE = 1 / 3;
+/** It stands in for a longer timeout, or none, because the services don't keep a write much longer. */
+const TIMEOUT_MILLISECONDS_MAX = 10_000;
+/** Equal timeouts differ by up to this factor, because clients subtract the time that they have taken. */
+const TIMEOUT_TOLERANCE = 1.25;
+/** So many calls always pass, so that a connection without successes can gain some. */
+const OPEN_MIN = 32;
+/** A peak is over after this time without any refusal. */
+const REST_MILLISECONDS = 3000;
+/** Callers that come back after each refusal would stay throttled, although waiting might serve them all. */
+const EVIDENCE_MILLISECONDS = 60_000;
+
+/** One connection's calls since a queue first refused one. */
+export class Surplus {
+  /** The calls that have begun since then, and haven't ended. Each call counts itself. */
+  open = 0;
+  successes = 0;
+  readonly #since: number;
+  #periodStart: number;
+  /** Successes per millisecond. */
+  #rate = Infinity;
+  /** An impatient caller's failure says nothing about calls with a longer timeout. */
+  #timeoutMax = 0;
+  #queueRefusedAt: number;
+  #refusedAt: number;
+
+  constructor(now: number) {
+    this.#since = now;
+    this.#periodStart = now;
+    this.#queueRefusedAt = now;
+    this.#refusedAt = now;
+  }
+
+  isOver(now: number): boolean {
+    return (
+      now - this.#refusedAt > REST_MILLISECONDS ||
+      now - this.#queueRefusedAt > EVIDENCE_MILLISECONDS
+    );
+  }
+
+  queueRefused(timeoutMilliseconds: number, now: number): void {
+    this.#queueRefusedAt = now;
+    this.#refusedAt = now;
+    // The tail of a burst is refused all at once.
+    if (now - this.#since < PERIOD_MILLISECONDS) return;
+    this.#timeoutMax = Math.max(this.#timeoutMax, timeoutMilliseconds * TIMEOUT_TOLERANCE);
+  }
+
+  refuses(timeoutMilliseconds: number, now: number): boolean {
+    this.#measure(now);
+    const allowed = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX) * TIMEOUT_SHARE;
+    const isFull = this.open >= OPEN_MIN + this.#rate * allowed;
+    if (!isFull || timeoutMilliseconds > this.#timeoutMax) return false;
+    this.#refusedAt = now;
+    return true;
+  }
+
+  #measure(now: number): void {
+    const milliseconds = now - this.#periodStart;
+    if (milliseconds < PERIOD_MILLISECONDS) return;
+    const rate = this.successes / milliseconds;
+    if (this.#rate === Infinity) this.#rate = rate;
+    else this.#rate += (rate - this.#rate) / PERIODS_SMOOTHED;
+    this.successes = 0;
+    this.#periodStart = now;
+  }
+}
+
+/** The throttle of one method. */
+export class CallThrottle {
+  readonly #byConnection = new WeakMap<object, Surplus>();
+
+  /** Returns undefined outside a peak. */
+  surplusOf(connection: object): Surplus | undefined {
+    const surplus = this.#byConnection.get(connection);
+    if (surplus?.isOver(performance.now()) !== true) return surplus;
+    this.#byConnection.delete(connection);
+    return undefined;
+  }
+
+  /** Reports a call that a queue has refused. */
+  queueRefused(connection: object, timeoutMilliseconds: number): void {
+    const now = performance.now();
+    const surplus = this.surplusOf(connection) ?? new Surplus(now);
+    this.#byConnection.set(connection, surplus);
+    surplus.queueRefused(timeoutMilliseconds, now);
+  }
+}
