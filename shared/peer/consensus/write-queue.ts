@@ -15,6 +15,8 @@ import type { PeerCounts } from "../peer.ts";
 const WRITES_MAX = 65_536;
 /** The releases in flight that have passed the queue. The bound keeps a flood of deletes out of the log. */
 const RELEASES_MAX = 64;
+/** A write is allowed this multiple of the time that recent ones took after the queue. */
+const FINISH_FACTOR = 1.5;
 
 export interface QueuedWrite extends Queued {
   readonly connection: object | undefined;
@@ -31,6 +33,9 @@ export class WriteQueue<Write extends QueuedWrite> {
   readonly #passed = new Set<Write>();
   #waitedMilliseconds = 0;
   #refusedCount = 0;
+  /** One write at a time is timed from the queue to its end. Under a saturated leader, that takes seconds. */
+  #timed: { readonly write: Write; readonly since: number; hasEnded: boolean } | undefined;
+  #tookMilliseconds = 0;
 
   get size(): number {
     return this.#queue.size;
@@ -80,13 +85,17 @@ export class WriteQueue<Write extends QueuedWrite> {
   }
 
   add(write: Write): void {
-    if (this.size === 0) this.#waitedMilliseconds = 0;
+    if (this.size === 0) {
+      this.#waitedMilliseconds = 0;
+      if (this.#timed?.hasEnded !== false) this.#took(0);
+    }
     this.#queue.add(write);
     this.#byConnection.add(write.connection, 1);
   }
 
   /** Forgets a write that has ended. */
   delete(write: Write): void {
+    if (this.#timed?.write === write) this.#timed.hasEnded = true;
     if (this.#passed.size > 0) this.#passed.delete(write);
     if (this.#queue.delete(write)) this.#byConnection.add(write.connection, -1);
   }
@@ -101,9 +110,20 @@ export class WriteQueue<Write extends QueuedWrite> {
 
   /** Returns true, and counts a refusal, if the write has waited too long. */
   expires(write: Write, now: number): boolean {
-    if (!this.#queue.expires(write, now)) return false;
+    if (this.#timed?.hasEnded === true) this.#took(now - this.#timed.since);
+    if (!this.#queue.expires(write, now)) {
+      if (!this.has(write)) this.#timed ??= { write, since: now, hasEnded: false };
+      return false;
+    }
     this.#waitedMilliseconds = now - write.queuedAt;
     this.#refusedCount += 1;
     return true;
+  }
+
+  /** An election or a pause delays only one timed write, so the shorter of two times counts. */
+  #took(milliseconds: number): void {
+    this.#queue.finishMilliseconds = FINISH_FACTOR * Math.min(this.#tookMilliseconds, milliseconds);
+    this.#tookMilliseconds = milliseconds;
+    this.#timed = undefined;
   }
 }

@@ -1,0 +1,31 @@
+/** The write queue must refuse a write that would leave it too late to commit. */
+import { expect, test } from "vitest";
+import { WriteQueue } from "../../../../shared/peer/consensus/write-queue.ts";
+
+/** Returns whether a write with 2.5 s left is refused, after earlier ones have taken these times in the log. */
+function isRefusedAfter(times: readonly number[]): boolean {
+  const queue = new WriteQueue();
+  const expiresAt = times.reduce((sum, time) => sum + time, 2500);
+  const writes = Array.from({ length: 100 }, () => ({
+    flow: undefined,
+    connection: undefined,
+    queuedAt: 0,
+    expiresAt,
+  }));
+  for (const write of writes) queue.add(write);
+  let now = 0;
+  const verdicts = [...times, 0].map((time) => {
+    const write = queue.shift(now) ?? expect.unreachable();
+    const isRefused = queue.expires(write, now);
+    now += time;
+    queue.delete(write);
+    return isRefused;
+  });
+  return verdicts.includes(true);
+}
+
+test("slow commits lengthen the margin, and one pause doesn't", () => {
+  expect(isRefusedAfter([2000, 2000])).toBe(true);
+  expect(isRefusedAfter([50, 4000])).toBe(false);
+  expect(isRefusedAfter([4000, 50])).toBe(false);
+});
