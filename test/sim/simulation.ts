@@ -289,7 +289,9 @@ async function demandProgress(
       if (again?.length !== members.length) continue;
       if (!members.every((member) => again.includes(member))) continue;
       if (await converged(world, members)) break;
-      await world.sleep(50);
+      // A distant member hasn't seen the last write yet, and the next round would write again.
+      await world.sleep(200);
+      if (await converged(world, members)) break;
     }
     done = true;
   };
