@@ -76,7 +76,8 @@ export class ReplicatedKv implements KvService {
       : new RangeCaller(call, new ReadBounds(call, budgets, level.resultBytesMax));
     const needs = readOf(rangeToAuthorize(query));
     const read = this.#timed("range", (age) => {
-      if (!this.#pacer.mustWait(call)) return this.#readNow(query, age, call, caller, taker);
+      if (!this.#pacer.mustWait(call, isPoint))
+        return this.#readNow(query, age, call, caller, taker);
       return this.#inTurn(call, needs, (waited) =>
         this.#readNow(query, agedBy(age, waited), call, caller, taker),
       );

@@ -163,7 +163,7 @@ function runSteps<Result>(
         if (caller?.hasLeft === true) throw rpcError("canceled");
         if (!doStep(cursor, turns)) {
           window.stepped(read, turns.now());
-          return turns.deferRead(step, cursor.heldBytes ?? 0);
+          return turns.deferRead(step, cursor.heldBytes ?? 0, read);
         }
         resolve(finish(cursor));
         caller?.paused.delete(wake);
@@ -183,7 +183,7 @@ function runSteps<Result>(
       flow: caller?.call.connection,
       queuedAt,
       expiresAt: queuedAt + (caller?.call.timeoutMilliseconds ?? Infinity),
-      admitted: () => turns.deferRead(step, cursor.heldBytes ?? 0),
+      admitted: () => turns.deferRead(step, cursor.heldBytes ?? 0, read),
       refused: () => fail(caller?.hasLeft === true ? rpcError("canceled") : OVERLOADED),
     };
     caller?.paused.add(wake);

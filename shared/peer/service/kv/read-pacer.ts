@@ -4,7 +4,7 @@
  * reads anything, while
  *
  * - this event-loop iteration has read its share of large results,
- * - long reads in progress hold the member's budget for them, or
+ * - long reads in progress hold the member's budget for them, unless it reads a single key, or
  * - its connection has large results that are unsent, and it or the member is over its limit.
  *
  * A connection without such results never waits for another one's slow reader. So the member holds
@@ -52,9 +52,9 @@ export class ReadPacer {
     this.#budgets = budgets;
   }
 
-  mustWait(call: CallContext): boolean {
+  mustWait(call: CallContext, isPoint: boolean = false): boolean {
     if (this.#shares.size === 0) return false;
-    if (this.#turnBytes >= TURN_BYTES_MAX || this.#isReadingFull) return true;
+    if (this.#turnBytes >= TURN_BYTES_MAX || (this.#isReadingFull && !isPoint)) return true;
     const share = this.#shares.get(connectionOf(call));
     return share !== undefined && (share.waiting.size > 0 || this.#isFull(share));
   }

@@ -13,7 +13,7 @@ import { type Budgets, NODE_BUDGETS } from "../../budgets.ts";
 import type { Host } from "../../host.ts";
 import type { Connection } from "../../services.ts";
 import { ReadWindow } from "./read-window.ts";
-import type { UnsentResults } from "./unsent-results.ts";
+import { hasTimeToWait, type ReadTimes, type UnsentResults } from "./unsent-results.ts";
 
 /**
  * The approximate duration of one step of a long read. A put takes several event-loop iterations,
@@ -37,7 +37,7 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   /** Holds at most one step for each read in progress. */
   readonly #waiting: Step[] = [];
   /** The bytes that each large read holds, oldest first. The oldest is never paused. */
-  readonly #large = new Map<Step, number>();
+  readonly #large = new Map<Step, { readonly heldBytes: number; readonly times: ReadTimes }>();
   #largeBytes = 0;
   readonly #paused = new Set<Step>();
   /** When the previous step ended. */
@@ -73,12 +73,15 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
    * Schedules a read's next step, which must be the same function each time; `ended` must follow
    * the last one. A large read may be paused until it is the oldest.
    */
-  deferRead(step: Step, heldBytes: number): void {
+  deferRead(step: Step, heldBytes: number, times: ReadTimes): void {
     if (heldBytes > this.#bytesMax * LARGE_SHARE) {
-      this.#largeBytes += heldBytes - (this.#large.get(step) ?? 0);
-      this.#large.set(step, heldBytes);
+      this.#largeBytes += heldBytes - (this.#large.get(step)?.heldBytes ?? 0);
+      this.#large.set(step, { heldBytes, times });
       if (this.#unsent !== undefined && heldBytes > this.#bytesMax) {
-        return this.#unsent.whenSent(() => this.defer(step));
+        return this.#unsent.whenSent(
+          () => this.defer(step),
+          () => this.#mayWait(step),
+        );
       }
     }
     this.defer(step);
@@ -87,10 +90,17 @@ export class ReadScheduler implements Pick<Host, "defer" | "now"> {
   /** Reports that a read has released its memory, or will at its next step, which is never paused. */
   ended(step: Step, receiver?: Connection): void {
     if (this.#large.has(step) && receiver !== undefined) this.#unsent?.add(receiver);
-    this.#largeBytes -= this.#large.get(step) ?? 0;
+    this.#largeBytes -= this.#large.get(step)?.heldBytes ?? 0;
     this.#large.delete(step);
     this.#wake(step);
     if (this.#oldest !== undefined) this.#wake(this.#oldest);
+  }
+
+  /** The other large reads are paused while a huge one waits, so their timeouts count too. A cancelled read ends. */
+  #mayWait(step: Step): boolean {
+    const now = this.now();
+    const reads = [...this.#large.values()];
+    return this.#large.has(step) && reads.every(({ times }) => hasTimeToWait(times, now));
   }
 
   #wake(step: Step): void {
