@@ -49,6 +49,8 @@ function createGrpc(options: GrpcHandlerOptions): GrpcServer {
   return new GrpcServer({
     // Renewals, revocations, unlocks and health checks belong to other services, and so pass the queue.
     queues: { "etcdserverpb.KV": queue },
+    // Gets pass the queue in which listings wait.
+    partlyQueued: ["/etcdserverpb.KV/Range"],
     services: grpcServices(methods, config.clientTls.clientCertAuth),
     messageBytesMax: config.requestBytesMax + LIMITS.requestOverheadBytes,
     observer: createGrpcMetrics({

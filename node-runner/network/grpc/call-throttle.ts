@@ -19,13 +19,20 @@ const TIMEOUT_TOLERANCE = 1.25;
 const OPEN_MIN = 32;
 /** A peak is over after this time without any refusal. */
 const REST_MILLISECONDS = 3000;
+/**
+ * Bursts that fit their timeout would prolong a peak, because the throttle cuts each of them. So its own refusals stop
+ * counting once the connection has had no backlog for this long, or for half of the time that a backlog may take.
+ */
+const DRAINED_MILLISECONDS = 500;
 /** Callers that come back after each refusal would stay throttled, although waiting might serve them all. */
 const EVIDENCE_MILLISECONDS = 60_000;
 
 /** One connection's calls since a queue first refused one. */
 export class Surplus {
-  /** The calls that have begun since then, and haven't ended. Each call counts itself. */
-  open = 0;
+  /** The calls that have begun since then, and haven't ended. */
+  #open = 0;
+  /** When `#open` last fell below `OPEN_MIN`. */
+  #drainedAt: number;
   successes = 0;
   readonly #since: number;
   #periodStart: number;
@@ -38,15 +45,27 @@ export class Surplus {
 
   constructor(now: number) {
     this.#since = now;
+    this.#drainedAt = now;
     this.#periodStart = now;
     this.#queueRefusedAt = now;
     this.#refusedAt = now;
   }
 
+  callBegan(): void {
+    this.#open += 1;
+  }
+
+  callEnded(now: number): void {
+    if (this.#open === OPEN_MIN) this.#drainedAt = now;
+    this.#open -= 1;
+  }
+
   isOver(now: number): boolean {
+    const drainedMax = Math.min(DRAINED_MILLISECONDS, (this.#timeoutMax * TIMEOUT_SHARE) / 2);
+    const isDrained = this.#open < OPEN_MIN && now - this.#drainedAt > drainedMax;
+    const refusedAt = isDrained ? this.#queueRefusedAt : this.#refusedAt;
     return (
-      now - this.#refusedAt > REST_MILLISECONDS ||
-      now - this.#queueRefusedAt > EVIDENCE_MILLISECONDS
+      now - refusedAt > REST_MILLISECONDS || now - this.#queueRefusedAt > EVIDENCE_MILLISECONDS
     );
   }
 
@@ -61,7 +80,7 @@ export class Surplus {
   refuses(timeoutMilliseconds: number, now: number): boolean {
     this.#measure(now);
     const allowed = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX) * TIMEOUT_SHARE;
-    const isFull = this.open >= OPEN_MIN + this.#rate * allowed;
+    const isFull = this.#open >= OPEN_MIN + this.#rate * allowed;
     if (!isFull || timeoutMilliseconds > this.#timeoutMax) return false;
     this.#refusedAt = now;
     return true;
@@ -81,6 +100,12 @@ export class Surplus {
 /** The throttle of one method. */
 export class CallThrottle {
   readonly #byConnection = new WeakMap<object, Surplus>();
+  /** If the service queues only some calls of this method, its refusals say nothing about an unread call. */
+  readonly isPartlyQueued: boolean;
+
+  constructor(options: { readonly isPartlyQueued: boolean }) {
+    this.isPartlyQueued = options.isPartlyQueued;
+  }
 
   /** Returns undefined outside a peak. */
   surplusOf(connection: object): Surplus | undefined {

@@ -76,7 +76,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
     this.deadline = timeout === Infinity ? timeout : performance.now() + timeout;
     this.isGzip = head.isGzip;
     this.head = head;
-    if (head.surplus) head.surplus.open += 1;
+    head.surplus?.callBegan();
     this.stream = listener.stream;
     this.connection = listener.connection;
     this.environment = listener.environment;
@@ -261,7 +261,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   #end(code: number): void {
     assert(!this.#isOver, "a call ends once");
     this.#isOver = true;
-    if (this.head.surplus) this.head.surplus.open -= 1;
+    this.head.surplus?.callEnded(performance.now());
     this.#cancelCallbacks = undefined;
     this.reader.stop();
     const { deadlines, observer } = this.environment;

@@ -29,6 +29,8 @@ export interface GrpcOptions {
   readonly callsMax?: number;
   /** The queues that the unary calls of some services must pass, by the service's name. */
   readonly queues?: Readonly<Record<string, GrpcQueue>>;
+  /** The paths of the methods of which some calls wait in the service's own queue, while others pass it. */
+  readonly partlyQueued?: readonly string[];
   onUnexpectedError?(error: unknown, info: MethodInfo): void;
   onLimitExceeded?(failure: Failure, info: MethodInfo): void;
 }
@@ -59,8 +61,10 @@ export class GrpcServer {
       for (const [name, method] of Object.entries(methods)) {
         const info: MethodInfo = { service, method: name, type: TYPES[method.kind] };
         const queue = method.kind === "unary" ? options.queues?.[service] : undefined;
-        const throttle = queue && new CallThrottle();
-        this.#methods.set(`/${service}/${name}`, { method, info, queue, throttle });
+        const path = `/${service}/${name}`;
+        const isPartlyQueued = options.partlyQueued?.includes(path) === true;
+        const throttle = queue && new CallThrottle({ isPartlyQueued });
+        this.#methods.set(path, { method, info, queue, throttle });
         options.observer?.serves?.(info);
       }
     }

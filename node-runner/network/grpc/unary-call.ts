@@ -121,7 +121,10 @@ export class UnaryCall extends ServedCall {
 
   protected override fail(failure: Failure): void {
     const { throttle, timeoutMilliseconds } = this.head;
-    if (failure === OVERLOAD) throttle?.queueRefused(this.connection, timeoutMilliseconds);
+    const hasReachedService = this.#queued === undefined;
+    if (failure === OVERLOAD && throttle && !(hasReachedService && throttle.isPartlyQueued)) {
+      throttle.queueRefused(this.connection, timeoutMilliseconds);
+    }
     const request = { bytes: this.#requestBytes, deadline: this.deadline };
     const isPaced = !this.isOver && isRefusal(failure.code);
     const delay = isPaced ? this.environment.refusals.delay(request, performance.now()) : 0;

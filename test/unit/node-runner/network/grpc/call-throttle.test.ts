@@ -25,8 +25,9 @@ function start() {
       new Promise((resolve, reject) => waiting.push({ at: Date.now(), resolve, reject })),
   } as const;
   const server = new GrpcServer({
-    services: { KV: { Put: method, Range: method } },
+    services: { KV: { Put: method, Txn: method, Range: method } },
     queues: { KV: queue },
+    partlyQueued: ["/KV/Range"],
   });
   const busy = { runningCalls: 0 };
   /** Returns how many of these calls were refused unread. */
@@ -45,10 +46,10 @@ function start() {
     }
     return queue.refusedCount - before;
   };
-  const offer = async (load: number, milliseconds: number) => {
+  const offer = async (load: number, milliseconds: number, path = "/KV/Put") => {
     Object.assign(counts, { served: 0, refusedLate: 0 });
     for (let elapsed = 0; elapsed < milliseconds; elapsed += STEP_MILLISECONDS) {
-      send(load * SERVED_PER_STEP);
+      send(load * SERVED_PER_STEP, { path });
       const late = waiting.filter(({ at }) => Date.now() - at >= WAIT_MILLISECONDS_MAX).length;
       for (const call of waiting.splice(0, late)) call.reject(OVERLOADED);
       const served = waiting.splice(0, SERVED_PER_STEP);
@@ -73,7 +74,7 @@ test("other connections, other methods and more patient calls pass a throttle", 
   await offer(4, 10_000);
   expect(send(500)).toBeGreaterThan(400);
   expect(send(500, { connection: { runningCalls: 0 } })).toBe(0);
-  expect(send(500, { path: "/KV/Range" })).toBe(0);
+  expect(send(500, { path: "/KV/Txn" })).toBe(0);
   expect(send(2000, { timeout: "30S" })).toBe(0);
 });
 
@@ -89,4 +90,21 @@ test("the refused tail of a burst doesn't cut the next one", async () => {
   send(600);
   expect(await offer(0, 3500)).toEqual({ served: 400, refusedLate: 200 });
   expect(send(400)).toBe(0);
+});
+
+test("bursts at half of the capacity don't prolong a peak", async () => {
+  const { send, offer } = start();
+  await offer(4, 10_000);
+  const refused: number[] = [];
+  for (let burst = 0; burst < 5; burst += 1) {
+    refused.push(send(250));
+    await offer(0, 2500);
+  }
+  expect(refused.slice(1)).toEqual([0, 0, 0, 0]);
+});
+
+test("refused listings don't throttle the gets of their connection", async () => {
+  const { send, offer } = start();
+  await offer(4, 10_000, "/KV/Range");
+  expect(send(500, { path: "/KV/Range" })).toBe(0);
 });
