@@ -513,6 +513,8 @@ class Raft implements RaftNode {
     if (message.type === "append") takeAppend(core, message);
     else if (message.type === "heartbeat") takeHeartbeat(core, message);
     else takeSnapshot(core, message);
+    // The leader's commit index may have reached an offered read point before this node's flush.
+    core.earlyCommitter?.advance();
   }
 
   #takeHeartbeatReply(reply: HeartbeatReply): void {

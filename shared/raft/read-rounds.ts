@@ -18,12 +18,17 @@ interface Round {
   /** The highest index that any member may have committed when the round began. */
   readonly index: number;
   readonly reads: readonly PendingRead[];
+  /** All of its reads came by `addFallback`. */
+  readonly isFallback: boolean;
 }
 
 export class ReadRounds {
   readonly #pendingMax: number;
   #waiting: PendingRead[] = [];
+  /** The number of waiting reads that came by `addFallback`. */
+  #fallbacks = 0;
   #rounds: Round[] = [];
+  #fallbackRounds = 0;
   #newest = 0;
 
   /** Reads beyond `pendingMax` unconfirmed ones are dropped. */
@@ -35,9 +40,10 @@ export class ReadRounds {
     return this.#waiting.length > 0;
   }
 
-  /** Rounds that are not confirmed yet. */
-  get inFlight(): number {
-    return this.#rounds.length;
+  /** The unconfirmed rounds that hold the waiting reads back. Fallbacks hold back only other fallbacks. */
+  get roundsAhead(): number {
+    const isFallback = this.#fallbacks === this.#waiting.length;
+    return this.#rounds.length - (isFallback ? 0 : this.#fallbackRounds);
   }
 
   /** The number of the last round that began; 0 before the first one. */
@@ -54,6 +60,13 @@ export class ReadRounds {
     if (this.#pending < this.#pendingMax) this.#waiting.push(read);
   }
 
+  /** Adds a read that will probably end without its round (`early-commits.ts`). */
+  addFallback(read: PendingRead): void {
+    if (this.#pending >= this.#pendingMax) return;
+    this.#waiting.push(read);
+    this.#fallbacks += 1;
+  }
+
   /** Adds an internal read, regardless of the limit. */
   addFirst(read: PendingRead): void {
     this.#waiting.unshift(read);
@@ -63,7 +76,10 @@ export class ReadRounds {
   begin(index: number): number {
     assert(this.#waiting.length > 0, "a round for no read");
     this.#newest += 1;
-    this.#rounds.push({ round: this.#newest, index, reads: this.#waiting });
+    const isFallback = this.#fallbacks === this.#waiting.length;
+    this.#rounds.push({ round: this.#newest, index, reads: this.#waiting, isFallback });
+    if (isFallback) this.#fallbackRounds += 1;
+    this.#fallbacks = 0;
     this.#waiting = [];
     return this.#newest;
   }
@@ -80,6 +96,7 @@ export class ReadRounds {
     for (const each of this.#rounds) {
       if (each.round > round) break;
       done += 1;
+      if (each.isFallback) this.#fallbackRounds -= 1;
       for (const read of each.reads) respond(read, each.index);
     }
     this.#rounds.splice(0, done);
@@ -88,6 +105,8 @@ export class ReadRounds {
   /** Drops everything: this node no longer leads, or leads again. */
   reset(): void {
     this.#waiting = [];
+    this.#fallbacks = 0;
     this.#rounds = [];
+    this.#fallbackRounds = 0;
   }
 }

@@ -50,7 +50,7 @@ export function askReadFor(core: Core, read: Question, now: number | undefined):
   const { announcer } = core;
   if (announcer?.isOpen !== true) return respond(core, read, core.log.commit);
   announcer.offer(read);
-  core.reads.add(read);
+  core.reads.addFallback(read);
 }
 
 function confirmsItself(core: Core, { from, term }: Question): boolean {
@@ -78,7 +78,7 @@ function hasLease(core: Core, now: number | undefined): boolean {
 export function readRoundDue(core: Core): boolean {
   // Until an entry of its term is committed, a leader may not know the newest commit index.
   if (!core.reads.hasWaiting || !core.committedInTerm) return false;
-  return core.reads.inFlight < READ_ROUNDS_IN_FLIGHT_MAX;
+  return core.reads.roundsAhead < READ_ROUNDS_IN_FLIGHT_MAX;
 }
 
 /**

@@ -59,6 +59,32 @@ test("a get takes one round trip at each member, whenever it meets a follower's 
   }
 });
 
+test("a follower's reads don't delay the leader's while an announcement is open", async () => {
+  const { cluster, clock, settled } = await start();
+  // A tick begins a round in any case, so the calls meet the ticks at several offsets.
+  for (let attempt = 0; attempt < 4; attempt += 1) {
+    void put(cluster.member(1), "key", "value");
+    for (let reads = 0; reads < 2; reads += 1) {
+      await clock.advance(5);
+      void get(cluster.member(2), "key");
+    }
+    await clock.advance(TRIP / 2 + 5);
+    const began = clock.now();
+    const read = get(cluster.member(0), "key");
+    expect(await settled(read.then(() => clock.now() - began))).toBe(TRIP);
+    await clock.advance(2 * TRIP);
+  }
+});
+
+test("a follower whose disk hangs takes an offered read point once the leader has committed it", async () => {
+  const { cluster, clock, tripsOf } = await start();
+  const reader = cluster.member(2);
+  reader.log.onDurable = () => undefined;
+  void put(cluster.member(1), "key", "value");
+  await clock.advance(0.9 * TRIP);
+  expect(await tripsOf(get(reader, "key"))).toBe(1);
+});
+
 test.for<[string, InProcessOptions, string[], number]>([
   ["near members", {}, ["1", "2", "3"], 0],
   ["a follower beside the leader", {}, ["1", "3"], 1],
