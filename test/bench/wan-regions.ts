@@ -12,6 +12,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { PINGS_KEPT } from "../../node-runner/member/peer-transport/round-trip-estimate.ts";
+import { LIMITS } from "../../shared/base/limits.ts";
 import { startWorkerd } from "../edge/edge.ts";
 import { startEtcd, startQuorate } from "../support/processes/cluster.ts";
 import { REGIONS, RegionalCluster, WORLD, roundTrip } from "../support/processes/regions.ts";
@@ -27,8 +29,8 @@ import { markdownTable, quantile } from "./wan-report.ts";
 const EQUIDISTANT: Distances = { us: 50, eu: 50, ap: 50 };
 const TRIP_MILLISECONDS = roundTrip(EQUIDISTANT, "us", "eu");
 
-/** The proxies add their delay after the start, and the members need three pings to notice it. */
-const SETTLE_MILLISECONDS = 4000;
+/** The proxies add their delay after the start, and the members notice it once their earlier pings are forgotten. */
+const SETTLE_MILLISECONDS = (PINGS_KEPT + 5) * LIMITS.peerPingMilliseconds;
 
 const ORDERS: readonly (readonly Region[])[] = [
   ["us", "eu", "ap"],

@@ -1,10 +1,12 @@
 /** Estimates a connection's round trip from its pings. It follows a longer route, and ignores delays by load. */
 
-/** The estimate is the fastest of this many pings, so that a pause of either member doesn't raise it. */
-const PINGS_KEPT = 3;
+/** The estimate is the fastest of this many pings, so that a busy phase of the other member doesn't raise it. */
+export const PINGS_KEPT = 30;
+/** A connection's first pings are often slow, because one of its members is starting or catching up. */
+const PINGS_MIN = 3;
 
 export class RoundTripEstimate {
-  /** Undefined until a ping has returned. */
+  /** Undefined until `PINGS_MIN` pings have returned. */
   milliseconds: number | undefined;
   #pings: readonly number[] = [];
 
@@ -13,6 +15,6 @@ export class RoundTripEstimate {
     const wasBusy = ping.idleMilliseconds < ping.milliseconds / 2;
     if (wasBusy && ping.milliseconds > (this.milliseconds ?? Infinity)) return;
     this.#pings = [...this.#pings, ping.milliseconds].slice(-PINGS_KEPT);
-    this.milliseconds = Math.min(...this.#pings);
+    if (this.#pings.length >= PINGS_MIN) this.milliseconds = Math.min(...this.#pings);
   }
 }
