@@ -1,12 +1,12 @@
-/** The cost gate, `npm run cost`: counts what ordinary calls cost, and fails if a count has risen. */
+/** The cost gate, `npm run cost`: counts what ordinary calls cost, and fails if a count has changed. */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { freePorts } from "../../support/processes/ports.ts";
-import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 import { folderOf, ROOT } from "../against/checkout.ts";
 import { compareCosts, type Costs, RISE_MAX } from "./counts.ts";
+import { runCounted } from "./run-counted.ts";
 
 const FOLDER = "test/bench/cost";
 const BASELINE = `${FOLDER}/baseline.json`;
@@ -15,24 +15,6 @@ const USAGE = `npm run cost                       compares the counts with ${BAS
 npm run cost -- --write            also replaces that file
 npm run cost -- --against COMMIT   compares them with a commit's, from 0.5.0 on`;
 const PROGRAMS = ["count-member.ts", "count-serverless.ts"];
-const PROGRAM_MILLISECONDS_MAX = 600_000;
-
-const V8_FLAGS = [
-  // Optimized code allocates less, and a background thread decides when it is ready.
-  "--no-turbofan",
-  "--no-maglev",
-  "--no-sparkplug",
-  // Otherwise the collector's work depends on the machine's speed, memory and cores.
-  "--single-threaded-gc",
-  "--no-incremental-marking",
-  "--no-flush-bytecode",
-  "--no-allocation-site-pretenuring",
-  "--min-semi-space-size=32",
-  "--max-semi-space-size=32",
-  "--initial-old-space-size=512",
-  "--max-old-space-size=1024",
-  "--random-seed=1",
-];
 
 interface Baseline {
   /** Another version of Node has other counts. */
@@ -44,13 +26,7 @@ async function countCheckout(root: string): Promise<Costs> {
   const [port] = await freePorts(1);
   const costs: Costs = {};
   for (const program of PROGRAMS) {
-    const cwd = makeTempDir("cost");
-    const modules = ["--import", join(root, FOLDER, "meter.ts"), join(root, FOLDER, program)];
-    // The environment could name a compile cache, whose code has no counters.
-    const options = { cwd, env: {}, stdio: "inherit", timeout: PROGRAM_MILLISECONDS_MAX } as const;
-    execFileSync(process.execPath, [...V8_FLAGS, ...modules, String(port)], options);
-    Object.assign(costs, JSON.parse(readFileSync(join(cwd, "costs.json"), "utf8")));
-    removeTempDir(cwd);
+    Object.assign(costs, runCounted(join(root, FOLDER, program), String(port)));
   }
   return costs;
 }
@@ -100,7 +76,8 @@ async function main(): Promise<boolean> {
     const rule = `a count may rise by at most ${100 * RISE_MAX} %`;
     console.log(`\nFAILED cost: ${rule}. If the change is worth it, ${UPDATE} with the reason.`);
   } else if (against === undefined && hasFallen) {
-    console.log(`\nA count has fallen. To protect the gain, ${UPDATE}.`);
+    console.log(`\nFAILED cost: a count has fallen, which would hide a later rise. So ${UPDATE}.`);
+    return false;
   }
   return failures.length === 0;
 }

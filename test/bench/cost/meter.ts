@@ -1,6 +1,6 @@
 /**
  * Counts what this process executes and allocates. V8 puts counters only into code that it compiles
- * after coverage has started, so `main.ts` preloads this module.
+ * after coverage has started, so `run-counted.ts` preloads this module.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** The verdict of the cost gate. `npm run cost` exercises the counting itself. */
+/** The verdict of the cost gate. `planted-cost.test.ts` exercises the counting itself. */
 import { expect, test } from "vitest";
 import { compareCosts, type Comparison, type Cost } from "../../bench/cost/counts.ts";
 
@@ -33,7 +33,7 @@ test("a failure names the files that rose, the largest rise first", () => {
   ]);
 });
 
-test("a fall passes, and is reported", () => {
+test("a fall is reported apart from the rises", () => {
   expect(compare({ bytes: 4899 })).toMatchObject({ failures: [], hasFallen: true });
 });
 
