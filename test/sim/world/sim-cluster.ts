@@ -315,7 +315,9 @@ export class SimCluster {
 
   /** The member has learned of its removal. */
   #left(member: SimMember): void {
-    if (!member.mayLeave) this.world.fail(`${member.name} left although nobody removed it`);
+    // A removed member that is started again learns of its removal a second time.
+    if (!member.mayLeave && !this.#former.has(member.id))
+      this.world.fail(`${member.name} left although nobody removed it`);
     this.crash(member);
     member.hasLeft = true;
     this.#former.add(member.id);
