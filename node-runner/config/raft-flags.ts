@@ -24,8 +24,8 @@ export const RAFT_FLAGS: readonly Flag[] = [
   flag(
     "early-commits",
     "boolean",
-    "true",
-    "Lets a follower of three distant voters commit a write in one round trip.",
+    "false",
+    "Lets a follower of three distant voters commit a write in one round trip. All three need it.",
   ),
   flag(
     "leader-follows-writes",

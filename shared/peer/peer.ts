@@ -66,7 +66,7 @@ export interface PeerConfig {
   readonly leaseReads?: boolean | undefined;
   /** Asks for the leadership while most writes come through this member (`leader-placement.ts`). Off by default. */
   readonly followsWrites?: boolean | undefined;
-  /** Lets a distant follower commit its writes in one round trip (`early-commit-switch.ts`). On by default. */
+  /** Lets a distant follower commit its writes in one round trip (`early-commit-switch.ts`). Off by default. */
   readonly earlyCommits?: boolean | undefined;
   readonly requestBytesMax: number;
   readonly txnOpsMax: number;

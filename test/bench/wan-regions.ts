@@ -99,14 +99,22 @@ async function measure(cluster: RegionalCluster, protocol: Protocol): Promise<Re
   return results;
 }
 
-async function measureEdges(cluster: RegionalCluster, from: Region): Promise<Result[]> {
+async function measureEdges(
+  cluster: RegionalCluster,
+  from: Region,
+  suffix = "",
+): Promise<Result[]> {
   const results: Result[] = [];
   for (const order of ORDERS) {
     const edge = await startWorkerd(cluster.urls(from, order));
     try {
       // A socket stays with its member, so it goes first, while the edge knows no distances.
-      results.push(...(await measure(cluster, new LinkProtocol("edge, link", edge.url ?? ""))));
-      results.push(...(await measure(cluster, new HttpProtocol("edge, HTTP", edge.url ?? ""))));
+      results.push(
+        ...(await measure(cluster, new LinkProtocol(`edge, link${suffix}`, edge.url ?? ""))),
+      );
+      results.push(
+        ...(await measure(cluster, new HttpProtocol(`edge, HTTP${suffix}`, edge.url ?? ""))),
+      );
     } finally {
       await edge.stop();
     }
@@ -137,9 +145,12 @@ const etcd = await RegionalCluster.start((options) =>
   startEtcd({ ...options, command: values.etcd }),
 );
 const quorate = await RegionalCluster.start(startQuorate);
+const early = await RegionalCluster.start((options) =>
+  startQuorate({ ...options, flags: ["--early-commits"] }),
+);
+const clusters = [etcd, quorate, early];
 try {
-  await etcd.moveLeader(leader);
-  await quorate.moveLeader(leader);
+  for (const cluster of clusters) await cluster.moveLeader(leader);
   await sleep(SETTLE_MILLISECONDS);
   const rows: string[][] = [];
   for (const from of REGIONS) {
@@ -147,11 +158,12 @@ try {
     const nearest = new EtcdProtocol(etcdName, [etcd.address(from, from)]);
     rows.push(...rowsOf(from, await measure(etcd, nearest)));
     rows.push(...rowsOf(from, await measureEdges(quorate, from)));
+    rows.push(...rowsOf(from, await measureEdges(early, from, ", `--early-commits`")));
   }
   const how = `Wide-area round trips (and latency) with the leader in ${leader}: medians of ${samples} calls, in the worst order of the members; ${loadLine()}.`;
   const text = `${how}\n\n${markdownTable(["caller", "route", ...Object.keys(CALLS)], rows)}`;
   console.log(`\n${text}`);
   if (values.write) writeSection("npx node test/bench/wan-regions.ts --write", text);
 } finally {
-  await Promise.all([etcd.stop(), quorate.stop()]);
+  await Promise.all(clusters.map((cluster) => cluster.stop()));
 }

@@ -30,7 +30,7 @@ export class EarlyCommitSwitch implements Duty {
   #isWanted(): boolean {
     const { config, consensus, host, state, storage } = this.#context;
     const { leads, leader } = consensus.leadership;
-    if (config.earlyCommits === false || sleepTraits(host).electsOnDemand) return false;
+    if (config.earlyCommits !== true || sleepTraits(host).electsOnDemand) return false;
     if (leader === undefined || storage.state.kind !== "healthy") return false;
     if (!leads) return this.#isDistant(leader);
     for (const { id, isLearner } of state.members.members) {

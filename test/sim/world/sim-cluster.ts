@@ -68,7 +68,7 @@ export interface ClusterOptions {
   readonly onDemand: boolean;
   /** Logs keep receipts, and members repair themselves. */
   readonly hasBadDisks?: boolean;
-  /** The members are far enough apart for early commits, at unequal distances. */
+  /** The members are far apart, at unequal distances, and allow early commits. */
   readonly isDistant?: boolean;
 }
 
@@ -474,6 +474,7 @@ export class SimCluster {
       tickMilliseconds: TICK_MILLISECONDS,
       electionTicks: this.#options.electionTicks,
       leaseReads: this.#options.leaseReads,
+      earlyCommits: this.#options.isDistant,
       requestBytesMax: 1_500_000,
       txnOpsMax: 128,
       steps: this.stepFaults?.config(),

@@ -109,7 +109,7 @@ export function neutralFlags(around: Surroundings): Record<string, string | numb
     "heartbeat-interval": 150,
     "election-timeout": 1500,
     "initial-election-tick-advance": false,
-    "early-commits": false,
+    "early-commits": true,
     "leader-follows-writes": true,
     "experimental-lease-reads": true,
     "grpc-keepalive-interval": "1s",

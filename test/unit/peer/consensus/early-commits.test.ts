@@ -18,7 +18,8 @@ const released = hasLastRelease() ? await releasedPeer() : undefined;
 
 /** Member 1 leads. All members are one trip apart, except that the `near` ones are beside each other. */
 async function start(options: InProcessOptions = {}, near: readonly string[] = []) {
-  const { cluster, clock, settled, leader } = await startDriven({ members: 3, ...options });
+  const config = { earlyCommits: true, ...options.config };
+  const { cluster, clock, settled, leader } = await startDriven({ members: 3, ...options, config });
   await settled((await leader()).peer.services.maintenance.moveLeader(1n, OWN_CALL));
   const { network } = cluster;
   const sent = new Set<MessageType>();
@@ -89,7 +90,7 @@ test.for<[string, InProcessOptions, string[], number]>([
   ["near members", {}, ["1", "2", "3"], 0],
   ["a follower beside the leader", {}, ["1", "3"], 1],
   ["five voters", { members: 5 }, [], 2],
-  ["the flag off", { config: { earlyCommits: false } }, [], 2],
+  ["default settings", { config: { earlyCommits: undefined } }, [], 2],
   ["leader leases", { config: { leaseReads: true } }, [], 2],
   ["members that sleep", { sleeps: true }, [], 2],
 ])("with %s, no message of early commits is sent", async ([, options, near, trips]) => {
