@@ -16,6 +16,8 @@ import { assert } from "./assert.ts";
 
 /** Work needs this time to finish once it has left the queue, or a quarter of a shorter timeout. */
 const FINISH_MILLISECONDS = 1000;
+/** Where that time is measured, work is allowed this multiple of it, because latency swings under load. */
+export const FINISH_FACTOR = 1.5;
 /** The end of a burst keeps only this share of that time, which a refusal needs to reach its caller. */
 const TAIL_SHARE = 1 / 4;
 /** However slow work is, it may wait for this share of its timeout. */
@@ -24,13 +26,13 @@ const WAIT_SHARE_MIN = 0.1;
 const EXCESS_SHARE = 0.1;
 const EXCESS_MILLISECONDS = 1000;
 /** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
-const SHEDDING_SHARE = 1 / 3;
+export const SHEDDING_SHARE = 1 / 3;
 /** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
-const SHEDDING_MILLISECONDS = 60_000;
+export const SHEDDING_MILLISECONDS = 60_000;
 /** Refusals may empty the queue in the middle of a peak. So a peak is over only if the queue stays empty this long. */
 const REST_MILLISECONDS = 1000;
 /** Equal timeouts differ by up to this factor, because hops subtract the time that they have taken. */
-const TIMEOUT_TOLERANCE = 1.25;
+export const TIMEOUT_TOLERANCE = 1.25;
 
 export interface Queued {
   /** The tenant, user or connection. Undefined stands for all callers that have no flow of their own. */
@@ -122,7 +124,7 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /** Whether work with this timeout gets only a short wait. */
-  isShedding(timeoutMilliseconds: number, now: number): boolean {
+  #isShedding(timeoutMilliseconds: number, now: number): boolean {
     const shedding = this.#shedding;
     return !!shedding && now < shedding.until && timeoutMilliseconds <= shedding.timeoutMax;
   }
@@ -131,7 +133,7 @@ export class AdmissionQueue<Work extends Queued> {
   waitMax(timeoutMilliseconds: number, now: number): number {
     const usual = marginOf(timeoutMilliseconds);
     const wait = timeoutMilliseconds - Math.max(usual, this.finishMilliseconds);
-    const share = this.isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
+    const share = this.#isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,
       Math.min(wait, timeoutMilliseconds * share),
@@ -145,7 +147,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
     if (this.#isBurstOverBy(expiresAt - marginOf(timeout) * TAIL_SHARE, now)) return false;
     this.#burst = undefined;
-    if (!this.isShedding(timeout, now)) this.#countExcess(timeout, now);
+    if (!this.#isShedding(timeout, now)) this.#countExcess(timeout, now);
     return true;
   }
 

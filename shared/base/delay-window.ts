@@ -17,6 +17,7 @@
  * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
  * targets they would outbid each other without end.
  */
+import { FINISH_FACTOR } from "./admission-queue.ts";
 import { RateTrend } from "./rate-trend.ts";
 
 const INTERVAL_MILLISECONDS = 100;
@@ -28,8 +29,6 @@ const LONG_CLIMB = { steps: 3, milliseconds: 2500 };
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
 const STEP = { factor: 1.4, milliseconds: 100 };
-/** A call is allowed this multiple of the recent latency, which swings around its target. */
-const FINISH_FACTOR = 1.5;
 const SIZE_MIN = 2;
 /** Fewer calls than this are no cause of a queue. */
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;

@@ -3,18 +3,20 @@
  * services, outlives the young generation, and its refusal then costs about as much as serving a small put.
  *
  * A connection is throttled only once queues keep refusing its calls, so a burst that fits its timeout is never cut.
- * By Little's law, a new call would take `open calls / successes per second`.
+ * By Little's law, a new call would take `open calls / successes per second`. The throttle refuses the call if
+ * a shedding queue would not keep it for that long (`admission-queue.ts`).
  */
+import {
+  SHEDDING_MILLISECONDS,
+  SHEDDING_SHARE,
+  TIMEOUT_TOLERANCE,
+} from "../../../shared/base/admission-queue.ts";
 
 const PERIOD_MILLISECONDS = 1000;
 /** Responses come in convoys, so the rate is averaged over about this many periods. */
 const PERIODS_SMOOTHED = 3;
-/** Calls are admitted while they would take less than this share of their timeout. */
-const TIMEOUT_SHARE = 1 / 3;
 /** It stands in for a longer timeout, or none, because the services don't keep a write much longer. */
 const TIMEOUT_MILLISECONDS_MAX = 10_000;
-/** Equal timeouts differ by up to this factor, because clients subtract the time that they have taken. */
-const TIMEOUT_TOLERANCE = 1.25;
 /** So many calls always pass, so that a connection without successes can gain some. */
 const OPEN_MIN = 32;
 /** A peak is over after this time without any refusal. */
@@ -24,8 +26,6 @@ const REST_MILLISECONDS = 3000;
  * counting once the connection has had no backlog for this long, or for half of the time that a backlog may take.
  */
 const DRAINED_MILLISECONDS = 500;
-/** Callers that come back after each refusal would stay throttled, although waiting might serve them all. */
-const EVIDENCE_MILLISECONDS = 60_000;
 
 /** One connection's calls since a queue first refused one. */
 export class Surplus {
@@ -61,11 +61,11 @@ export class Surplus {
   }
 
   isOver(now: number): boolean {
-    const drainedMax = Math.min(DRAINED_MILLISECONDS, (this.#timeoutMax * TIMEOUT_SHARE) / 2);
+    const drainedMax = Math.min(DRAINED_MILLISECONDS, (this.#timeoutMax * SHEDDING_SHARE) / 2);
     const isDrained = this.#open < OPEN_MIN && now - this.#drainedAt > drainedMax;
     const refusedAt = isDrained ? this.#queueRefusedAt : this.#refusedAt;
     return (
-      now - refusedAt > REST_MILLISECONDS || now - this.#queueRefusedAt > EVIDENCE_MILLISECONDS
+      now - refusedAt > REST_MILLISECONDS || now - this.#queueRefusedAt > SHEDDING_MILLISECONDS
     );
   }
 
@@ -79,7 +79,7 @@ export class Surplus {
 
   refuses(timeoutMilliseconds: number, now: number): boolean {
     this.#measure(now);
-    const allowed = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX) * TIMEOUT_SHARE;
+    const allowed = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX) * SHEDDING_SHARE;
     const isFull = this.#open >= OPEN_MIN + this.#rate * allowed;
     if (!isFull || timeoutMilliseconds > this.#timeoutMax) return false;
     this.#refusedAt = now;

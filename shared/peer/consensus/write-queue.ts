@@ -5,7 +5,7 @@
  * Releases and an operator's commands wait only for the writes of their own connection. The member's own proposals
  * never wait, and renewals, reads and Raft's messages are no proposals.
  */
-import { AdmissionQueue, type Queued } from "../../base/admission-queue.ts";
+import { AdmissionQueue, FINISH_FACTOR, type Queued } from "../../base/admission-queue.ts";
 import { isWithinShare, Tally } from "../../base/fair-share.ts";
 import type { Command } from "../../wire/command.ts";
 import { isRelease } from "../../wire/is-release.ts";
@@ -15,8 +15,6 @@ import type { PeerCounts } from "../peer.ts";
 const WRITES_MAX = 65_536;
 /** The releases in flight that have passed the queue. The bound keeps a flood of deletes out of the log. */
 const RELEASES_MAX = 64;
-/** A write is allowed this multiple of the time that recent ones took after the queue. */
-const FINISH_FACTOR = 1.5;
 
 export interface QueuedWrite extends Queued {
   readonly connection: object | undefined;

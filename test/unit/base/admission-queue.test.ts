@@ -67,7 +67,7 @@ test("shedding outlasts an empty moment, and ends after a rest or a minute", () 
   const isSheddingAfter = (addedAt: number, now: number): boolean => {
     const queue = afterExpiries([7000, 8000]);
     queue.add(work(addedAt));
-    return queue.isShedding(9000, now);
+    return queue.waitMax(9000, now) === 3000;
   };
   expect(isSheddingAfter(8500, 67_000)).toBe(true);
   expect(isSheddingAfter(8500, 68_000)).toBe(false);
