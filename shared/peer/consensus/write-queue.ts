@@ -20,6 +20,15 @@ export interface QueuedWrite extends Queued {
   readonly connection: object | undefined;
 }
 
+interface TimedWrite {
+  readonly write: QueuedWrite;
+  /** When it left the queue, and the queue's size and refusals at that time. */
+  readonly since: number;
+  readonly size: number;
+  readonly refusedCount: number;
+  hasEnded: boolean;
+}
+
 export type WriteQueueCounts = Pick<
   PeerCounts,
   "writesQueued" | "writesRefused" | "writeQueueMilliseconds"
@@ -32,7 +41,7 @@ export class WriteQueue<Write extends QueuedWrite> {
   #waitedMilliseconds = 0;
   #refusedCount = 0;
   /** One write at a time is timed from the queue to its end. Under a saturated leader, that takes seconds. */
-  #timed: { readonly write: Write; readonly since: number; hasEnded: boolean } | undefined;
+  #timed: TimedWrite | undefined;
   #tookMilliseconds = 0;
 
   get size(): number {
@@ -85,7 +94,7 @@ export class WriteQueue<Write extends QueuedWrite> {
   add(write: Write): void {
     if (this.size === 0) {
       this.#waitedMilliseconds = 0;
-      if (this.#timed?.hasEnded !== false) this.#took(0);
+      if (this.#timed?.hasEnded !== false) this.#forgetTimes();
     }
     this.#queue.add(write);
     this.#byConnection.add(write.connection, 1);
@@ -108,9 +117,12 @@ export class WriteQueue<Write extends QueuedWrite> {
 
   /** Returns true, and counts a refusal, if the write has waited too long. */
   expires(write: Write, now: number): boolean {
-    if (this.#timed?.hasEnded === true) this.#took(now - this.#timed.since);
+    if (this.#timed?.hasEnded === true) this.#updateMargin(this.#timed, now);
     if (!this.#queue.expires(write, now)) {
-      if (!this.has(write)) this.#timed ??= { write, since: now, hasEnded: false };
+      if (this.#timed === undefined && !this.has(write)) {
+        const refusedCount = this.#refusedCount;
+        this.#timed = { write, since: now, size: this.size, refusedCount, hasEnded: false };
+      }
       return false;
     }
     this.#waitedMilliseconds = now - write.queuedAt;
@@ -118,10 +130,19 @@ export class WriteQueue<Write extends QueuedWrite> {
     return true;
   }
 
-  /** An election or a pause delays only one timed write, so the shorter of two times counts. */
-  #took(milliseconds: number): void {
-    this.#queue.finishMilliseconds = FINISH_FACTOR * Math.min(this.#tookMilliseconds, milliseconds);
-    this.#tookMilliseconds = milliseconds;
+  #updateMargin({ since, size, refusedCount }: TimedWrite, now: number): void {
+    // An election or a pause delays only one timed write, so the shorter of two times counts.
+    const milliseconds = Math.min(this.#tookMilliseconds, now - since);
+    // A queue that shrinks without refusals holds a burst. A reserve would refuse its end, and make room for nobody.
+    const isDraining = this.size < size && this.#refusedCount === refusedCount;
+    this.#queue.finishMilliseconds = isDraining ? milliseconds : FINISH_FACTOR * milliseconds;
+    this.#tookMilliseconds = now - since;
+    this.#timed = undefined;
+  }
+
+  #forgetTimes(): void {
+    this.#queue.finishMilliseconds = 0;
+    this.#tookMilliseconds = 0;
     this.#timed = undefined;
   }
 }

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { WriteQueue } from "../../../../shared/peer/consensus/write-queue.ts";
 
 /** Returns whether a write with 2.5 s left is refused, after earlier ones have taken these times in the log. */
-function isRefusedAfter(times: readonly number[]): boolean {
+function isRefusedAfter(times: readonly number[], { keepsComing = true } = {}): boolean {
   const queue = new WriteQueue();
   const expiresAt = times.reduce((sum, time) => sum + time, 2500);
   const writes = Array.from({ length: 100 }, () => ({
@@ -17,12 +17,18 @@ function isRefusedAfter(times: readonly number[]): boolean {
   const verdicts = [...times, 0].map((time) => {
     const write = queue.shift(now) ?? expect.unreachable();
     const isRefused = queue.expires(write, now);
+    if (keepsComing) queue.add({ ...write, queuedAt: now });
     now += time;
     queue.delete(write);
     return isRefused;
   });
   return verdicts.includes(true);
 }
+
+test("the end of a burst is refused only if its commit would be too late", () => {
+  expect(isRefusedAfter([2000, 2000], { keepsComing: false })).toBe(false);
+  expect(isRefusedAfter([3000, 3000], { keepsComing: false })).toBe(true);
+});
 
 test("slow commits lengthen the margin, and one pause doesn't", () => {
   expect(isRefusedAfter([2000, 2000])).toBe(true);
