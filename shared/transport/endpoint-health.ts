@@ -13,6 +13,8 @@ import type { Endpoint } from "./platform.ts";
 export const SILENCE_MILLISECONDS = 900;
 /** A saturated server responds in convoys, which are up to this far apart. */
 const CONVOY_MILLISECONDS = 2500;
+/** A member that has completed a write this recently has a quorum and a working disk. */
+export const COMMITTING_MILLISECONDS = 2000;
 
 export type FailureKind =
   /** A request or handshake has failed, with a timeout that the transport has chosen. */

@@ -38,6 +38,7 @@ import {
 import type { WatchHandle, WatchListener } from "./caller.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
+import { COMMITTING_MILLISECONDS } from "./endpoint-health.ts";
 import { FailureDetector, WATCH_TICK_MILLISECONDS } from "./failure-detector.ts";
 import { onWake, whenOpen } from "./platform.ts";
 import type { Endpoint, SocketLike } from "./platform.ts";
@@ -50,8 +51,6 @@ const BATCH_HEAD_BYTES_MAX = 9;
 const BULK_REQUEST_BYTES = 16 * 1024;
 /** After a handshake that has queued, the rest of its crowd may keep the server busy for this multiple of its time. */
 const BUSY_FACTOR = 4;
-/** A member that has completed a write this recently has a quorum and a working disk. */
-const COMMITTING_MILLISECONDS = 2000;
 
 interface ConnectionOptions {
   /** The client's endpoints, of which the others could take over from this one. */

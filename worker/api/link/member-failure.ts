@@ -9,6 +9,7 @@ import { blameEdge } from "../../../shared/transport/unary-call.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkReplyFrame } from "../../../shared/wire/link.ts";
+import type { HealthTable } from "../../upstream/members/member-health.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
 
 /** Reports the failures in these replies, up to the first that counts against the member. */
@@ -16,11 +17,13 @@ export function reportReplies(
   members: Members,
   member: Member,
   replies: readonly LinkReplyFrame[],
+  health: HealthTable,
 ): void {
   for (const frame of replies) {
     // No other status can count, and an error for each of a busy member's refusals would be costly.
     if (!("failure" in frame) || frame.failure.status !== "unavailable") continue;
-    if (reportFailure(members, member, "call", errorOf(frame.failure))) return;
+    const { isServingQueue } = health.of(member);
+    if (reportFailure(members, member, "call", errorOf(frame.failure), isServingQueue)) return;
   }
 }
 

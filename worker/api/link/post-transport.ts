@@ -15,7 +15,12 @@ import {
 } from "../../../shared/transport/attempt-timeout.ts";
 import { reasonAt } from "../../../shared/transport/unreachable.ts";
 import { beginsWithFailure, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
-import { isLinkWrite, type LinkCallFrame, type LinkRequest } from "../../../shared/wire/link.ts";
+import {
+  isLinkWrite,
+  type LinkCallFrame,
+  type LinkReplyFrame,
+  type LinkRequest,
+} from "../../../shared/wire/link.ts";
 import { NO_TENANT } from "../../auth/scoped-identity.ts";
 import { RPC_DECLINED } from "../../cluster/call-group.ts";
 import type { Member } from "../../upstream/members/members.ts";
@@ -82,8 +87,9 @@ export class PostTransport extends UnaryTransport {
       return await (this.#sendHedged(member, frames, aborter, deadline) ??
         this.#send(member, sent, aborter));
     } catch (error) {
-      if (!(error instanceof RpcError) || !reportFailure(members, member, "attempt", error))
-        throw error;
+      if (!(error instanceof RpcError)) throw error;
+      const isServing = isTurnOfWrites && route.config.health.of(member).isServingQueue;
+      if (!reportFailure(members, member, "attempt", error, isServing)) throw error;
       // If the store is busy, an isolate that gave every member only one turn would never hear that.
       if (isTurnOfWrites && aborter.isAborted) route.config.health.of(members.current).queued();
       const { status, code, outcome } = error;
@@ -199,18 +205,20 @@ export class PostTransport extends UnaryTransport {
       throw aborter.isAborted ? deadlineError({ write, cause }) : brokenError(cause, write);
     }
     const { members, config, client } = this.#route;
-    let hasQueued = Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS;
+    let decoded: readonly LinkReplyFrame[] = [];
     if (replies instanceof Uint8Array && replies.length <= refusalBytesMax(frames)) {
-      const decoded = knownFrames(replies);
-      reportReplies(members, member, decoded);
-      hasQueued ||= hasBackpressure(decoded);
+      decoded = knownFrames(replies);
       if (typeof client.greeting.token !== "string") replies = withEdgeBlamed(member, replies);
     }
     if (members.count > 1 && mayQueue(frames)) {
       const health = config.health.of(member);
       health.heard();
-      if (hasQueued) health.queued();
+      if (Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS || hasBackpressure(decoded)) {
+        health.queued();
+        if (decoded.some(({ kind }) => kind === "result")) health.served();
+      }
     }
+    reportReplies(members, member, decoded, config.health);
     this.#replies ??= replies;
     return FORWARDED;
   }

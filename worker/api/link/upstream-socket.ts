@@ -284,7 +284,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     // Looking at the first frame lets most batches pass undecoded.
     const hasFailure = beginsWithFailure(batch);
-    if (hasFailure) reportReplies(this.#members, member, knownFrames(batch));
+    if (hasFailure) reportReplies(this.#members, member, knownFrames(batch), this.#health);
     this.#listener.batch(hasFailure && !this.#isUser ? withEdgeBlamed(member, batch) : batch);
     this.#credit.received(batch.length);
   }

@@ -12,6 +12,7 @@
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
 import {
+  COMMITTING_MILLISECONDS,
   SILENCE_MILLISECONDS,
   type EndpointHealth,
 } from "../../../shared/transport/endpoint-health.ts";
@@ -42,6 +43,7 @@ export class HealthRecord implements EndpointHealth {
   #heardAt = -Infinity;
   #racedAt = -Infinity;
   #busyAt = -Infinity;
+  #servedAt = -Infinity;
   #hedgeLosses = 0;
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
@@ -53,9 +55,19 @@ export class HealthRecord implements EndpointHealth {
     return !this.wasHeardWithin(SILENCE_MILLISECONDS);
   }
 
+  /** Whether it completes queued writes, so that its queue explains a timeout. */
+  get isServingQueue(): boolean {
+    return isRecent(this.#servedAt, COMMITTING_MILLISECONDS);
+  }
+
   /** Reports a sign of a queue of writes. */
   queued(): void {
     this.#busyAt = Date.now();
+  }
+
+  /** Reports a write that has succeeded in spite of a queue. */
+  served(): void {
+    this.#servedAt = Date.now();
   }
 
   heard(): void {

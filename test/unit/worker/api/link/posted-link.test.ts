@@ -48,7 +48,8 @@ const NO_LEADER = {
 type Serve = (port: string, ids: readonly number[]) => Promise<Response>;
 
 function responseOf(replies: readonly LinkReplyFrame[]): Response {
-  return new Response(Uint8Array.from(joinFrames([WELCOME, ...replies].map(encodeReplyFrame))));
+  const body = Uint8Array.from(joinFrames([WELCOME, ...replies].map(encodeReplyFrame)));
+  return new Response(body, { headers: { "content-length": `${body.length}` } });
 }
 
 function noKeys(ids: readonly number[]): Response {
@@ -160,5 +161,45 @@ test.each([
     expect(replica).toHaveBeenCalledTimes(row.atReplica);
     expect(member).toHaveBeenCalledTimes(row.atMember);
     expect(statuses).toEqual([200]);
+  },
+);
+
+const TIMEOUT = {
+  ...NO_LEADER,
+  message: "timed out",
+  code: "timeout",
+  outcome: "unknown",
+} as const;
+const PUT = { method: "put", header: NO_KEY.header, previous: undefined } as const;
+
+test.each([
+  { by: "member", commits: true, ports: ["1"] },
+  { by: "member", commits: false, ports: ["1", "2"] },
+  { by: "edge", commits: true, ports: ["1"] },
+  { by: "edge", commits: false, ports: ["1", "2"] },
+])(
+  "after a timeout at the $by, writes have used the members $ports (the first still commits: $commits)",
+  async ({ by, commits, ports }) => {
+    const used: string[] = [];
+    const { store } = clientOf(async (port, ids) => {
+      used.push(port);
+      const timesOut = port === "1" && (commits ? used.length === 2 : used.length >= 2);
+      if (timesOut) {
+        await pause(by === "member" ? 3000 : 20_000);
+        return responseOf(ids.map((id) => ({ kind: "error", id, failure: TIMEOUT })));
+      }
+      await pause(1200);
+      return responseOf(ids.map((id) => ({ kind: "result", id, response: PUT })));
+    });
+    await store.put("k", "v");
+    const puts = Array.from({ length: 10 }, async (_, second) => {
+      await pause(1000 * second);
+      await store.put("k", "v");
+    });
+    // A member that hangs after it was busy keeps writes for eight seconds, so some of them may fail.
+    const hangs = by === "edge" && !commits;
+    await (hangs ? Promise.allSettled(puts) : Promise.all(puts));
+    await store.put("k", "v");
+    expect([...new Set(used)]).toEqual(ports);
   },
 );
