@@ -5,7 +5,7 @@
  */
 import type { Message, NodeId } from "../../raft/types.ts";
 import { electionMillisecondsOf } from "../peer.ts";
-import { CALL_MILLISECONDS } from "./health-survey.ts";
+import type { HealthSurvey } from "./health-survey.ts";
 import type { MemberParts } from "./refill.ts";
 import { TermChange } from "./term-change.ts";
 
@@ -23,7 +23,7 @@ export interface DatabaseCopy {
 
 /** Any member with a whole database can be the donor, so this needs neither a leader nor a quorum. */
 export class RequestedCopy implements DatabaseCopy {
-  readonly #parts: MemberParts;
+  readonly #survey: HealthSurvey;
   readonly #donor: NodeId;
   readonly #index: number;
   readonly #deadline: number;
@@ -31,8 +31,8 @@ export class RequestedCopy implements DatabaseCopy {
   #isCalling = false;
 
   /** The snapshot must be at `index` or later. */
-  constructor(parts: MemberParts, donor: NodeId, index: number) {
-    this.#parts = parts;
+  constructor(parts: MemberParts, survey: HealthSurvey, donor: NodeId, index: number) {
+    this.#survey = survey;
     this.#donor = donor;
     this.#index = index;
     this.#deadline = parts.host.now() + DONOR_ELECTIONS * electionMillisecondsOf(parts.config);
@@ -49,9 +49,7 @@ export class RequestedCopy implements DatabaseCopy {
   async #call(): Promise<void> {
     const copyFrom = this.#stage === "requesting" ? this.#index : undefined;
     this.#isCalling = true;
-    const reply = await this.#parts.host.transport
-      .call(this.#donor, { kind: "database", copyFrom }, CALL_MILLISECONDS)
-      .catch(() => undefined);
+    const reply = await this.#survey.call(this.#donor, copyFrom);
     this.#isCalling = false;
     if (reply?.kind !== "database" || reply.health !== "whole") this.#stage = "failed";
     else if (reply.isSending) this.#stage = "accepted";

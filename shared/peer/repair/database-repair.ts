@@ -77,7 +77,7 @@ export class DatabaseRepair {
     this.#begunAt = this.#parts.host.now();
     if (donor !== undefined) {
       this.survey.triedDonors.add(donor);
-      return new RequestedCopy(this.#parts, donor, index);
+      return new RequestedCopy(this.#parts, this.survey, donor, index);
     }
     const timeout =
       doubledDelay(this.#provokedCount, OLDER_LEADER_ELECTIONS) * this.#electionMilliseconds;

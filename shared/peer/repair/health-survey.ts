@@ -18,7 +18,7 @@ export const CALL_MILLISECONDS = 2000;
 export class HealthSurvey {
   /** Once this is false, a member up to 0.5.0 counts as one that only applies. */
   hasOlderDonors = true;
-  /** The members that were asked for a copy. An outage explains a failed copy, so it takes a member off this list. */
+  /** The members that were asked for a copy. A lost call explains a failed copy, so it takes one off this list. */
   readonly triedDonors = new Set<NodeId>();
   readonly #parts: MemberParts;
   readonly #others: () => readonly NodeId[];
@@ -65,13 +65,22 @@ export class HealthSurvey {
     for (const id of this.#others()) if (!this.#inFlight.has(id)) void this.#ask(id, goal);
   }
 
+  /** Asks a member about its database, and for a copy at `copyFrom` or later. Returns nothing if it doesn't respond. */
+  async call(id: NodeId, copyFrom?: number): Promise<PeerReply | undefined> {
+    try {
+      const call = { kind: "database", copyFrom } as const;
+      return await this.#parts.host.transport.call(id, call, CALL_MILLISECONDS);
+    } catch {
+      this.triedDonors.delete(id);
+      return undefined;
+    }
+  }
+
   async #ask(id: NodeId, goal: number): Promise<void> {
     const { host, consensus } = this.#parts;
     this.#inFlight.add(id);
-    const call = { kind: "database", copyFrom: undefined } as const;
-    const reply = await host.transport.call(id, call, CALL_MILLISECONDS).catch(() => undefined);
+    const reply = await this.call(id);
     this.#inFlight.delete(id);
-    if (reply === undefined) this.triedDonors.delete(id);
     const before = this.best;
     if (reply?.kind !== "database" || reply.appliedIndex >= goal) {
       this.#behind.delete(id);
