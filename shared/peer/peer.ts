@@ -327,7 +327,7 @@ export interface Peer {
   counts(): PeerCounts;
   /**
    * Resolves when this member knows a leader and has applied enough to serve: etcd's "ready to
-   * serve".
+   * serve". While damage leaves the member with serving reads, it can't catch up, and counts as ready.
    */
   ready(): Promise<void>;
   /** Makes a sleeping member find a leader, catch up and do what is due. Otherwise it does nothing. */

@@ -89,7 +89,6 @@ class RunningPeer implements Peer {
   readonly #admission: Admission;
   readonly #storage: StorageGuard;
   readonly #stall: StallGuard;
-  #ready: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
   /** Undefined unless the host lets the member sleep. */
   readonly #sleeper: Sleeper | undefined;
@@ -377,8 +376,7 @@ class RunningPeer implements Peer {
   }
 
   ready(): Promise<void> {
-    this.#ready ??= Promise.race([this.#publisher.awaitReady(), this.#storage.becameReadOnly()]);
-    const ready = this.#ready;
+    const ready = Promise.race([this.#publisher.awaitReady(), this.#storage.becameReadOnly()]);
     this.wake();
     return this.#storage.state.kind === "refilling" ? ready.then(() => this.refilled()) : ready;
   }

@@ -107,7 +107,7 @@ export class EventHistory {
           if (!alive()) return;
           this.#unwatched.add(peer);
           this.#world.note(`${name}: watch ended: ${error.message}`);
-          if (peer.counts().storage.kind !== "healthy") this.#observeLater(cluster, name, peer);
+          this.#observeLater(cluster, name, peer);
         },
       },
       OWN_CALL,
@@ -115,10 +115,14 @@ export class EventHistory {
     stream.create({ ...WATCH_ALL, startRevision: from });
   }
 
-  /** A damaged member can't show all its history, so the next watch begins with the first revision that is unknown. */
+  /**
+   * Watches again once the member takes watches, which one that shuts down never does. A damaged member can't show
+   * all its history, so the next watch begins with the first revision that is unknown.
+   */
   #observeLater(cluster: SimCluster, name: string, peer: Peer): void {
     const { process } = cluster.members.find((member) => member.peer === peer) ?? {};
     process?.after(RETRY_MILLISECONDS, () => {
+      if (cluster.stoppingPeers.has(peer)) return;
       if (peer.counts().stalledMilliseconds > 0) return this.#observeLater(cluster, name, peer);
       this.observe(cluster, name, peer, Math.max(1, ...this.events.keys()) + 1);
     });

@@ -456,6 +456,7 @@ export class Nemesis {
       if (member.process === process) this.#crash(prng, member);
     };
     process?.enter(() => {
+      if (peer !== undefined) this.#cluster.stoppingPeers.add(peer);
       peer?.stop().then(crash, (error: unknown) => world.fail(`stop: ${String(error)}`));
     });
   }

@@ -104,6 +104,8 @@ export class SimCluster {
   losses = 0;
   /** Repairs that have ended. */
   repairs = 0;
+  /** The peers whose graceful shutdown has begun. */
+  readonly stoppingPeers = new WeakSet<Peer>();
   /** Ids of members that have left. */
   readonly #former = new Set<bigint>();
   /** Reads under the leader lease, counted before members restarted. */
@@ -167,8 +169,7 @@ export class SimCluster {
       const peer = startPeer(host, { ...this.#config(member), ...this.configure(process) });
       if (!process.alive) return;
       member.peer = peer;
-      member.recoveredAt = Infinity;
-      if (!this.#options.onDemand) void peer.ready().then(() => (member.recoveredAt = world.now));
+      this.#awaitRecovery(member);
       this.started(member, peer);
     } catch (error) {
       this.#notStarted(member, error);
@@ -364,7 +365,16 @@ export class SimCluster {
     };
   }
 
-  #repaired({ name, disk, log }: SimMember): void {
+  #awaitRecovery(member: SimMember): void {
+    member.recoveredAt = Infinity;
+    if (this.#options.onDemand) return;
+    void member.peer?.ready().then(() => (member.recoveredAt = this.world.now));
+  }
+
+  #repaired(member: SimMember): void {
+    const { name, disk, log } = member;
+    // A member that started read-only was ready without catching up, and does that only now.
+    this.#awaitRecovery(member);
     this.repairs += 1;
     this.world.note(`${name} is repaired`);
     if (!disk.holdsLaterTerm(log))

@@ -7,6 +7,8 @@ import { describe, expect, test, vi } from "vitest";
 import { MemoryBackend } from "../../../../shared/backend/memory-backend.ts";
 import { type Extent, StorageDamage } from "../../../../shared/base/storage-damage.ts";
 import { DiskRecord } from "../../../../shared/peer/admission/disk-record.ts";
+import { Consensus } from "../../../../shared/peer/consensus/consensus.ts";
+import { pauseOn } from "../../../../shared/peer/host.ts";
 import { RequestedCopy } from "../../../../shared/peer/repair/database-copy.ts";
 import { DatabaseRepair } from "../../../../shared/peer/repair/database-repair.ts";
 import * as repairRecord from "../../../../shared/peer/repair/repair-record.ts";
@@ -136,6 +138,48 @@ test("each donor gets one whole attempt, and another after its outage", async ()
   second.start();
   await clock.advance(5000);
   expect(ticks).toBe(30);
+});
+
+test("a lost request for a copy doesn't use up the only donor's attempt", async () => {
+  let lost = 0;
+  const { second, clock } = await start({
+    members: 2,
+    startPeerOf: () => (host, config) => {
+      const send = host.transport.call.bind(host.transport);
+      host.transport.call = async (to, call, timeout) => {
+        const isLost = lost === 0 && call.kind === "database" && call.copyFrom !== undefined;
+        if (!isLost) return send(to, call, timeout);
+        lost += 1;
+        await pauseOn(host, timeout);
+        throw new Error("staged");
+      };
+      return startPeer(host, config);
+    },
+  });
+  damage(second);
+  await clock.advance(6000);
+  expect(lost).toBe(1);
+  expect(second.peer.counts().storage.kind).toBe("healthy");
+});
+
+test("a member that was ready only for reads is ready after its repair once it has caught up", async () => {
+  const { second, clock, settled } = await start({ members: 2 });
+  second.backend.flush();
+  second.crash();
+  using confirm = vi.spyOn(Consensus.prototype, "confirm").mockImplementation(() => {});
+  second.start();
+  damage(second, "writes");
+  await settled(second.peer.ready());
+  await clock.advance(3000);
+  expect(second.peer.counts().storage.kind).toBe("healthy");
+
+  let isReady = false;
+  void second.peer.ready().then(() => (isReady = true));
+  await clock.advance(1000);
+  expect(isReady).toBe(false);
+  confirm.mockRestore();
+  await clock.advance(1000);
+  expect(isReady).toBe(true);
 });
 
 test("a leader that waits for its next copy hands over once a follower needs a snapshot", async () => {
