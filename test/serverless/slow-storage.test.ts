@@ -23,9 +23,9 @@ interface Status {
   readonly raftTerm: string;
 }
 
-async function start() {
+async function start(timeoutMilliseconds = CALL_MILLISECONDS) {
   const dataDir = makeTempDir("slow-storage");
-  const variables = { QUORATE_VOTERS: "3", QUORATE_TIMEOUT_MS: String(CALL_MILLISECONDS) };
+  const variables = { QUORATE_VOTERS: "3", QUORATE_TIMEOUT_MS: String(timeoutMilliseconds) };
   const edge = await startServerless(dataDir, variables);
   onTestFinished(async () => {
     await edge.stop();
@@ -46,11 +46,15 @@ async function start() {
   return { edge, put, get, leadership };
 }
 
-test.for([{ atLeader: 2500, elsewhere: 1200 }])(
+test.for([
+  { atLeader: 2500, elsewhere: 1200, timeout: CALL_MILLISECONDS },
+  // A commit outlasts a voter's usual request timeout. The manual advises a timeout of twenty flushes.
+  { atLeader: 3000, elsewhere: 3000, timeout: 20 * 3000 },
+])(
   "calls succeed with few elections while flushes take $atLeader ms at the leader and $elsewhere ms elsewhere",
   LONG,
-  async ({ atLeader, elsewhere }) => {
-    const { edge, put, get, leadership } = await start();
+  async ({ atLeader, elsewhere, timeout }) => {
+    const { edge, put, get, leadership } = await start(timeout);
     const { leader, term } = await leadership();
     expect(leader).toBeDefined();
     await edge.platform.set({

@@ -273,8 +273,11 @@ export class Consensus {
     return this.#state.appliedIndex;
   }
 
+  /** Slow storage lengthens this with the election timeout, or every retry of a write would time out too. */
   get requestMilliseconds(): number {
-    return requestMillisecondsOf(electionMillisecondsOf(this.#options.config));
+    return requestMillisecondsOf(
+      this.#onDemand?.electionMilliseconds ?? electionMillisecondsOf(this.#options.config),
+    );
   }
 
   /** Proposes a command. The owner is notified exactly once. After a timeout the outcome is unknown. */

@@ -7,7 +7,7 @@
  * reactions of the others.
  *
  * Where slow storage holds back heartbeats and votes (`Host.outputDelay`), each term would end before it
- * commits a write. So a member stretches Raft's ticks and the timeouts here in proportion to its own delay.
+ * commits a write. So a member scales Raft's tick interval and its election timeout in proportion to its own delay.
  */
 import type { Message, NodeId, RaftNode } from "../../raft/types.ts";
 import type { Host } from "../host.ts";
@@ -39,15 +39,15 @@ const FOLLOWER_PATIENCE = 5;
  * candidate's and the voter's, and a new campaign would discard it.
  */
 const VOTE_TICKS = 5;
-/** The largest factor by which slow storage stretches the timeouts, so that a dead leader is still replaced. */
-const STRETCH_MAX = 8;
+/** The largest factor by which slow storage multiplies the timeouts, so that a dead leader is still replaced. */
+const TIMEOUT_SCALE_MAX = 8;
 
 export class OnDemandTicks {
   readonly #parts: OnDemandParts;
-  /** The host's ticks for each tick of Raft: `1 <= stretch <= STRETCH_MAX`. */
-  #stretch = 1;
+  /** The host's ticks for each tick of Raft: `1 <= timeoutScale <= TIMEOUT_SCALE_MAX`. */
+  #timeoutScale = 1;
   #skippedTicks = 0;
-  /** The election timeout, multiplied by `#stretch`. */
+  /** The election timeout, multiplied by `#timeoutScale`. */
   #electionMilliseconds: number;
   #progressAt: number;
   #leaderHeardAt = Number.NEGATIVE_INFINITY;
@@ -66,6 +66,10 @@ export class OnDemandTicks {
     this.#parts = parts;
     this.#electionMilliseconds = electionMillisecondsOf(parts.config);
     this.#progressAt = parts.host.now();
+  }
+
+  get electionMilliseconds(): number {
+    return this.#electionMilliseconds;
   }
 
   get isCampaignDue(): boolean {
@@ -89,10 +93,10 @@ export class OnDemandTicks {
     const { host, config } = this.#parts;
     const delay = voters > 1 ? (host.outputDelay?.(now) ?? 0) : 0;
     // The plain timeouts suffice for a delay of two ticks.
-    const stretch = Math.round(delay / config.tickMilliseconds) - 1;
-    this.#stretch = Math.min(Math.max(1, stretch), STRETCH_MAX);
-    this.#electionMilliseconds = this.#stretch * electionMillisecondsOf(config);
-    this.#skippedTicks = this.#skippedTicks + 1 < this.#stretch ? this.#skippedTicks + 1 : 0;
+    const timeoutScale = Math.round(delay / config.tickMilliseconds) - 1;
+    this.#timeoutScale = Math.min(Math.max(1, timeoutScale), TIMEOUT_SCALE_MAX);
+    this.#electionMilliseconds = this.#timeoutScale * electionMillisecondsOf(config);
+    this.#skippedTicks = this.#skippedTicks + 1 < this.#timeoutScale ? this.#skippedTicks + 1 : 0;
     if (this.#skippedTicks === 0) return true;
     this.#campaignAt += config.tickMilliseconds;
     return false;

@@ -442,7 +442,7 @@ function wantedKeys<Value>(
 }
 
 function useRange<Value>({ hook, store, range, suspense, initial: given }: Wanted<Value>): {
-  /** The server's result, while it stands in for the state's entries. */
+  /** The server's result, while it is shown instead of the state's entries. */
   readonly initial?: Initial;
   readonly source: RangeSource;
   /** While the wanted range loads, this may be the state of the previous one. */

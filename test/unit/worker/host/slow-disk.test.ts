@@ -79,7 +79,7 @@ test.for([1, 2, 3])(
   },
 );
 
-test.for([1200, 2000])(
+test.for([1200, 2000, 4000])(
   "a leader whose flushes take 2500 ms keeps its term and commits, with %i ms elsewhere",
   async (elsewhere) => {
     const store = await startVoters();
