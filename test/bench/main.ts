@@ -7,19 +7,24 @@ import { parseArgs } from "node:util";
 import { writeFileSync } from "node:fs";
 import { etcdVersion, findTool } from "../support/processes/tools.ts";
 import { readOrExit } from "../support/usage.ts";
-import { measureBigStore } from "./big-store.ts";
-import { compareCell, type Cell, type CellResult, type CompareOptions } from "./compare.ts";
-import { FLOORS, measureFloor } from "./floor.ts";
+import { measureBigStore } from "./comparison/big-store.ts";
+import {
+  compareCell,
+  type Cell,
+  type CellResult,
+  type CompareOptions,
+} from "./comparison/compare.ts";
+import { FLOORS, measureFloor } from "./comparison/floor.ts";
 import {
   DIMENSIONS,
   growthText,
   measureGrowth,
   DEFAULT_DIMENSIONS,
   type Dimension,
-} from "./growth.ts";
-import { measureIdle } from "./idle.ts";
-import { WORKLOADS, type Workload } from "./load.ts";
-import { measureMemory } from "./memory.ts";
+} from "./comparison/growth.ts";
+import { measureIdle } from "./comparison/idle.ts";
+import { WORKLOADS, type Workload } from "./load/load.ts";
+import { measureMemory } from "./comparison/memory.ts";
 import {
   bigStoreTable,
   floorTable,
@@ -31,11 +36,12 @@ import {
   type FloorRow,
   type IdleRow,
 } from "./report.ts";
+import { PROGRAMS_HELP, runProgram } from "./programs.ts";
 import { replaceTables, writeSection } from "./results-file.ts";
-import { ROWS } from "./serverless-report.ts";
-import { SIDES, type Side } from "./sides.ts";
-import { keepSpeed, rowOf, speedConditions, speedTable, type Speed } from "./speed.ts";
-import { speedChart } from "./speed-chart.ts";
+import { ROWS } from "./serverless/serverless-report.ts";
+import { SIDES, type Side } from "./comparison/sides.ts";
+import { keepSpeed, rowOf, speedConditions, speedTable, type Speed } from "./comparison/speed.ts";
+import { speedChart } from "./comparison/speed-chart.ts";
 
 const HELP = `npm run bench -- [options]
 Compares Quorate with etcd, load by load: requests/s, p99, CPU and memory, in the first two seconds after a start and
@@ -353,7 +359,7 @@ async function reportEdge({ others, compare, seconds, write }: Options): Promise
   if (!others.includes("edge")) return;
   console.log("\nedge");
   // Only this part needs wrangler, which takes a second to load.
-  const { measureEdge } = await import("./edge.ts");
+  const { measureEdge } = await import("./edge/edge.ts");
   const text = await measureEdge({ rounds: compare.rounds, seconds });
   console.log(`\n${text}`);
   if (write) writeSection("npm run bench -- --workload edge --write", text);
@@ -362,7 +368,7 @@ async function reportEdge({ others, compare, seconds, write }: Options): Promise
 async function reportServerless({ others, serverless, write }: Options): Promise<void> {
   if (!others.includes("serverless")) return;
   console.log("\nserverless");
-  const { measureServerless } = await import("./serverless.ts");
+  const { measureServerless } = await import("./serverless/serverless.ts");
   const text = await measureServerless(serverless);
   console.log(`\n${text}`);
   if (write) writeSection("npm run bench -- --workload serverless --write", text);
@@ -371,7 +377,7 @@ async function reportServerless({ others, serverless, write }: Options): Promise
 async function reportRelays({ others, serverless, write }: Options): Promise<void> {
   if (!others.includes("relays")) return;
   console.log("\nrelays");
-  const { measureRelays } = await import("./relays.ts");
+  const { measureRelays } = await import("./serverless/relays.ts");
   const text = await measureRelays(serverless);
   console.log(`\n${text}`);
   if (write) writeSection("npm run bench -- --workload relays --write", text);
@@ -388,6 +394,8 @@ async function reportGrowth({ growth, largest, write, compare }: Options): Promi
 
 async function main(): Promise<number> {
   const args = process.argv.slice(2);
+  const [name, ...rest] = args;
+  if (name !== undefined && !name.startsWith("-")) return runProgram(name, rest);
   if (args.some((arg) => /^--soak(=|$)/.test(arg))) {
     const { soak } = await import("./soak/main.ts");
     return soak(args);
@@ -402,7 +410,7 @@ async function main(): Promise<number> {
   }
   const options = readOrExit(readOptions, "npm run bench -- --help lists the options");
   if (options.help) {
-    console.log(HELP);
+    console.log(`${HELP}\n${PROGRAMS_HELP}`);
     return 0;
   }
   if (options.against !== undefined) {

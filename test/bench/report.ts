@@ -4,11 +4,11 @@
  */
 import { cpus, loadavg, release, totalmem } from "node:os";
 import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
-import type { Measured, SideRun } from "./compare.ts";
-import type { BigStoreResult } from "./big-store.ts";
-import type { Floor, FloorResult } from "./floor.ts";
-import type { IdleResult } from "./idle.ts";
-import type { Side } from "./sides.ts";
+import type { Measured, SideRun } from "./comparison/compare.ts";
+import type { BigStoreResult } from "./comparison/big-store.ts";
+import type { Floor, FloorResult } from "./comparison/floor.ts";
+import type { IdleResult } from "./comparison/idle.ts";
+import type { Side } from "./comparison/sides.ts";
 
 const MIB = 1024 * 1024;
 

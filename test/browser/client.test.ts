@@ -101,7 +101,7 @@ describeWithTools(["chromium"], "the client in Chromium", () => {
     expect(got).toEqual(["x", false, true]);
   });
 
-  // `test/sim/serverless/liveness.test.ts` checks in virtual time that this takes under 5 s.
+  // `test/sim/serverless/stories/liveness.test.ts` checks in virtual time that this takes under 5 s.
   test("a page that wakes with a dead socket writes before its timeout, and is current", async () => {
     const sockets: Socket[] = [];
     const line = createServer((near) => {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished } from "vitest";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { PATIENT, startServerless, type StrictEdge, untilHealthy } from "../edge/edge.ts";
-import { RECIPES, blocksOf } from "../serverless/page-snippets.ts";
+import { RECIPES, blocksOf } from "../serverless/apps/page-snippets.ts";
 
 const PAGE = readFileSync(join(import.meta.dirname, "../../docs/client/recipes.md"), "utf8");
 const SAMPLES = 7;

@@ -15,7 +15,7 @@ const HELP = `Usage:
   npm run test:all -- --rest    the files that CI runs after npm test
   npm run test:all -- --extended    the files of CI's second job: mutants, installs, other runtimes, heavy integrations
   npm test -- ARGUMENTS         the tests that vitest's arguments select from all files, for example
-                                test/edge/hedge.test.ts, test/unit/mvcc, --project api, -t "txn: "
+                                test/edge/members/hedge.test.ts, test/unit/mvcc, --project api, -t "txn: "
 `;
 
 /** The simulator's nice value: about 6 % of a contended processor, enough for vitest's workers to start in time. */

@@ -1,5 +1,5 @@
 /**
- * The Worker of `test/edge/entry-points.test.ts`. `POST /via/binding` and `POST /via/openStore` make the call
+ * The Worker of `test/edge/protocols/entry-points.test.ts`. `POST /via/binding` and `POST /via/openStore` make the call
  * that their body names through that entry point.
  */
 import { defineFunction, defineFunctions } from "../../shared/sdk/client/index.ts";

@@ -9,7 +9,7 @@
  * reported at once and goes out with the next record.
  *
  * On a loaded two-core machine, with 320-byte entries and each writer waiting for its own
- * (`test/bench/storage.ts`), 1 writer gets 1200 appends/s at 170 us of CPU each; 100 writers 59
+ * (`test/bench/members/storage.ts`), 1 writer gets 1200 appends/s at 170 us of CPU each; 100 writers 59
  * 000/s at 5 us; 1000 writers 540 000/s at 1.3 us (0.8 us on the main thread). An entry takes its
  * data plus 7 bytes.
  *

@@ -1,8 +1,8 @@
 /** What `--against` measures: each kind of deployment with default settings, and the loads that it gets. */
-import { runLoad } from "../load.ts";
+import { runLoad } from "../load/load.ts";
 import { usageOfAll } from "../process-usage.ts";
-import { BenchWorker, type Operation } from "../serverless-worker.ts";
-import { startCheckout, type Server } from "../sides.ts";
+import { BenchWorker, type Operation } from "../serverless/serverless-worker.ts";
+import { startCheckout, type Server } from "../comparison/sides.ts";
 import type { Checkout } from "./checkout.ts";
 import { functionsFor, prepare, USES, type Use } from "./uses.ts";
 

@@ -1,7 +1,7 @@
 /** The uses of the cost gate by gRPC. They use the load generator's client, which allocates little. */
 import assert from "node:assert/strict";
-import { GrpcConnection } from "../grpc-connection.ts";
-import * as messages from "../messages.ts";
+import { GrpcConnection } from "../load/grpc-connection.ts";
+import * as messages from "../load/messages.ts";
 import { LISTED_KEYS, LISTED_PREFIX, READ_KEY, TTL_SECONDS, VALUE, WATCHES } from "./uses.ts";
 import { newKey, use, type Use } from "./uses.ts";
 

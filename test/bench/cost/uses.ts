@@ -1,7 +1,7 @@
 /** The uses that the cost gate counts, and their form for the TypeScript client. Each checks its result. */
 import assert from "node:assert/strict";
 import { confirmHeld, type Store } from "../../../shared/sdk/client/index.ts";
-import { KEY_BYTES, VALUE_BYTES } from "../messages.ts";
+import { KEY_BYTES, VALUE_BYTES } from "../load/messages.ts";
 
 export const VALUE = "v".repeat(VALUE_BYTES);
 export const LISTED_PREFIX = "listed/";

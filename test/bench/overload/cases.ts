@@ -5,7 +5,7 @@ import { outcomeOf, termOf, type CallOutcome, type StartCall } from "../../suppo
 import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
 import type { Checkout } from "../against/checkout.ts";
-import { GrpcConnection } from "../grpc-connection.ts";
+import { GrpcConnection } from "../load/grpc-connection.ts";
 import {
   grantRequest,
   keepAliveRequest,
@@ -14,9 +14,9 @@ import {
   remainingTtl,
   VALUE_BYTES,
   writeKey,
-} from "../messages.ts";
-import { BenchWorker } from "../serverless-worker.ts";
-import { startCheckout, startSide, type Server } from "../sides.ts";
+} from "../load/messages.ts";
+import { BenchWorker } from "../serverless/serverless-worker.ts";
+import { startCheckout, startSide, type Server } from "../comparison/sides.ts";
 
 const CLIENTS = 10;
 export const BYSTANDERS = 10;

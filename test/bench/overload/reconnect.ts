@@ -7,8 +7,8 @@ import { readOrExit } from "../../support/usage.ts";
 import { folderOf, loadCheckout, ROOT, type Checkout } from "../against/checkout.ts";
 import { usageOfAll } from "../process-usage.ts";
 import { loadLine, machineLine } from "../report.ts";
-import { BenchWorker } from "../serverless-worker.ts";
-import { startCheckout } from "../sides.ts";
+import { BenchWorker } from "../serverless/serverless-worker.ts";
+import { startCheckout } from "../comparison/sides.ts";
 import { limitCpu } from "./cpu-limit.ts";
 
 const CASES = ["serverless", "edge", "member"] as const;

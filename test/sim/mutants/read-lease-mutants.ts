@@ -5,7 +5,7 @@
  * Rules without a mutant here:
  * - A new leader restarts every lease's TTL: `leasesNotExtended`.
  * - A lease being recalled can't be renewed, and members know of leases after a restart:
- *   `test/unit/peer/read-leases.test.ts`.
+ *   `test/unit/peer/service/lease/read-leases.test.ts`.
  * - Only the latest incarnation of a replica answers:
  *   `test/unit/worker/objects/replica-incarnations.test.ts`.
  * - The lease is checked in the same turn as the read. A replica only gets newer, so a later read

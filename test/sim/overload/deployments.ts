@@ -13,8 +13,8 @@ import { memberAt, TestMember } from "../../../shared/sdk/testing/test-cluster.t
 import { deadlineError } from "../../../shared/transport/caller.ts";
 import type { ClientPlatform, FetchLike } from "../../../shared/transport/platform.ts";
 import { putOp } from "../../unit/peer/driven-cluster.ts";
-import { PageLine } from "../serverless/page-line.ts";
-import { Edge, SECRET } from "../serverless/platform.ts";
+import { PageLine } from "../serverless/pages/page-line.ts";
+import { Edge, SECRET } from "../serverless/platform/platform.ts";
 import type { Run } from "../serverless/run.ts";
 import { Processor, type Costs } from "./processor.ts";
 

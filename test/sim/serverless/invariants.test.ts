@@ -9,7 +9,7 @@ import type { Exemptions } from "../../worker/platform/invariants.ts";
 import { ISOLATE_BYTES } from "../../worker/platform/rules.ts";
 import type { Run } from "./run.ts";
 import { playStory, worker } from "./story.ts";
-import type { ObjectClass } from "./worker-module.ts";
+import type { ObjectClass } from "./platform/worker-module.ts";
 
 /** An object that ignores the platform's limits. */
 class NaiveObject {

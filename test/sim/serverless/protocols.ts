@@ -1,13 +1,13 @@
 /** The simulated protocols of a serverless store. Importing this file loads the whole Worker. */
 import type { Protocol } from "../runner/command-line.ts";
 import type { SimulationOptions, SimulationResult } from "../simulation.ts";
-import { CONTROLLER } from "./controller.ts";
-import { FUNCTIONS } from "./functions.ts";
-import { PAGES } from "./pages.ts";
-import { REGIONS } from "./regions.ts";
-import { RELAYS } from "./relays.ts";
-import { RESTORE } from "./restore.ts";
-import { ROSTERS } from "./rosters.ts";
+import { CONTROLLER } from "./protocols/controller.ts";
+import { FUNCTIONS } from "./protocols/functions.ts";
+import { PAGES } from "./pages/pages.ts";
+import { REGIONS } from "./protocols/regions.ts";
+import { RELAYS } from "./protocols/relays.ts";
+import { RESTORE } from "./protocols/restore.ts";
+import { ROSTERS } from "./protocols/rosters.ts";
 import { runScenario, type Scenario } from "./run.ts";
 
 const SCENARIOS: Readonly<Record<Protocol, Scenario>> = {

@@ -13,11 +13,11 @@ import {
 } from "../../../shared/sdk/testing/simulation/virtual-globals.ts";
 import { World } from "../../../shared/sdk/testing/simulation/virtual-time.ts";
 import type { SimulationOptions, SimulationResult } from "../simulation.ts";
-import { DELAY_MILLISECONDS_MAX, Faults } from "./faults.ts";
-import { IDLE_MILLISECONDS_MAX, Instance, workerdUserAgent } from "./isolates.ts";
-import { memoryCheck } from "./memory.ts";
-import { Platform, type Edge } from "./platform.ts";
-import { socketGlobals } from "./sockets.ts";
+import { DELAY_MILLISECONDS_MAX, Faults } from "./platform/faults.ts";
+import { IDLE_MILLISECONDS_MAX, Instance, workerdUserAgent } from "./platform/isolates.ts";
+import { memoryCheck } from "./platform/memory.ts";
+import { Platform, type Edge } from "./platform/platform.ts";
+import { socketGlobals } from "./platform/sockets.ts";
 
 export interface Scenario {
   /** The default length of the phase with faults. */

@@ -8,10 +8,10 @@ import type {
   Answer,
   KeySpan,
 } from "../../../node-runner/cli/commands/diagnostics/consistency/history.ts";
-import type { Isolate } from "./isolates.ts";
-import { SECRET } from "./platform.ts";
+import type { Isolate } from "./platform/isolates.ts";
+import { SECRET } from "./platform/platform.ts";
 import type { Run } from "./run.ts";
-import type { SimSocket } from "./sockets.ts";
+import type { SimSocket } from "./platform/sockets.ts";
 import { observedKv } from "../../../node-runner/cli/commands/diagnostics/consistency/register-workload.ts";
 import type { StoreClients } from "./store-clients.ts";
 import type { SeenGet, SeenWatch, VoterHistory } from "./voter-history.ts";

@@ -11,7 +11,7 @@ import {
   checkLinearizable,
   type CheckOptions,
 } from "../../../node-runner/cli/commands/diagnostics/consistency/linearizability.ts";
-import type { Edge } from "./platform.ts";
+import type { Edge } from "./platform/platform.ts";
 import type { Run } from "./run.ts";
 
 export const KEYS = ["a", "b", "c"];

@@ -1,7 +1,7 @@
 /** Reads what an object has stored durably, for the checkers. These formats are released, and so stable. */
 import type { Roster } from "../../../worker/cluster/roster.ts";
 import type { StoreEntry } from "../../../worker/cluster/store-entry.ts";
-import type { SimObject } from "./sim-object.ts";
+import type { SimObject } from "./platform/sim-object.ts";
 
 export interface StoredVoter {
   readonly role: string;

@@ -1,7 +1,7 @@
 /** Runs one test's steps on the simulated platform: in the test's own thread, and without faults. */
 import { type Run, runScenario } from "./run.ts";
 
-export { worker } from "./worker-module.ts";
+export { worker } from "./platform/worker-module.ts";
 
 const STORY_MILLISECONDS_MAX = 10 * 3_600_000;
 

@@ -1,4 +1,4 @@
-/** The calls that `test/edge/entry-points.test.ts` makes through every entry point. They take and return JSON. */
+/** The calls that `entry-points.test.ts` makes through every entry point. They take and return JSON. */
 import { functionsOf, type Store } from "../../../shared/sdk/client/index.ts";
 
 export interface GetOptions {

@@ -13,7 +13,7 @@ import type { Services } from "../../../shared/peer/services.ts";
 import { grpcServices } from "../../../node-runner/member/listeners/grpc-listener.ts";
 import { GrpcServer } from "../../../node-runner/network/grpc/server.ts";
 import { Http2Server } from "../../../node-runner/network/http2/server.ts";
-import { runLoad, WORKLOADS, type Workload } from "../../bench/load.ts";
+import { runLoad, WORKLOADS, type Workload } from "../../bench/load/load.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 
 /** How a faulty server deviates from the correct one. */

@@ -40,7 +40,7 @@ import {
   watchRequest,
   writeKey,
   writeModRevision,
-} from "../../bench/messages.ts";
+} from "../../bench/load/messages.ts";
 
 const header = {
   clusterId: 0xffff_ffff_ffff_fff0n,

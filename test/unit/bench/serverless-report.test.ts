@@ -1,7 +1,7 @@
 /** The serverless benchmarks' arithmetic, against amounts worked out by hand from the list prices. */
 import { expect, test } from "vitest";
-import { dollarsPerMillion } from "../../bench/metered-store.ts";
-import { serverlessTable } from "../../bench/serverless-report.ts";
+import { dollarsPerMillion } from "../../bench/serverless/metered-store.ts";
+import { serverlessTable } from "../../bench/serverless/serverless-report.ts";
 
 test("a bill has calls, rows, duration and requests to R2", () => {
   const rows = { rowsRead: 100, rowsWritten: 13 };

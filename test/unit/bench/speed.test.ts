@@ -1,10 +1,10 @@
 /** How the comparison with etcd is stored, tabulated and drawn. */
 import { expect, test } from "vitest";
-import type { Measured, SideRun } from "../../bench/compare.ts";
-import { readReport } from "../../bench/etcd-tool.ts";
-import { WORKLOADS, type Workload } from "../../bench/load.ts";
-import { merged, rowOf, speedTable, type SpeedRow } from "../../bench/speed.ts";
-import { speedChart } from "../../bench/speed-chart.ts";
+import type { Measured, SideRun } from "../../bench/comparison/compare.ts";
+import { readReport } from "../../bench/comparison/etcd-tool.ts";
+import { WORKLOADS, type Workload } from "../../bench/load/load.ts";
+import { merged, rowOf, speedTable, type SpeedRow } from "../../bench/comparison/speed.ts";
+import { speedChart } from "../../bench/comparison/speed-chart.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,7 +1,7 @@
 /** The table and chart of the WAN benchmark. */
 import { expect, test } from "vitest";
-import { quantile, wanChart, wanTable } from "../../bench/wan-report.ts";
-import type { WanCell } from "../../bench/wan-report.ts";
+import { quantile, wanChart, wanTable } from "../../bench/wan/wan-report.ts";
+import type { WanCell } from "../../bench/wan/wan-report.ts";
 
 const CELLS: readonly WanCell[] = [
   { delay: 20, operation: "put", way: "etcd", p50: 41, p99: 60 },

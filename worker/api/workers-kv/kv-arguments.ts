@@ -1,6 +1,6 @@
 /**
  * Converts and validates the arguments of Workers KV's methods. Apps match on KV's error texts and
- * rely on its conversions, so both are the same here; `test/edge/workers-kv.test.ts` compares them.
+ * rely on its conversions, so both are the same here; `test/edge/protocols/workers-kv.test.ts` compares them.
  */
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { VALUE_BYTES_MAX, type Write } from "./kv-storage.ts";

@@ -13,7 +13,7 @@ import {
 } from "../../../../node-runner/cli/dev/workerd.ts";
 import { freePorts } from "../../../support/processes/ports.ts";
 import { makeTempDir } from "../../../support/processes/temp-dir.ts";
-import { workerdPids } from "../../watched-edge.ts";
+import { workerdPids } from "../../edge/watched-edge.ts";
 import type { Gauges } from "../record.ts";
 import { JWT_KEYS, SECRETS, type Setting } from "./deployment.ts";
 import { fetchText, heapAfter, processGauges } from "./gauges.ts";

@@ -1,4 +1,4 @@
-/** When a member gives memory back. `test/bench/memory.ts` measures how much. */
+/** When a member gives memory back. `test/bench/comparison/memory.ts` measures how much. */
 import { expect, test } from "vitest";
 import { MemoryReducer } from "../../../../node-runner/system/memory-reducer.ts";
 

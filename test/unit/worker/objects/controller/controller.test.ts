@@ -1,6 +1,6 @@
 /**
  * What the creator of a fork gets when the copy takes several slices. The controller's protocol runs
- * with its real collaborators, and under crashes, in `test/sim/serverless/controller.ts`.
+ * with its real collaborators, and under crashes, in `test/sim/serverless/protocols/controller.ts`.
  */
 import { afterEach, expect, test, vi } from "vitest";
 import { copySlice } from "../../../../../worker/objects/controller/fork.ts";

@@ -1,4 +1,4 @@
-/** Who sees the members' URLs in an error. `test/edge/slips.test.ts` has the routes of a real outage. */
+/** Who sees the members' URLs in an error. `test/edge/members/slips.test.ts` has the routes of a real outage. */
 import { expect, test, vi } from "vitest";
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import { utf8 } from "../../../../../shared/base/bytes.ts";

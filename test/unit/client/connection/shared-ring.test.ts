@@ -1,0 +1,42 @@
+/** Clients that are made for each request share their failover, and return to the preferred endpoint. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { connect } from "../../../../shared/sdk/client/index.ts";
+import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
+import type { FetchLike } from "../../../../shared/transport/platform.ts";
+import { useVirtualTime } from "../../../support/virtual-time.ts";
+
+useVirtualTime();
+
+test("one client in a minute waits for a silent endpoint, and all return once it responds", async () => {
+  await using cluster = await startTestCluster({ members: 3 });
+  let isSilent = true;
+  let attempts = 0;
+  const fetch: FetchLike = (url, init) => {
+    const isFirst = url.startsWith("http://a");
+    if (isFirst) attempts += 1;
+    return isFirst && isSilent ? new Promise(() => undefined) : cluster.member(0).fetch(init);
+  };
+  const attemptsOfFive = async (share: boolean | undefined): Promise<number> => {
+    attempts = 0;
+    for (let user = 0; user < 5; user += 1) {
+      const endpoints = "http://a,http://b,http://c";
+      await connect({
+        endpoints,
+        token: `${user}`,
+        transport: "post",
+        platform: { fetch },
+        share,
+      }).get("k");
+    }
+    return attempts;
+  };
+  expect(await attemptsOfFive(true)).toBe(1);
+  expect(await attemptsOfFive(undefined)).toBe(5);
+  await sleep(60_000);
+  expect(await attemptsOfFive(true)).toBe(1);
+  isSilent = false;
+  expect(await attemptsOfFive(true)).toBe(0);
+  await sleep(60_000);
+  expect(await attemptsOfFive(true)).toBe(5);
+});

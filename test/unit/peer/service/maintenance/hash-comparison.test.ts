@@ -1,0 +1,72 @@
+/** What one member's hash costs, and that a compaction in its middle doesn't change it. */
+import { expect, test, vi } from "vitest";
+import { MemoryBackend } from "../../../../../shared/backend/memory-backend.ts";
+import { utf8 } from "../../../../../shared/base/bytes.ts";
+import { UNBOUNDED } from "../../../../../shared/mvcc/key-walk.ts";
+import { createStore } from "../../../../../shared/mvcc/mvcc-store.ts";
+import { DEFAULT_UPKEEP } from "../../../../../shared/peer/peer.ts";
+import type { ServiceContext } from "../../../../../shared/peer/service/context.ts";
+import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
+import { Corruption } from "../../../../../shared/peer/service/maintenance/corruption.ts";
+import { HashComparison } from "../../../../../shared/peer/service/maintenance/hash-comparison.ts";
+import { RevisionTrail } from "../../../../../shared/peer/state/revision-trail.ts";
+
+/** A member of two, on which each step of a long read takes ten seconds. */
+function slowMember() {
+  const backend = new MemoryBackend();
+  const store = createStore(backend);
+  backend.apply(1, (writer) => {
+    for (let at = 0; at < 2000; at += 1) {
+      const txn = store.begin(writer);
+      txn.put(utf8("key"), utf8(String(at)), 0n);
+      txn.end();
+    }
+  });
+  let now = 0;
+  const host = {
+    now: () => now,
+    defer(step: () => void) {
+      now += 10_000;
+      queueMicrotask(step);
+    },
+    schedule: vi.fn((_milliseconds: number, _callback: () => void) => () => {}),
+    transport: { call: vi.fn(async () => ({ kind: "hashKv" })) },
+  };
+  const state = {
+    backend,
+    store,
+    appliedIndex: 1,
+    trail: new RevisionTrail(store, 1),
+    members: { members: [{ id: 1n }, { id: 2n }] },
+  };
+  const context = { config: { memberId: 1n }, host, state, turns: new ReadScheduler(host) };
+  return { backend, store, host, context: context as unknown as ServiceContext };
+}
+
+test("where a hash takes long, the others get more time for theirs", async () => {
+  const { host, context } = slowMember();
+  await new HashComparison(context).compare({ revision: 0, patienceMilliseconds: 30_000 });
+  expect(host.transport.call).toHaveBeenCalledWith("2", expect.anything(), 4 * host.now());
+});
+
+test("the background check pauses a hundred times as long as it has worked", async () => {
+  const { host, context } = slowMember();
+  new Corruption(context, DEFAULT_UPKEEP).start();
+  host.schedule.mock.lastCall?.[1]();
+  await expect.poll(() => host.schedule.mock.calls).toHaveLength(2);
+  expect(host.now()).toBeGreaterThan(0);
+  expect(host.schedule.mock.lastCall?.[0]).toBeGreaterThanOrEqual(100 * host.now());
+});
+
+test("a hash pins the rows only when a compaction would remove them", async () => {
+  const { backend, store, context } = slowMember();
+  const pin = vi.spyOn(backend, "pin");
+  const comparison = new HashComparison(context);
+  const undisturbed = await comparison.respond(0);
+  expect(pin).not.toHaveBeenCalled();
+  const disturbed = comparison.respond(0);
+  backend.apply(2, (writer) => store.compact(store.revision, writer));
+  comparison.applied();
+  backend.apply(2, (writer) => store.compaction()?.step(writer, UNBOUNDED));
+  expect(await disturbed).toEqual(undisturbed);
+});
