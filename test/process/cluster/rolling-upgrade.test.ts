@@ -1,7 +1,7 @@
 /**
  * Tests a rolling upgrade of three members under load. No acknowledged write is lost. The cluster
  * version is raised only after the last member, and then a downgrade is refused. What the cluster
- * version holds back is in `unit/peer/version.test.ts`.
+ * version holds back is in `unit/peer/consensus/version.test.ts`.
  */
 import { expect, test } from "vitest";
 import { runCommand } from "../../../node-runner/cli/commands.ts";
@@ -13,15 +13,20 @@ import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { RecordedClients, watchedHistory } from "../../support/clients/recorded-clients.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
 import { CRASHABLE, crashEnv } from "../crashes/crash-plan.ts";
-import { PEER_VERSION_MIN, PREVIOUS_RELEASE } from "../../../shared/wire/versions.ts";
+import { PEER_VERSION, PREVIOUS_RELEASE } from "../../../shared/wire/versions.ts";
+import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 
 const CLIENTS = 4;
 const PROGRESS_MILLISECONDS = 90_000;
 
-/** The leader raises the version this far unasked. `rollback.test.ts` goes beyond it. */
-const NEW_VERSION = PREVIOUS_RELEASE.version;
-const NEW = crashEnv({ disk: "real", seed: 1, peerVersion: NEW_VERSION });
-const OLD = crashEnv({ disk: "real", seed: 1, peerVersion: PEER_VERSION_MIN });
+/**
+ * The leader raises the version unasked only as far as the last release's. So an upgrade from that release raises
+ * nothing, and one from the version before does. `rollback.test.ts` runs the last release's own code.
+ */
+const UPGRADES = [
+  { from: PREVIOUS_RELEASE.version, to: PEER_VERSION, rollsBack: true },
+  { from: PREVIOUS_RELEASE.version - 1, to: PREVIOUS_RELEASE.version, rollsBack: false },
+];
 
 /** Counts the entries in a member's log that raise the cluster version. */
 async function raisesIn(member: Member): Promise<number> {
@@ -32,11 +37,23 @@ async function raisesIn(member: Member): Promise<number> {
   return text.split("\n").filter((line) => line.includes('"kind":"clusterVersion"')).length;
 }
 
-test("an upgrade under load, member by member", async () => {
+test.runIf(hasLastRelease())(
+  "PREVIOUS_RELEASE has the version that the last release speaks",
+  async () => {
+    const released = await importReleased<{ PEER_VERSION: number }>(
+      "test/support/peers/core-entry.ts",
+    );
+    expect(PREVIOUS_RELEASE.version).toBe(released.PEER_VERSION);
+  },
+);
+
+test.for(UPGRADES)("an upgrade from version $from under load", async ({ from, to, rollsBack }) => {
+  const older = crashEnv({ disk: "real", seed: 1, peerVersion: from });
+  const newer = crashEnv({ disk: "real", seed: 1, peerVersion: to });
   const cluster = await startQuorate({
     members: 3,
     program: CRASHABLE,
-    env: OLD,
+    env: older,
   });
   const recorded = new RecordedClients();
   const over = new AbortController();
@@ -66,13 +83,13 @@ test("an upgrade under load, member by member", async () => {
       await member.stop();
       channels.get(member)?.close();
       channels.delete(member);
-      await member.start(NEW);
+      await member.start(newer);
     }
     await progress();
     for (const member of cluster.members) {
       await expect
-        .poll(() => raisesIn(member), { timeout: PROGRESS_MILLISECONDS })
-        .toBeGreaterThan(0);
+        .poll(async () => (await raisesIn(member)) === 0, { timeout: PROGRESS_MILLISECONDS })
+        .toBe(rollsBack);
     }
     over.abort();
     await load;
@@ -82,11 +99,18 @@ test("an upgrade under load, member by member", async () => {
       ok: true,
     });
     await first.stop();
-    await first.launch(OLD);
+    if (rollsBack) {
+      await first.start(older);
+      channels.get(first)?.close();
+      channels.delete(first);
+      expect(await watchedHistory(clientOf(first))).toEqual(events);
+      return;
+    }
+    await first.launch(older);
     await first.child.ended();
     expect(first.child.exitCode).toBe(1);
     expect(first.child.log).toContain(
-      `the cluster's version is ${NEW_VERSION}, this member speaks ${PEER_VERSION_MIN}: run a newer one`,
+      `the cluster's version is ${to}, this member speaks ${from}: run a newer one`,
     );
   } finally {
     over.abort();
