@@ -1,5 +1,5 @@
 # The image of a member, of the edge and of the command line. Build it in the root of a clone:
-#   docker build -f deploy/Dockerfile -t quorate:0.5.0 .
+#   docker build -f deploy/Dockerfile -t quorate:0.6.0 .
 FROM node:24-slim AS build
 WORKDIR /src
 COPY . .

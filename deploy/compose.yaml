@@ -2,7 +2,7 @@
 name: quorate
 
 x-container: &container
-  image: quorate:0.5.0
+  image: quorate:0.6.0
   pull_policy: never
   # A member that was removed exits with 0, and rejoins at its next start.
   restart: unless-stopped

@@ -2,7 +2,7 @@
 import { ETCD_VERSION } from "../../shared/api/versions.ts";
 
 /** The version in `package.json`, which a bundled program can't read. A test keeps the two equal. */
-export const QUORATE_VERSION: string = "0.5.0";
+export const QUORATE_VERSION: string = "0.6.0";
 
 /** What `--version` prints; scripts look for its first line. */
 export const VERSION_TEXT = `etcd Version: ${ETCD_VERSION}\nQuorate Version: ${QUORATE_VERSION}\n`;

@@ -27,7 +27,7 @@ const EXACT = /^0\.[45]\.0\//;
 /** For each section of the changelog since 0.5.0, the release whose results it corrects. */
 const RELEASE_BEFORE: Readonly<Record<string, string>> = {
   "0.5.0": RELEASE_0_4,
-  Unreleased: LAST_RELEASE,
+  "0.6.0": LAST_RELEASE,
 };
 
 const NEEDS_HISTORY = 'the last release is not in this clone: run "git fetch --unshallow"';
