@@ -7,11 +7,12 @@
  * fetches for every request.
  */
 import { RpcError } from "../../shared/api/errors.ts";
+import { pollWhile } from "../../shared/base/time/poll.ts";
 import { textOf } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import { messageOf } from "../../shared/base/message-of.ts";
 import { errorJson, logJson } from "../../shared/base/log-json.ts";
-import { pause, within } from "../../shared/base/time/timers.ts";
+import { within } from "../../shared/base/time/timers.ts";
 import { readBody } from "../http/body.ts";
 import { importKeys } from "./jwt-keys.ts";
 import type { VerifyingKey } from "./jwt-keys.ts";
@@ -24,7 +25,7 @@ const COOLDOWN_MILLISECONDS = 5000;
 /** A fetch that takes longer may have been stopped with its request, so a waiter starts another. */
 const HEDGE_MILLISECONDS = 1000;
 const TIMED_OUT = "it timed out";
-const POLL_MILLISECONDS = 20;
+const POLL = { intervalMilliseconds: 20 };
 /** Providers publish a few keys of about 2 KiB each. */
 const BYTES_MAX = 256 * 1024;
 
@@ -79,12 +80,14 @@ export class RemoteKeys {
 
   /** Waits for the end of a recent fetch, and returns why it failed, if it did. */
   async #awaitFetch(now: number, source: KeySource): Promise<string | undefined> {
-    for (let time = now; time < now + TIMEOUT_MILLISECONDS; time += POLL_MILLISECONDS) {
-      if (now - this.#finished.at < COOLDOWN_MILLISECONDS) return this.#finished.failure;
+    const waited = await pollWhile((passed) => {
+      const hasFinished = now - this.#finished.at < COOLDOWN_MILLISECONDS;
+      if (hasFinished || passed >= TIMEOUT_MILLISECONDS) return false;
+      const time = now + passed;
       if (time - this.#startedAt >= HEDGE_MILLISECONDS) this.#start(time, source);
-      await pause(POLL_MILLISECONDS);
-    }
-    return TIMED_OUT;
+      return true;
+    }, POLL);
+    return waited < TIMEOUT_MILLISECONDS ? this.#finished.failure : TIMED_OUT;
   }
 
   #start(at: number, source: KeySource): void {

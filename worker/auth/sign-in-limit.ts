@@ -7,6 +7,7 @@
  */
 import { sha256 } from "@noble/hashes/sha2.js";
 import { RpcError } from "../../shared/api/errors.ts";
+import { pollWhile } from "../../shared/base/time/poll.ts";
 import { hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { GuessBudget, type GuessRates, type Payment } from "../../shared/base/guess-budget.ts";
 import { realTimer } from "../../shared/base/time/real-time.ts";
@@ -26,7 +27,7 @@ const PATIENCE_MILLISECONDS = 1000;
 const WRONG_MILLISECONDS = 60_000;
 /** How long equal attempts wait for one check, and how often they look. */
 const FLIGHT_MILLISECONDS = 5000;
-const POLL_MILLISECONDS = 25;
+const POLL = { intervalMilliseconds: 25, schedule: realTimer };
 
 export interface SignInAttempt {
   /** The result of `networkOf`. */
@@ -66,7 +67,8 @@ export class SignInLimit {
     while (this.#outcomes.get(digest) !== "right") {
       const flight = this.#flights.get(digest);
       if (flight !== undefined && Date.now() < flight.until) {
-        const end = await endOf(flight);
+        await pollWhile(() => flight.end === undefined && Date.now() < flight.until, POLL);
+        const { end } = flight;
         if (end === "wrong") return undefined;
         if (typeof end === "object") throw end.error;
         continue;
@@ -121,13 +123,6 @@ export class SignInLimit {
     const outcome = isRight ? "right" : { wrongUntil: Date.now() + WRONG_MILLISECONDS };
     setNewest(this.#outcomes, digest, outcome);
   }
-}
-
-/** A request can't await another request's promise in a Worker, so this polls. */
-async function endOf(flight: Flight): Promise<Flight["end"]> {
-  while (flight.end === undefined && Date.now() < flight.until)
-    await pause(POLL_MILLISECONDS, undefined, realTimer);
-  return flight.end;
 }
 
 function setNewest<Value>(byDigest: Map<string, Value>, digest: string, value: Value): void {

@@ -1,5 +1,6 @@
 /** `GET /healthz` and etcd's `GET /health`: whether the store accepts reads and writes. */
 import { RpcError } from "../../../shared/api/errors.ts";
+import { pollWhile } from "../../../shared/base/time/poll.ts";
 import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { reportFailure } from "../../../shared/transport/endpoint-health.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
@@ -27,8 +28,8 @@ const STATUS_MILLISECONDS = 2000;
 const HEALTHY_MILLISECONDS = 60_000;
 /** A store that has recovered must not look unhealthy for long. */
 const UNHEALTHY_MILLISECONDS = 5000;
-/** A request can't await another request's promise in a Worker, so it polls for a check in flight. */
-const POLL_MILLISECONDS = 50;
+/** How a request waits for another's check. */
+const POLL = { intervalMilliseconds: 50, schedule: realTimer };
 
 type Finding = Health | RpcError;
 
@@ -105,9 +106,7 @@ async function sharedCheck(exchange: Exchange, hasWaited = false): Promise<Findi
   const { config, waitUntil } = exchange;
   const latest = sharedChecks.get(config.members);
   if (latest !== undefined && Date.now() < latest.until) {
-    while (latest.finding === undefined && Date.now() < latest.until) {
-      await new Promise<void>((resolve) => void realTimer(POLL_MILLISECONDS, resolve));
-    }
+    await pollWhile(() => latest.finding === undefined && Date.now() < latest.until, POLL);
     if (latest.finding !== undefined) return latest.finding;
     // A check that was stopped says nothing about the store.
     if (!hasWaited) return sharedCheck(exchange, true);

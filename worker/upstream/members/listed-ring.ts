@@ -4,6 +4,7 @@
  * member, skips a silent one, and replaces the handshake that a first write needs anyway.
  * A get leaves beside the race (`hedge-read.ts`).
  */
+import { pollWhile } from "../../../shared/base/time/poll.ts";
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
@@ -13,7 +14,7 @@ import { NearestRing, PROBE_MILLISECONDS, type ProbeKind } from "./nearest-ring.
 
 /** Probes are subrequests, of which a request on the free plan has 50. So a short one runs one race at most. */
 const RACES_APART_MILLISECONDS = 5000;
-/** A Worker's requests can't share a promise, so the others poll for the first race's result. */
+/** How often other requests poll for the first race's result. */
 const POLL_MILLISECONDS = 5;
 /** They give up this long after its start, since its request may have been canceled. */
 const POLLING_MILLISECONDS = 1000;
@@ -70,10 +71,7 @@ export class ListedRing extends NearestRing {
   }
 
   async #pollFirstRace(milliseconds: number): Promise<void> {
-    for (let left = milliseconds; left > 0 && !this.#hasFinishedRace; left -= POLL_MILLISECONDS) {
-      await new Promise<void>((resolve) => {
-        this.#schedule(POLL_MILLISECONDS, resolve);
-      });
-    }
+    const poll = { intervalMilliseconds: POLL_MILLISECONDS, schedule: this.#schedule };
+    await pollWhile((waited) => waited < milliseconds && !this.#hasFinishedRace, poll);
   }
 }
