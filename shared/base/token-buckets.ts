@@ -2,6 +2,7 @@
  * Rate limiting with one token bucket per caller. The number of buckets is bounded. The least
  * recently used one is dropped, which can only let its caller through more often.
  */
+import { setNewest } from "./bounded-map.ts";
 
 /** The callers whose rates are tracked. */
 const CALLERS_MAX = 10_000;
@@ -44,12 +45,7 @@ export class TokenBuckets {
     const passed = Math.max(0, nowMilliseconds - bucket.filledAt) / 1000;
     bucket.tokens = Math.min(this.#burst, bucket.tokens + passed * this.#perSecond);
     bucket.filledAt = nowMilliseconds;
-    this.#buckets.delete(caller);
-    this.#buckets.set(caller, bucket);
-    if (this.#buckets.size > CALLERS_MAX) {
-      const [oldest = ""] = this.#buckets.keys();
-      this.#buckets.delete(oldest);
-    }
+    setNewest(this.#buckets, caller, bucket, CALLERS_MAX);
     return bucket;
   }
 

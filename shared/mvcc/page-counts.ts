@@ -4,6 +4,7 @@
  * would pay for that scan with every page. But the count after a page is the page's own count minus
  * its keys. A revision never changes, so entries never go stale; the oldest are evicted.
  */
+import { evictOldest } from "../base/bounded-map.ts";
 import { type Bytes, hexOf, keyAfter } from "../base/bytes.ts";
 import type { RangeQuery } from "./types.ts";
 
@@ -38,11 +39,7 @@ export class PageCounts {
       ? nameOf(query.key, last, revision)
       : nameOf(keyAfter(last), query.rangeEnd, revision);
     this.#counts.set(rest, following);
-    if (this.#counts.size <= PAGES_REMEMBERED_MAX) return;
-    for (const oldest of this.#counts.keys()) {
-      this.#counts.delete(oldest);
-      return;
-    }
+    evictOldest(this.#counts, PAGES_REMEMBERED_MAX);
   }
 
   clear(): void {

@@ -21,6 +21,7 @@ import {
 import { jwtVerify } from "jose/jwt/verify";
 import { RpcError } from "../../shared/api/errors.ts";
 import { storeNameFault } from "../../shared/api/stores.ts";
+import { evictOldest } from "../../shared/base/bounded-map.ts";
 import { utf8 } from "../../shared/base/bytes.ts";
 import type { Bytes } from "../../shared/base/bytes.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
@@ -115,12 +116,9 @@ export class JwtVerifier {
     const grant = grantOf({ ...claims, quorate });
     // `jose` compares whole seconds, and `exp` may have a fraction.
     checkExpiry(grant, nowMilliseconds);
-    if (this.#cache.size >= JWT_KNOWN_MAX) {
-      const [oldest = ""] = this.#cache.keys();
-      this.#cache.delete(oldest);
-    }
     const until = Math.min(grant.expiresAt, nowMilliseconds + LIMITS.jwtRecheckMilliseconds);
     this.#cache.set(token, { grant, until, keysVersion });
+    evictOldest(this.#cache, JWT_KNOWN_MAX);
     return grant;
   }
 

@@ -7,6 +7,7 @@
  */
 import { sha256 } from "@noble/hashes/sha2.js";
 import { RpcError } from "../../shared/api/errors.ts";
+import { setNewest } from "../../shared/base/bounded-map.ts";
 import { pollWhile } from "../../shared/base/time/poll.ts";
 import { hexOf, utf8 } from "../../shared/base/bytes.ts";
 import { GuessBudget, type GuessRates, type Payment } from "../../shared/base/guess-budget.ts";
@@ -96,7 +97,7 @@ export class SignInLimit {
     check: () => Promise<Result | undefined>,
   ): Promise<Result | undefined> {
     const flight: Flight = { until: Date.now() + FLIGHT_MILLISECONDS };
-    setNewest(this.#flights, digest, flight);
+    setNewest(this.#flights, digest, flight, OUTCOMES_MAX);
     try {
       const result = await check();
       if (result !== undefined) payment.refund();
@@ -121,15 +122,8 @@ export class SignInLimit {
     // Repeating a wrong password doesn't extend its time.
     if (!isRight && this.#isWrong(digest)) return;
     const outcome = isRight ? "right" : { wrongUntil: Date.now() + WRONG_MILLISECONDS };
-    setNewest(this.#outcomes, digest, outcome);
+    setNewest(this.#outcomes, digest, outcome, OUTCOMES_MAX);
   }
-}
-
-function setNewest<Value>(byDigest: Map<string, Value>, digest: string, value: Value): void {
-  byDigest.delete(digest);
-  byDigest.set(digest, value);
-  const [oldest = ""] = byDigest.keys();
-  if (byDigest.size > OUTCOMES_MAX) byDigest.delete(oldest);
 }
 
 /** Returns the caller's IPv4 address, or its IPv6 network, since one subscriber has a whole /64. */

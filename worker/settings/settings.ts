@@ -5,6 +5,7 @@
  */
 import { itemLimit, type ItemLimit } from "../../shared/api/request-items.ts";
 import { parseStoreCluster } from "../../shared/api/stores.ts";
+import { evictOldest } from "../../shared/base/bounded-map.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
 import type {
   CallerLimitsConfig,
@@ -120,8 +121,8 @@ function cached(env: Variables): Settings {
     Object.entries(env).filter(([name]) => name.startsWith("QUORATE_")),
   );
   const settings = known.get(identity) ?? parseAll(env);
-  if (known.size >= KNOWN_MAX) known.delete(known.keys().next().value as string);
   known.set(identity, settings);
+  evictOldest(known, KNOWN_MAX);
   return settings;
 }
 

@@ -2,6 +2,7 @@
  * Counts the rows that a member's statements read and write, as Cloudflare bills them. Storing the
  * counts would cost rows, so they are kept in the isolate, which usually outlives an eviction.
  */
+import { evictOldest } from "../../shared/base/bounded-map.ts";
 import type { Sql, SqlValue } from "./sql.ts";
 
 /** The objects whose counts an isolate keeps after their eviction. The oldest is dropped first. */
@@ -27,8 +28,7 @@ export class RowMeter implements Sql {
     this.#sql = sql;
     this.counts = byObject.get(object) ?? { read: 0, written: 0, since: Date.now() };
     byObject.set(object, this.counts);
-    const [first] = byObject.keys();
-    if (first !== undefined && byObject.size > OBJECTS_MAX) byObject.delete(first);
+    evictOldest(byObject, OBJECTS_MAX);
   }
 
   get databaseSize(): number {

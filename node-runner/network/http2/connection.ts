@@ -4,6 +4,7 @@
  * the connection with the RFC's error code.
  */
 import type { Socket } from "node:net";
+import { evictOldest } from "../../../shared/base/bounded-map.ts";
 import { readUint32 } from "../../../shared/base/bytes.ts";
 import { RisingMap } from "../../../shared/base/rising-map.ts";
 import { FloodGuard } from "./flood-guard.ts";
@@ -432,11 +433,7 @@ export class Http2Connection implements FrameSink, StreamOwner {
 
   #rememberReset(id: number): void {
     this.#recentResets.add(id);
-    if (this.#recentResets.size <= RECENT_RESETS_MAX) return;
-    for (const oldest of this.#recentResets) {
-      this.#recentResets.delete(oldest);
-      return;
-    }
+    evictOldest(this.#recentResets, RECENT_RESETS_MAX);
   }
 
   /** Resets a stream for a client's violation. It counts as a reset by the client (MadeYouReset). */

@@ -7,6 +7,7 @@
  * newest `FORWARDS_REMEMBERED` sequences of each proposer are remembered, one bit each. Older
  * ones are dropped, since they may be duplicates; their proposer has given up, or will time out.
  */
+import { setNewest } from "../../base/bounded-map.ts";
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { Forwarded, ProposedEntry, RaftNode } from "../../raft/types.ts";
@@ -57,13 +58,8 @@ export class ForwardedProposals {
     this.#term = term;
     const key = String.fromCharCode(...id);
     const proposer = this.#proposers.get(key) ?? { id: id.slice(), taken: new SequenceWindow() };
-    this.#proposers.delete(key);
-    this.#proposers.set(key, proposer);
     // Each restart creates a proposer. The oldest ones have no messages in flight any more.
-    for (const oldest of this.#proposers.keys()) {
-      if (this.#proposers.size <= FORWARDERS_REMEMBERED) break;
-      this.#proposers.delete(oldest);
-    }
+    setNewest(this.#proposers, key, proposer, FORWARDERS_REMEMBERED);
     return proposer;
   }
 }

@@ -8,6 +8,7 @@
  * A client doesn't know which functions are read-only, and the store never records a call of one. So its
  * successor gets its predecessor, and waits for that one alone.
  */
+import { setNewest } from "../../base/bounded-map.ts";
 import { toBinaryString } from "../../base/bytes.ts";
 import { deferred } from "../../base/deferred.ts";
 import type { WriteName } from "../../wire/command.ts";
@@ -74,7 +75,7 @@ export class CallSequencer {
       started: started.promise,
       ended: ended.promise,
     };
-    this.#remember(toBinaryString(identity.client), call);
+    setNewest(this.#lanes, toBinaryString(identity.client), call, LANES_MAX);
     const begin = async (): Promise<void> => {
       const after = predecessor?.call?.state === "succeeded" ? undefined : predecessor?.name;
       const isOrdered = kind !== "readOnly";
@@ -113,15 +114,6 @@ export class CallSequencer {
     const mayPipeline = ahead.kind === "write" && call.kind === "write";
     if (mayPipeline) return ahead.state === "waiting" ? ahead.started : undefined;
     return ahead.state === "waiting" || ahead.state === "started" ? ahead.ended : undefined;
-  }
-
-  #remember(lane: string, call: Sequenced): void {
-    this.#lanes.delete(lane);
-    this.#lanes.set(lane, call);
-    for (const oldest of this.#lanes.keys()) {
-      if (this.#lanes.size <= LANES_MAX) break;
-      this.#lanes.delete(oldest);
-    }
   }
 }
 

@@ -3,6 +3,7 @@
  * It is `RateLimiter`'s fixed window, with a caller's keys below `PREFIX WINDOW-LIMIT/KEY/`.
  * A client's second limiter with the same prefix, window and limit uses WINDOW-LIMIT-2, and so on.
  */
+import { setNewest } from "../../base/bounded-map.ts";
 import { hexOf } from "../../base/bytes.ts";
 import { checkOptions, nameFrom } from "../../api/arguments.ts";
 import { key as keyIs, put, text } from "../client/index.ts";
@@ -133,10 +134,8 @@ function twinsOf({ connection, scope }: Store<string>): Twins {
   const byPrefix = twinsByClient.get(connection) ?? new Map<string, Twins>();
   const prefix = hexOf(scope.prefix);
   const twins = byPrefix.get(prefix) ?? { count: 0, isServing: false };
-  // The map is in the order of the latest use.
-  byPrefix.delete(prefix);
-  if (byPrefix.size >= PREFIXES_MAX) byPrefix.delete(byPrefix.keys().next().value as string);
-  twinsByClient.set(connection, byPrefix.set(prefix, twins));
+  setNewest(byPrefix, prefix, twins, PREFIXES_MAX);
+  twinsByClient.set(connection, byPrefix);
   return twins;
 }
 

@@ -7,6 +7,7 @@
  * counting its TTL from its own send time.
  */
 import { RpcError } from "../../../shared/api/errors.ts";
+import { setNewest } from "../../../shared/base/bounded-map.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
@@ -78,10 +79,7 @@ export class RenewalBatcher {
   }
 
   #noteRenewal(id: bigint): void {
-    this.#recent.delete(id);
-    this.#recent.set(id, this.#now());
-    const [oldest = id] = this.#recent.keys();
-    if (this.#recent.size > CROWD.leases) this.#recent.delete(oldest);
+    setNewest(this.#recent, id, this.#now(), CROWD.leases);
   }
 
   /** A keepalive uses the share of its first lease's tenant. */

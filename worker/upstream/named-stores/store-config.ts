@@ -2,6 +2,7 @@
  * The edge's configuration for a named store. Settings, keys and memory budgets are the Worker's. Voters,
  * idempotency keys, replicas, lease hubs and watch tickets are the store's own.
  */
+import { setNewest } from "../../../shared/base/bounded-map.ts";
 import { RpcError } from "../../../shared/api/errors.ts";
 import { parseStoreCluster, storeCluster, storeNameFault } from "../../../shared/api/stores.ts";
 import type { Grant } from "../../auth/grant.ts";
@@ -182,9 +183,7 @@ function cachedStore(base: EdgeConfig, env: EdgeEnv, name: string): Cached {
   const cache = caches.get(base) ?? new Map<string, Cached>();
   caches.set(base, cache);
   const keep = (entry: Cached): Cached => {
-    cache.delete(name);
-    cache.set(name, entry);
-    if (cache.size > CACHED_STORES_MAX) cache.delete(cache.keys().next().value as string);
+    setNewest(cache, name, entry, CACHED_STORES_MAX);
     return entry;
   };
   const cached = cache.get(name);

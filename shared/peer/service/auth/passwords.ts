@@ -8,6 +8,7 @@
  * so it is refused without a comparison, and takes no turn from the right password.
  */
 import { rpcError } from "../../../api/errors.ts";
+import { setNewest } from "../../../base/bounded-map.ts";
 import { EMPTY, equalBytes, hexOf, textOf, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { pauseOn } from "../../host.ts";
@@ -140,11 +141,11 @@ export class Passwords {
         : this.#hasMatched(presented, passwordHash) ||
           (await this.#budget.compare({ address, hash }, compare));
     if (!matches) {
-      remember(this.#wrong, this.#keyOf(presented), passwordHash);
+      setNewest(this.#wrong, this.#keyOf(presented), passwordHash, PASSWORDS_KNOWN_MAX);
       this.#host.report("warn", "a sign-in was refused", { "user-name": name });
       throw rpcError("authFailed");
     }
-    remember(this.#known, this.#keyOf(presented), passwordHash);
+    setNewest(this.#known, this.#keyOf(presented), passwordHash, PASSWORDS_KNOWN_MAX);
     return { revision };
   }
 
@@ -158,11 +159,4 @@ export class Passwords {
     }
     return key;
   }
-}
-
-function remember(cache: Map<string, Bytes>, key: string, passwordHash: Bytes): void {
-  cache.delete(key);
-  const [oldest] = cache.keys();
-  if (oldest !== undefined && cache.size >= PASSWORDS_KNOWN_MAX) cache.delete(oldest);
-  cache.set(key, passwordHash);
 }

@@ -7,6 +7,7 @@
  * bits of an id name its group, after the caller that opened the lease. A caller that puts many keys
  * gets leases and a group to itself, so that nobody else's keys wait in its backlog.
  */
+import { setNewest } from "../../../base/bounded-map.ts";
 import type { RangeQuery, RangeResult } from "../../../base/key-value.ts";
 import { TokenBuckets } from "../../../base/token-buckets.ts";
 import { SHARED_RANDOM_BITS } from "../../../lease/expiry-queue.ts";
@@ -95,11 +96,6 @@ export class SharedLeases {
       open.keys += keys;
       return open;
     }
-    this.#open.delete(name);
-    const [longestOpen] = this.#open.keys();
-    if (longestOpen !== undefined && this.#open.size >= SHARED_LEASES_OPEN_MAX) {
-      this.#open.delete(longestOpen);
-    }
     const window = windowOf(ttlSeconds);
     const wallClock = this.#parts.wallClock();
     const own = Math.ceil(wallClock ?? 0) + ttlSeconds * 1000;
@@ -107,7 +103,7 @@ export class SharedLeases {
     const expiresAt = wallClock === undefined ? undefined : (isNamed ? named : own) + window;
     const group = (2 * (caller ?? 0) + (isCommon ? 0 : 1)) % GROUPS;
     const opened = { id: this.#parts.newId(group), until: now + window, expiresAt, keys };
-    this.#open.set(name, opened);
+    setNewest(this.#open, name, opened, SHARED_LEASES_OPEN_MAX);
     return opened;
   }
 }

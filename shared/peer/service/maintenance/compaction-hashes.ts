@@ -8,6 +8,7 @@
  * is kept only if a client has already asked for it. As in etcd, these hashes are lost at a restart.
  * Members don't compare them, because some members may lack one.
  */
+import { evictOldest } from "../../../base/bounded-map.ts";
 import { RpcError } from "../../../api/errors.ts";
 import type { HashResult } from "../../../mvcc/store.ts";
 import type { StateMachine } from "../../state/state-machine.ts";
@@ -80,10 +81,7 @@ export class CompactionHashes implements Duty {
       response === undefined ? this.#hash(revision, previous) : Promise.resolve(response);
     if (hash === undefined) return;
     this.#kept.set(revision, hash);
-    const [oldest] = this.#kept.keys();
-    if (this.#kept.size > COMPACTION_HASHES_MAX && oldest !== undefined) {
-      this.#kept.delete(oldest);
-    }
+    evictOldest(this.#kept, COMPACTION_HASHES_MAX);
   }
 
   #hash(revision: number, previous: number): Promise<HashResult | undefined> | undefined {
