@@ -13,7 +13,7 @@ import {
   tooManyItems,
   tooManyTxnItems,
 } from "./request-items.ts";
-import { LENGTH_DELIMITED, VARINT } from "./wire-format.ts";
+import { LENGTH_DELIMITED, VARINT } from "../base/wire-format.ts";
 
 /** Throws an `RpcError` if a request of this type has too many items. A string is JSON. */
 export function checkItems(schema: DescMessage, request: Bytes | string, limit: ItemLimit): void {

@@ -7,9 +7,16 @@
  *   Permission  permType = 1 (0 read, 1 write, 2 both), key = 2, range_end = 3
  */
 import { ByteReader, MalformedError } from "../base/byte-reader.ts";
-import { ByteWriter } from "../base/byte-writer.ts";
 import { EMPTY, textOf, utf8 } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
+import {
+  LENGTH_DELIMITED,
+  sizeOfBytes,
+  sizeOfField,
+  sizeOfNumber,
+  VARINT,
+  WireWriter,
+} from "../base/wire-format.ts";
 import type { Permission } from "../wire/command.ts";
 
 export interface User {
@@ -27,35 +34,41 @@ export interface Role {
 }
 
 const TYPES: readonly Permission["type"][] = ["read", "write", "readWrite"];
-const NUMBER = 0;
-const BYTES = 2;
 
-export function encodeUser({ name, passwordHash, roles }: User): Bytes {
-  const writer = new ByteWriter();
-  bytesField(writer, 1, utf8(name));
-  if (passwordHash !== undefined) bytesField(writer, 2, passwordHash);
-  for (const role of roles) bytesField(writer, 3, utf8(role));
+export function encodeUser(user: User): Bytes {
+  const name = utf8(user.name);
+  const password = user.passwordHash ?? EMPTY;
+  const roles = user.roles.map((role) => utf8(role));
+  const noPassword = user.passwordHash === undefined ? 1 : 0;
+  let size = sizeOfField(sizeOfNumber(noPassword));
+  for (const bytes of [name, password, ...roles]) size += sizeOfBytes(bytes);
+  const writer = new WireWriter(size, new Uint8Array(size));
+  writer.data(1, name);
+  writer.data(2, password);
+  for (const role of roles) writer.data(3, role);
   // etcd writes the options of every user, even when they are empty.
-  writer.byte((4 << 3) | BYTES);
-  writer.bytes(passwordHash === undefined ? Uint8Array.of(1 << 3, 1) : EMPTY);
-  return writer.finish();
+  writer.message(4, sizeOfNumber(noPassword));
+  writer.number(1, noPassword);
+  return writer.bytes;
 }
 
-export function encodeRole({ name, permissions }: Role): Bytes {
-  const writer = new ByteWriter();
-  const inner = new ByteWriter();
-  bytesField(writer, 1, utf8(name));
-  for (const { type, key, rangeEnd } of permissions) {
-    if (type !== "read") {
-      inner.byte(1 << 3);
-      inner.byte(TYPES.indexOf(type));
-    }
-    bytesField(inner, 2, key);
-    bytesField(inner, 3, rangeEnd);
-    writer.byte((2 << 3) | BYTES);
-    writer.bytes(inner.finish());
+export function encodeRole(role: Role): Bytes {
+  const name = utf8(role.name);
+  let size = sizeOfBytes(name);
+  for (const permission of role.permissions) size += sizeOfField(sizeOfPermission(permission));
+  const writer = new WireWriter(size, new Uint8Array(size));
+  writer.data(1, name);
+  for (const permission of role.permissions) {
+    writer.message(2, sizeOfPermission(permission));
+    writer.number(1, TYPES.indexOf(permission.type));
+    writer.data(2, permission.key);
+    writer.data(3, permission.rangeEnd);
   }
-  return writer.finish();
+  return writer.bytes;
+}
+
+function sizeOfPermission({ type, key, rangeEnd }: Permission): number {
+  return sizeOfNumber(TYPES.indexOf(type)) + sizeOfBytes(key) + sizeOfBytes(rangeEnd);
 }
 
 /** Throws `MalformedError`. */
@@ -120,12 +133,6 @@ function placeOf(unit: number): number {
   return unit < 0xe000 ? unit + 0x2000 : unit - 0x800;
 }
 
-function bytesField(writer: ByteWriter, field: number, bytes: Bytes): void {
-  if (bytes.length === 0) return;
-  writer.byte((field << 3) | BYTES);
-  writer.bytes(bytes);
-}
-
 interface Field {
   readonly field: number;
   readonly value: number | Bytes;
@@ -138,10 +145,10 @@ function fieldsOf(bytes: Bytes): Field[] {
     const tag = reader.varint();
     const field = Math.floor(tag / 8);
     const type = tag % 8;
-    if (type !== NUMBER && type !== BYTES) {
+    if (type !== VARINT && type !== LENGTH_DELIMITED) {
       throw new MalformedError(`field ${field} of a user or a role has wire type ${type}`);
     }
-    fields.push({ field, value: type === NUMBER ? reader.varint() : reader.bytes() });
+    fields.push({ field, value: type === VARINT ? reader.varint() : reader.bytes() });
   }
   return fields;
 }

@@ -234,7 +234,7 @@ export function changeOfRevisionRow(row: Bytes): ChangeId {
 }
 
 /** Returns the length of a number as a varint. */
-export function varintBytes(value: number): number {
+function varintBytes(value: number): number {
   let length = 1;
   for (let rest = value; rest >= 128; rest = Math.floor(rest / 128)) length += 1;
   return length;

@@ -2,20 +2,18 @@
  * etcd's stored form of a change, for HashKV: the row key in its bucket `key`, and the protobuf
  * bytes of mvccpb.KeyValue (key = 1, create_revision = 2, mod_revision = 3, version = 4, value = 5,
  * lease = 6; zero fields are omitted). With it, equal histories have the same hash here and in
- * etcd.
+ * etcd. Responses contain the same bytes.
  */
-import { ByteWriter } from "../base/byte-writer.ts";
+import { assertCount } from "../base/assert.ts";
 import { type Bytes, writeUint64 } from "../base/bytes.ts";
-import { type ChangeId, varintBytes } from "./key-layout.ts";
+import { sizeOfBigint, sizeOfBytes, sizeOfNumber, WireWriter } from "../base/wire-format.ts";
+import type { ChangeId } from "./key-layout.ts";
 import type { KeyValue } from "./types.ts";
 
 /** The length of a tombstone's bucket key. A put's is one byte shorter. */
 export const BUCKET_KEY_BYTES_MAX = 18;
 const UNDERSCORE = 0x5f;
 const LETTER_T = 0x74;
-
-/** Each function below leaves it empty. */
-const writer = new ByteWriter();
 
 /** Encodes: main, 8 bytes | `_` | sub, 8 bytes | `t` if it is a tombstone. */
 export function encodeBucketKey({ main, sub, tombstone }: ChangeId): Bytes {
@@ -29,60 +27,44 @@ export function encodeBucketKey({ main, sub, tombstone }: ChangeId): Bytes {
 
 /** A tombstone's key-value has its key only. */
 export function encodeTombstoneProto(key: Bytes): Bytes {
-  writer.begin();
-  bytesField(1, key);
-  return writer.finishShared();
+  const writer = new WireWriter(sizeOfTombstone(key));
+  writer.data(1, key);
+  return writer.bytes;
 }
 
 export function encodeKeyValueProto(kv: KeyValue): Bytes {
-  writer.begin();
-  bytesField(1, kv.key);
-  numberField(2, kv.createRevision);
-  numberField(3, kv.modRevision);
-  numberField(4, kv.version);
-  bytesField(5, kv.value);
-  leaseField(6, kv.lease);
-  return writer.finishShared();
+  // These numbers come from a stored row, and the writer doesn't check their range.
+  assertCount(kv.createRevision, "createRevision");
+  assertCount(kv.modRevision, "modRevision");
+  assertCount(kv.version, "version");
+  const writer = new WireWriter(sizeOfKeyValue(kv));
+  writeKeyValue(writer, kv);
+  return writer.bytes;
 }
 
-/** The length of `encodeTombstoneProto(key)`. */
-export function tombstoneProtoBytes(key: Bytes): number {
-  return bytesFieldBytes(key);
+export function sizeOfTombstone(key: Bytes): number {
+  return sizeOfBytes(key);
 }
 
-/** Returns the length of `encodeKeyValueProto(kv)`; for some lease ids, one byte more. */
-export function keyValueProtoBytes(kv: KeyValue): number {
-  let length = bytesFieldBytes(kv.key) + bytesFieldBytes(kv.value);
-  for (const number of [kv.createRevision, kv.modRevision, kv.version]) {
-    if (number !== 0) length += 1 + varintBytes(number);
-  }
-  if (kv.lease === 0n) return length;
-  return length + 1 + varintBytes(Number(BigInt.asUintN(64, kv.lease)));
+export function sizeOfKeyValue(kv: KeyValue): number {
+  return (
+    sizeOfBytes(kv.key) +
+    sizeOfNumber(kv.createRevision) +
+    sizeOfNumber(kv.modRevision) +
+    sizeOfNumber(kv.version) +
+    sizeOfBytes(kv.value) +
+    sizeOfBigint(kv.lease)
+  );
 }
 
-function bytesFieldBytes({ length }: Bytes): number {
-  return length === 0 ? 0 : 1 + varintBytes(length) + length;
-}
-
-function bytesField(field: number, bytes: Bytes): void {
-  if (bytes.length === 0) return;
-  writer.byte((field << 3) | 2);
-  writer.bytes(bytes);
-}
-
-function numberField(field: number, value: number): void {
-  if (value === 0) return;
-  writer.byte(field << 3);
-  writer.varint(value);
-}
-
-/** A negative id takes ten bytes, as in protobuf. */
-function leaseField(field: number, lease: bigint): void {
-  if (lease === 0n) return;
-  writer.byte(field << 3);
-  let rest = BigInt.asUintN(64, lease);
-  for (; rest >= 128n; rest >>= 7n) writer.byte(Number(rest & 127n) | 128);
-  writer.byte(Number(rest));
+/** Writes a key-value's fields. If it is embedded in a message, the caller first writes its tag and size. */
+export function writeKeyValue(writer: WireWriter, kv: KeyValue): void {
+  writer.data(1, kv.key);
+  writer.number(2, kv.createRevision);
+  writer.number(3, kv.modRevision);
+  writer.number(4, kv.version);
+  writer.data(5, kv.value);
+  writer.bigint(6, kv.lease);
 }
 
 /** The most bytes that a key-value's numbers, tags and lengths take in protobuf. */

@@ -27,8 +27,8 @@ import {
   encodeBucketKey,
   encodeKeyValueProto,
   encodeTombstoneProto,
-  keyValueProtoBytes,
-  tombstoneProtoBytes,
+  sizeOfKeyValue,
+  sizeOfTombstone,
 } from "./key-value-proto.ts";
 import type { StepBudget } from "./store.ts";
 
@@ -88,8 +88,8 @@ export function* storedSizes(
         if (isTombstoneRow(row) && mainOfKeyRow(row) < compacting) return true;
       }
       const valueBytes = isTombstoneRow(row)
-        ? tombstoneProtoBytes(keyOfRow(row))
-        : keyValueProtoBytes(decodeKeyValue(row, value));
+        ? sizeOfTombstone(keyOfRow(row))
+        : sizeOfKeyValue(decodeKeyValue(row, value));
       rows += 1;
       bytes += BUCKET_KEY_BYTES_MAX + valueBytes;
       rowBytesMax = Math.max(rowBytesMax, BUCKET_KEY_BYTES_MAX + valueBytes);

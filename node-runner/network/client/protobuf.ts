@@ -61,7 +61,7 @@ export function decodeMessage<Type extends Message>(type: Type, source: Bytes): 
     if (typeof fieldType !== "object") value[name] = ZERO[fieldType];
     else if (Array.isArray(fieldType)) value[name] = [];
   }
-  const reader = new ProtobufReader(source);
+  const reader = new ProtobufReader(source, malformedResponse);
   while (reader.hasMore) {
     const tag = Number(reader.varint());
     const known = byNumber.get(tag >>> 3);
@@ -98,12 +98,19 @@ function valueOf(type: FieldType, content: bigint | Bytes): unknown {
   return type === "string" ? textOf(content) : content;
 }
 
-class ProtobufReader {
+function malformedResponse(): Error {
+  return new Error("the response is not a protobuf message");
+}
+
+/** Reads the tags and contents of a message's fields. It throws the error from `malformed` for any other input. */
+export class ProtobufReader {
   readonly #source: Bytes;
+  readonly #malformed: () => Error;
   #position = 0;
 
-  constructor(source: Bytes) {
+  constructor(source: Bytes, malformed: () => Error) {
     this.#source = source;
+    this.#malformed = malformed;
   }
 
   get hasMore(): boolean {
@@ -119,7 +126,7 @@ class ProtobufReader {
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) return BigInt.asUintN(64, value);
     }
-    throw new Error("the response is not a protobuf message");
+    throw this.#malformed();
   }
 
   content(wireType: number): bigint | Bytes {
@@ -128,7 +135,7 @@ class ProtobufReader {
     const length = wireType === LENGTH_DELIMITED ? Number(this.varint()) : sizes[wireType];
     const start = this.#position;
     if (length === undefined || length > this.#source.length - start) {
-      throw new Error("the response is not a protobuf message");
+      throw this.#malformed();
     }
     this.#position += length;
     return this.#source.subarray(start, start + length);

@@ -9,7 +9,7 @@ import { type Bytes, type BytesInParts, lengthOf, wholeOf } from "../../../share
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
 import type { RefusalPacer } from "../../../shared/api/refusal-pacer.ts";
-import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../../shared/api/wire-format.ts";
+import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../../shared/base/wire-format.ts";
 import type { Http2Connection } from "../http2/connection.ts";
 import type { Http2Stream, StreamListener } from "../http2/stream.ts";
 import { deflateMessage, inflateMessage } from "./compression.ts";

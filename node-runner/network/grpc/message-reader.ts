@@ -4,7 +4,7 @@
  * collected in a buffer that grows with the bytes actually received, and counts against the
  * connection's memory budget.
  */
-import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../../shared/api/wire-format.ts";
+import { GRPC_PREFIX_BYTES as PREFIX_BYTES } from "../../../shared/base/wire-format.ts";
 import { readUint32 } from "../../../shared/base/bytes.ts";
 
 export interface MessageSink {

@@ -31,6 +31,7 @@ import {
 import type { ChangeId } from "../../../shared/mvcc/key-layout.ts";
 import { writeOwedCompaction } from "../../../shared/mvcc/backend-compaction.ts";
 import type { KeyValue } from "../../../shared/mvcc/types.ts";
+import { ProtobufReader } from "../../network/client/protobuf.ts";
 import { BboltError } from "./bbolt.ts";
 import type { BboltFile, BboltItem } from "./bbolt.ts";
 import { usersOf } from "./etcd-users.ts";
@@ -247,21 +248,11 @@ function keyValueOf(bytes: Bytes): KeyValue {
  * malformed.
  */
 function varintField(bytes: Bytes, field: number): bigint | undefined {
-  let position = 0;
-  const varint = (): bigint => {
-    let value = 0n;
-    for (let shift = 0n; shift < 70n && position < bytes.length; shift += 7n) {
-      const byte = bytes[position] as number;
-      position += 1;
-      value |= BigInt(byte & 127) << shift;
-      if (byte < 128) return BigInt.asIntN(64, value);
-    }
-    throw new BboltError("a number is cut off");
-  };
-  while (position < bytes.length) {
-    const tag = varint();
+  const reader = new ProtobufReader(bytes, () => new BboltError("a number is cut off"));
+  while (reader.hasMore) {
+    const tag = reader.varint();
     if ((tag & 7n) !== 0n) return undefined;
-    const value = varint();
+    const value = BigInt.asIntN(64, reader.varint());
     if (tag >> 3n === BigInt(field)) return value;
   }
   return undefined;

@@ -13,7 +13,7 @@
  * are empty: a restore would remove the members anyway, and alarms would carry over into the new
  * cluster.
  */
-import { sizeOfInt64, sizeOfVarint, WireWriter } from "../../api/wire-format.ts";
+import { sizeOfInt64, sizeOfVarint, WireWriter } from "../../base/wire-format.ts";
 import { storedAuth, storedRoles, storedUsers } from "../../auth/etcd-buckets.ts";
 import type { PinnedReader, Row, RowSizes } from "../../backend/backend.ts";
 import type { Bytes } from "../../base/bytes.ts";

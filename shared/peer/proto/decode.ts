@@ -12,7 +12,7 @@ import {
   type PutRequest,
   type RangeRequest,
 } from "../../api/gen/etcdserverpb/rpc_pb.js";
-import { LENGTH_DELIMITED, VARINT, WireReader } from "../../api/wire-format.ts";
+import { LENGTH_DELIMITED, VARINT, WireReader } from "../../base/wire-format.ts";
 import { EMPTY, type Bytes } from "../../base/bytes.ts";
 
 /** A tag combines a field's number and its wire type. */

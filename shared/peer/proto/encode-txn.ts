@@ -3,7 +3,8 @@
  * `encode.ts`, and with the same test. A first pass computes the sizes, because a message's length
  * precedes it; the second pass writes.
  */
-import { sizeOfField, WireWriter } from "../../api/wire-format.ts";
+import { sizeOfKeyValue, writeKeyValue } from "../../mvcc/key-value-proto.ts";
+import { sizeOfField, sizeOfNumber, WireWriter } from "../../base/wire-format.ts";
 import { assert } from "../../base/assert.ts";
 import { type Bytes, type BytesInParts, lengthOf } from "../../base/bytes.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
@@ -11,11 +12,8 @@ import type { Header, OpResult, TxnResponse } from "../services.ts";
 import {
   encodeRangeEnd,
   sizeOfHeader,
-  sizeOfKeyValue,
-  sizeOfNumber,
   sizeOfRangeEnd,
   writeHeader,
-  writeKeyValue,
   writeRangeEnd,
 } from "./encode.ts";
 
@@ -170,6 +168,7 @@ function writeKeyValues(
   sizes: readonly number[],
 ): void {
   for (const [position, kv] of kvs.entries()) {
-    writeKeyValue(writer, field, kv, sizes[position] as number);
+    writer.message(field, sizes[position] as number);
+    writeKeyValue(writer, kv);
   }
 }

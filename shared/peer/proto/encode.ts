@@ -1,31 +1,21 @@
 /**
- * Hand-written encoders of hot or long responses: header, key-values, Put, Range, LeaseKeepAlive,
+ * Hand-written encoders of hot or long responses: header, Put, Range, LeaseKeepAlive,
  * LeaseLeases and Watch. protobuf-es takes microseconds for each, and these a fraction of that.
  * `test/unit/peer/proto` checks that both write the same bytes.
  */
 import {
   GRPC_PREFIX_BYTES,
   LENGTH_DELIMITED,
+  sizeOfBigint,
+  sizeOfBytes,
   sizeOfField,
-  sizeOfInt64,
-  sizeOfVarint,
+  sizeOfNumber,
   WireWriter,
-} from "../../api/wire-format.ts";
+} from "../../base/wire-format.ts";
 import { EMPTY, utf8, type Bytes, type BytesInParts } from "../../base/bytes.ts";
+import { sizeOfKeyValue, writeKeyValue } from "../../mvcc/key-value-proto.ts";
 import type { KeyValue, RangeResult } from "../../mvcc/types.ts";
 import type { Header, RangeResponse, WatchedEvent, WatchResponse } from "../services.ts";
-
-export function sizeOfNumber(value: number): number {
-  return value === 0 ? 0 : 1 + sizeOfVarint(value);
-}
-
-function sizeOfBigint(value: bigint): number {
-  return value === 0n ? 0 : 1 + sizeOfInt64(value);
-}
-
-function sizeOfBytes(value: Bytes): number {
-  return value.length === 0 ? 0 : sizeOfField(value.length);
-}
 
 /** Caches the header's encoded ids, which are the same in all responses of a member. */
 const ids = { clusterId: 0n, memberId: 0n, encoded: EMPTY };
@@ -52,27 +42,6 @@ export function writeHeader(writer: WireWriter, header: Header, size: number): v
   writer.number(4, header.raftTerm);
 }
 
-export function sizeOfKeyValue(kv: KeyValue): number {
-  return (
-    sizeOfBytes(kv.key) +
-    sizeOfNumber(kv.createRevision) +
-    sizeOfNumber(kv.modRevision) +
-    sizeOfNumber(kv.version) +
-    sizeOfBytes(kv.value) +
-    sizeOfBigint(kv.lease)
-  );
-}
-
-export function writeKeyValue(writer: WireWriter, field: number, kv: KeyValue, size: number): void {
-  writer.message(field, size);
-  writer.data(1, kv.key);
-  writer.number(2, kv.createRevision);
-  writer.number(3, kv.modRevision);
-  writer.number(4, kv.version);
-  writer.data(5, kv.value);
-  writer.bigint(6, kv.lease);
-}
-
 export function encodePutResponse(response: {
   header: Header;
   previous: KeyValue | undefined;
@@ -83,7 +52,10 @@ export function encodePutResponse(response: {
     sizeOfField(headerSize) + (response.previous === undefined ? 0 : sizeOfField(kvSize));
   const writer = new WireWriter(size);
   writeHeader(writer, response.header, headerSize);
-  if (response.previous !== undefined) writeKeyValue(writer, 2, response.previous, kvSize);
+  if (response.previous !== undefined) {
+    writer.message(2, kvSize);
+    writeKeyValue(writer, response.previous);
+  }
   return writer.bytes;
 }
 
@@ -116,7 +88,8 @@ function encodeLongValue(kvs: readonly KeyValue[]): readonly Bytes[] | undefined
   const lease = new WireWriter(sizeOfBigint(kv.lease));
   lease.bigint(6, kv.lease);
   const start = new WireWriter(sizeOfField(size) - kv.value.length - lease.bytes.length);
-  writeKeyValue(start, 2, { ...kv, value: EMPTY, lease: 0n }, size);
+  start.message(2, size);
+  writeKeyValue(start, { ...kv, value: EMPTY, lease: 0n });
   start.message(5, kv.value.length);
   return [start.bytes, kv.value, lease.bytes];
 }
@@ -149,7 +122,8 @@ function encodeWhole(response: RangeResponse): Bytes {
   const writer = new WireWriter(size);
   writeHeader(writer, response.header, headerSize);
   for (const [position, kv] of response.kvs.entries()) {
-    writeKeyValue(writer, 2, kv, sizes[position] as number);
+    writer.message(2, sizes[position] as number);
+    writeKeyValue(writer, kv);
   }
   writeRangeEnd(writer, response);
   return writer.bytes;
@@ -297,6 +271,10 @@ function writeEvent(writer: WireWriter, event: WatchedEvent, sizes: EventSizes):
   writer.tag(11, LENGTH_DELIMITED);
   writer.varint(sizes.event);
   writer.number(1, event.type === "delete" ? 1 : 0);
-  writeKeyValue(writer, 2, event.kv, sizes.kv);
-  if (event.previous !== undefined) writeKeyValue(writer, 3, event.previous, sizes.previous);
+  writer.message(2, sizes.kv);
+  writeKeyValue(writer, event.kv);
+  if (event.previous !== undefined) {
+    writer.message(3, sizes.previous);
+    writeKeyValue(writer, event.previous);
+  }
 }

@@ -6,11 +6,11 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { RangeResponseSchema } from "../../api/gen/etcdserverpb/rpc_pb.js";
 import type { KeyValue as KeyValueMessage } from "../../api/gen/mvccpb/kv_pb.js";
-import { sizeOfField, WireWriter } from "../../api/wire-format.ts";
+import { sizeOfKeyValue, writeKeyValue } from "../../mvcc/key-value-proto.ts";
+import { sizeOfField, WireWriter } from "../../base/wire-format.ts";
 import { type Bytes, concatBytes } from "../../base/bytes.ts";
 import type { KeyValueTaker } from "../../mvcc/store.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
-import { sizeOfKeyValue, writeKeyValue } from "./encode.ts";
 
 /**
  * Each part is twice as long as the last: a short response wastes little, and a long one has few
@@ -31,7 +31,8 @@ export class EncodedKeyValues implements KeyValueTaker {
       if (this.#part.position > 0) this.#full.push(this.#filled());
       this.#part = new WireWriter(Math.max(next, PART_BYTES_MIN, needed));
     }
-    writeKeyValue(this.#part, 2, kv, size);
+    this.#part.message(2, size);
+    writeKeyValue(this.#part, kv);
   }
 
   /**

@@ -9,10 +9,11 @@ import {
   TxnResponseSchema,
 } from "../../api/gen/etcdserverpb/rpc_pb.js";
 import { type KeyValue as KeyValueMessage, KeyValueSchema } from "../../api/gen/mvccpb/kv_pb.js";
+import { sizeOfKeyValue } from "../../mvcc/key-value-proto.ts";
 import { type Bytes, EMPTY, lengthOf } from "../../base/bytes.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
 import type { OpResult } from "../services.ts";
-import { type RangeReply, sizeOfKeyValue } from "./encode.ts";
+import type { RangeReply } from "./encode.ts";
 import type { DeleteRangeReply, TxnReply } from "./encode-txn.ts";
 import { keyValuesByParts } from "./encoded-key-values.ts";
 import type { LongMessage } from "./method.ts";

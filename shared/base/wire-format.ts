@@ -1,12 +1,12 @@
 /**
  * The parts of protobuf's wire format (protobuf.dev, "Encoding") that the hand-written codecs of
- * hot messages need. An encoder first adds up sizes, then writes into an array of exactly that
+ * hot, hashed or stored messages need. An encoder first adds up sizes, then writes into an array of exactly that
  * size. It writes fields in number order and omits zero values, so its bytes equal those of
  * protobuf-es. A decoder reads the usual encodings and leaves everything else, including malformed
  * input, to protobuf-es.
  */
-import { EMPTY, type Bytes } from "../base/bytes.ts";
-import { Slab } from "../base/slab.ts";
+import { EMPTY, type Bytes } from "./bytes.ts";
+import { Slab } from "./slab.ts";
 
 /** The wire types in a field's tag. */
 export const VARINT = 0;
@@ -47,7 +47,20 @@ export function sizeOfField(length: number): number {
   return 1 + sizeOfVarint(length) + length;
 }
 
-/** Responses are sent roughly in the order of their encoding, so they can share slabs. */
+/** This and the next two return the size of a whole field, which is 0 for a zero value. */
+export function sizeOfNumber(value: number): number {
+  return value === 0 ? 0 : 1 + sizeOfVarint(value);
+}
+
+export function sizeOfBigint(value: bigint): number {
+  return value === 0n ? 0 : 1 + sizeOfInt64(value);
+}
+
+export function sizeOfBytes(value: Bytes): number {
+  return value.length === 0 ? 0 : sizeOfField(value.length);
+}
+
+/** Messages are sent or hashed roughly in the order of their encoding, so they can share slabs. */
 const slab = new Slab();
 
 /** Writes into an array that the caller has sized; `position` is where the next byte goes. */
@@ -55,8 +68,9 @@ export class WireWriter {
   readonly bytes: Bytes;
   position = 0;
 
-  constructor(size: number) {
-    this.bytes = slab.take(size);
+  /** A message that is kept or holds a secret must not share a slab, so its caller passes the array. */
+  constructor(size: number, bytes: Bytes = slab.take(size)) {
+    this.bytes = bytes;
   }
 
   varint(value: number): void {
