@@ -1,4 +1,5 @@
 /** Validates the logging flags: level, format, outputs and rotation. */
+import { pathOfFileUrl } from "../system/files/file-url.ts";
 import { ConfigError } from "./values.ts";
 import type { Values } from "./values.ts";
 import { LOG_LEVELS } from "./log-flags.ts";
@@ -74,9 +75,12 @@ function targetsOf(flag: string, values: Values): LogTarget[] {
   }
   return unique.map((name) => {
     const stream = STREAMS.get(name);
-    return stream === undefined
-      ? { kind: "file", path: name.replace(/^file:\/\/(?=\/)/, "") }
-      : { kind: stream };
+    if (stream !== undefined) return { kind: stream };
+    try {
+      return { kind: "file", path: pathOfFileUrl(name, { isLiteral: true }) };
+    } catch (cause) {
+      throw new ConfigError(`--${flag}: ${(cause as URIError).message}`, { cause });
+    }
   });
 }
 

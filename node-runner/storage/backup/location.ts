@@ -1,9 +1,9 @@
 /** Parses a backup's URL, and the variables that go with it. */
 import { resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { BackupError } from "../../../shared/peer/backup/bucket.ts";
 import type { Bucket } from "../../../shared/peer/backup/bucket.ts";
 import { Cipher, EARLIER_KEYS_VARIABLE, KEY_VARIABLE } from "../../../shared/peer/backup/cipher.ts";
+import { pathOfFileUrl } from "../../system/files/file-url.ts";
 import { FileBucket } from "./file-bucket.ts";
 import { S3Bucket } from "./s3-bucket.ts";
 import type { S3Location } from "./s3-bucket.ts";
@@ -52,13 +52,10 @@ export function parseLocation(url: string, environment: Environment): BackupLoca
 }
 
 function directoryOf(url: string): string {
-  if (!/^file:\/\/\/[^?#]*$/.test(url)) {
-    throw new BackupError("a file URL needs three slashes and an absolute path: file:///PATH");
-  }
   try {
-    return resolve(fileURLToPath(url));
+    return resolve(pathOfFileUrl(url));
   } catch (cause) {
-    throw new BackupError("the file URL is malformed: write % as %25", { cause });
+    throw new BackupError((cause as URIError).message, { cause });
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { type Backend, type BatchWriter, TABLES } from "../../../shared/backend/backend.ts";
 import { RowBlocks } from "../../../shared/backend/row-blocks.ts";
@@ -150,7 +151,8 @@ test.for([
   const directory = makeTempDir("mutant");
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const file = join(directory, "mutant.ts");
-  writeFileSync(file, parts.join(replace).replaceAll('from ".', `from "${folder}/.`));
+  const { href } = pathToFileURL(folder);
+  writeFileSync(file, parts.join(replace).replaceAll('from ".', `from "${href}/.`));
   const mutant = (await import(file)) as typeof current;
   expect(() => checkEveryStep(mutant, CURRENT_CODE)).toThrow(/^seed \d|lacks its row/);
 });

@@ -1,8 +1,10 @@
 /** The flags of a member set: what they mean, and which mistakes they refuse. */
+import { pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
 import { configOf } from "../../../support/config-of.ts";
 
 const SET = ["--name=db-1", "--member-set-url=http://db-{n}:2380", "--member-set-size=3"];
+const BACKUP_FLAG = `--backup-url=${pathToFileURL("/backups").href}`;
 const POD = { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: "443" };
 
 test("a pod's name gives its ordinal and its StatefulSet", () => {
@@ -16,7 +18,7 @@ test("an empty member never forces a new cluster", () => {
 
 test("a restore takes a fixed moment, and contradicts an empty start", () => {
   const restoreOf = (...flags: string[]) =>
-    configOf([...SET, "--backup-url=file:///backups", ...flags]).memberSet?.restore;
+    configOf([...SET, BACKUP_FLAG, ...flags]).memberSet?.restore;
   const at = (text: string) => restoreOf(`--member-set-restore-at=${text}`)?.moment;
   expect(at("2026-03-14T10:30:00+01:00")).toEqual({ time: Date.UTC(2026, 2, 14, 9, 30) });
   expect(at("revision:12")).toEqual({ revision: 12 });

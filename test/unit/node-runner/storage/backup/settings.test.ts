@@ -1,10 +1,12 @@
 /** Tests the backup's URL, flags and moments. No endpoint is called. */
+import { pathToFileURL } from "node:url";
 import { describe, expect, test } from "vitest";
 import { parseLocation } from "../../../../../node-runner/storage/backup/location.ts";
 import { parseTime } from "../../../../../node-runner/cli/commands/backup/point-in-time.ts";
 import { chooseTimeline } from "../../../../../shared/peer/backup/catalog.ts";
 import { configOf } from "../../../../support/config-of.ts";
 
+const BACKUP_FLAG = `--backup-url=${pathToFileURL("/backups").href}`;
 const KEYS = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "secret\n" };
 
 test.each([
@@ -34,16 +36,15 @@ test.each([
   [["--backup-url=s3://data/x?region=a"], KEYS, "set AWS_ENDPOINT_URL"],
   [["--backup-url=s3://data/../x"], KEYS, "prefix must not have"],
   [["--backup-url=s3://data"], { ...KEYS, AWS_ENDPOINT_URL: "127.0.0.1:9" }, "must be a URL"],
-  [["--backup-url=file:///b"], { QUORATE_BACKUP_KEY: "a password" }, "32 random bytes"],
-  [["--backup-url=file:///b", "--backup-retention=7"], {}, "such as 12h or 30d"],
+  [[BACKUP_FLAG], { QUORATE_BACKUP_KEY: "a password" }, "32 random bytes"],
+  [[BACKUP_FLAG, "--backup-retention=7"], {}, "such as 12h or 30d"],
 ])("%j is refused", (flags, variables, message) => {
   expect(() => configOf(flags, variables)).toThrow(message);
 });
 
 test("retention is a week by default, and has days", () => {
   const days = (...flags: string[]) =>
-    (configOf(["--backup-url=file:///b", ...flags]).backup?.retentionMilliseconds ?? 0) /
-    86_400_000;
+    (configOf([BACKUP_FLAG, ...flags]).backup?.retentionMilliseconds ?? 0) / 86_400_000;
   expect([days(), days("--backup-retention=1d12h")]).toEqual([7, 1.5]);
 });
 

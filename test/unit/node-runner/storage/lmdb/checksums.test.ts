@@ -273,13 +273,20 @@ test.each(["Array buffer allocation failed", "Maximum call stack size exceeded"]
   },
 );
 
-test("a batch file that is missing proves damage, and one that the system won't read doesn't", async () => {
+test("a batch file that is missing proves damage", async () => {
   const directory = await filled(1);
-  const read = (): string => outcome(() => readBatchFile(directory, 1));
-  expect(read()).toBe(DAMAGED);
-  symlinkSync("batch", `${directory}/batch`);
-  expect(read).toThrow("ELOOP");
+  expect(outcome(() => readBatchFile(directory, 1))).toBe(DAMAGED);
 });
+
+// Creating a symbolic link needs a privilege on Windows.
+test.skipIf(process.platform === "win32")(
+  "a batch file that the system won't open proves no damage",
+  async () => {
+    const directory = await filled(1);
+    symlinkSync("batch", `${directory}/batch`);
+    expect(() => outcome(() => readBatchFile(directory, 1))).toThrow("ELOOP");
+  },
+);
 
 test("a database opens although its only large value is damaged", async () => {
   const directory = await filled(3);

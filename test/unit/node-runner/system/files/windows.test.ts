@@ -25,7 +25,7 @@ vi.mock(import("node:fs"), async (importOriginal) => {
     },
     fsyncSync(descriptor) {
       if (!played.writable.has(descriptor) || !played.canSyncDirectories) throw refusal("EPERM");
-      real.fsyncSync(descriptor);
+      // The real descriptor is read-only, so Windows itself would refuse to sync it.
       played.synced += 1;
     },
   };
