@@ -139,7 +139,8 @@ describe("identity", () => {
     expect((await open()).created).toBe(false);
   });
 
-  test("one that is removed while its member runs is reported once", async () => {
+  test("one that is removed while its member runs is reported once", async ({ skip }) => {
+    skip(process.platform === "win32", "Windows refuses to delete the open lock file");
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     const removed: string[] = [];
     await open({ onRemoval: (directory) => removed.push(directory) });
