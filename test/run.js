@@ -4,15 +4,12 @@
  */
 import { spawnSync } from "node:child_process";
 import { delimiter, join } from "node:path";
+import { ensureModernNode } from "../node-runner/bin/download-node.js";
 import { ensureInstalled } from "../node-runner/bin/install.js";
-import { missingNodeText, modernNode, projectRoot } from "../node-runner/bin/modern-node.js";
+import { projectRoot } from "../node-runner/bin/modern-node.js";
 
 ensureInstalled();
-const node = modernNode();
-if (node === undefined) {
-  process.stderr.write(missingNodeText());
-  process.exit(1);
-}
+const node = ensureModernNode();
 
 // Every bundle of the edge imports the console's page. Building it needs the installed esbuild.
 const { ensureConsole } = await import("../node-runner/bin/console.js");

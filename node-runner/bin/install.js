@@ -7,6 +7,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { join, sep } from "node:path";
+import { ensureModernNode } from "./download-node.js";
 import { projectRoot } from "./modern-node.js";
 
 const RUNTIME = "node-runner/runtime";
@@ -77,7 +78,10 @@ export function ensureInstalled() {
   replaceAll("the dependencies", WITH_ALL);
 }
 
-/** Adds the workspaces after `npm ci` or `npm install` in a checkout. Does nothing while npm prepares a dependency. */
+/**
+ * Adds the workspaces, and a newer Node if needed, after `npm ci` or `npm install` in a checkout. Does nothing while
+ * npm prepares a dependency.
+ */
 export function addTools() {
   const { env } = process;
   const isOwnInstall =
@@ -86,6 +90,7 @@ export function addTools() {
   if (!isOwnInstall || isGitDependency() || env[NESTED] !== undefined) return;
   if (existsSync(ADDING)) ensureInstalled();
   else if (!isInstalled(RUNTIME, TOOLS)) addWorkspaces();
+  ensureModernNode();
 }
 
 /** True in the temporary clone in which npm builds a git dependency. */
@@ -93,7 +98,7 @@ export function isGitDependency() {
   return /[\\/]_cacache[\\/]tmp[\\/]git-clone/.test(projectRoot);
 }
 
-/** npm's scripts run on the Node in `node_modules`, and Windows can't delete a program that is running. */
+/** npm's scripts may run on a Node in `node_modules`, and Windows can't delete a program that is running. */
 function replaceAll(what, workspaces) {
   const modules = join(projectRoot, "node_modules", sep);
   if (process.platform === "win32" && process.execPath.startsWith(modules)) {
@@ -102,6 +107,7 @@ function replaceAll(what, workspaces) {
   }
   announce(`${what} (npm ci)`);
   runNpm("ci", workspaces);
+  ensureModernNode();
 }
 
 function addWorkspaces() {

@@ -1,9 +1,9 @@
 /**
  * Finds a Node that runs a checkout's TypeScript directly (24 or newer): the current one, or the one
- * from the npm package `node`. This file is plain JavaScript because it must run on Node 20.
+ * from `download-node.js`. This file is plain JavaScript because it must run on Node 20.
  */
-import { spawn } from "node:child_process";
-import { existsSync, readFileSync } from "node:fs";
+import { spawn, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -16,36 +16,37 @@ export function isModern() {
   return majorVersion(process.execPath) >= MODERN_MAJOR;
 }
 
-/** The major version of this Node, or of the executable of an npm package `node`. */
-export function majorVersion(node) {
-  const version =
-    node === process.execPath
-      ? process.versions.node
-      : JSON.parse(readFileSync(join(dirname(dirname(node)), "package.json"), "utf8")).version;
-  return Number(version.split(".")[0]);
+/** The version of a Node, such as "24.1.0", or undefined if the executable is missing or can't run. */
+export function versionOf(node) {
+  if (node === process.execPath) return process.versions.node;
+  const { status, stdout } = spawnSync(node, ["--version"], { encoding: "utf8" });
+  return status === 0 ? stdout.trim().slice("v".length) : undefined;
 }
 
-/** The executable's path inside the npm package `node`. */
-const EXECUTABLE = join("bin", process.platform === "win32" ? "node.exe" : "node");
+/** The major version of a Node, or 0 if it can't run. */
+export function majorVersion(node) {
+  return Number.parseInt(versionOf(node) ?? "0");
+}
 
-/** The npm package `node`, which a checkout installs. */
-const INSTALLED_NODE = join(projectRoot, "node_modules", "node");
+const EXECUTABLE = process.platform === "win32" ? "node.exe" : "node";
+
+/** The link to a downloaded Node. npm's scripts and `npx` search its folder first. */
+export const LINKED_NODE = join(projectRoot, "node_modules", ".bin", EXECUTABLE);
 
 /** The path of a modern Node, or undefined when there is none. */
 export function modernNode() {
-  if (isModern()) return process.execPath;
-  const node = join(INSTALLED_NODE, EXECUTABLE);
-  return existsSync(node) && majorVersion(node) >= MODERN_MAJOR ? node : undefined;
+  // If this process runs on a downloaded Node, `npm ci` may have deleted its executable.
+  return [process.execPath, LINKED_NODE].find(
+    (node) => existsSync(node) && majorVersion(node) >= MODERN_MAJOR,
+  );
 }
 
 /** Returns the error message for when `modernNode` finds none. */
 export function missingNodeText() {
-  const wrong = `A checkout of quorate needs Node ${MODERN_MAJOR} or newer; this one is ${process.versions.node}.\n`;
-  // The package's install script downloads the executable.
-  const lacksExecutable =
-    existsSync(INSTALLED_NODE) && !existsSync(join(INSTALLED_NODE, EXECUTABLE));
-  const command = lacksExecutable ? "npm rebuild node --workspaces" : "npm ci";
-  return `${wrong}Run \`${command} --ignore-scripts=false\` here, which installs one, and try again.\n`;
+  return (
+    `A checkout of quorate needs Node ${MODERN_MAJOR} or newer; this one is ${process.versions.node}.\n` +
+    "Install one, or run `npm ci --ignore-scripts=false` here, which downloads one, and try again.\n"
+  );
 }
 
 /**

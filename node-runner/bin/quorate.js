@@ -2,8 +2,8 @@
 /**
  * The `quorate` executable. It takes one of three paths:
  *
- * - A checkout, on a Node that can't run TypeScript: everything runs in a child process, on the Node that the npm
- *   package `node` provides. The installed package is JavaScript, and needs no other Node.
+ * - A checkout, on a Node that can't run TypeScript: everything runs in a child process, on the Node that
+ *   `download-node.js` provides. The installed package is JavaScript, and needs no other Node.
  * - Command: it runs in this process, and loads only the modules that it needs.
  * - Member: this process replaces itself with a Node that has the flags of `tuning.js`, which takes 40 ms and keeps
  *   the process id. Without `execve`, as on Windows and Node 20, the member runs untuned.

@@ -6,8 +6,9 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { ensureBuilt } from "./build-state.js";
+import { ensureModernNode } from "./download-node.js";
 import { ensureRuntime } from "./install.js";
-import { isModern, missingNodeText, modernNode, projectRoot, runInstead } from "./modern-node.js";
+import { isModern, projectRoot, runInstead } from "./modern-node.js";
 import { START_HELP } from "./start-help.js";
 
 const args = process.argv.slice(2);
@@ -24,11 +25,7 @@ if (taken.length > 0) {
   process.exit(1);
 }
 ensureRuntime();
-const node = modernNode();
-if (node === undefined) {
-  process.stderr.write(missingNodeText());
-  process.exit(1);
-}
+const node = ensureModernNode();
 
 /**
  * Returns the options that npm consumed, as in `npm start --members=1`, which would silently start

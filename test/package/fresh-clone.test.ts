@@ -3,9 +3,10 @@
  * call and fails, so that each command ends there.
  */
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { pinnedVersion } from "../../node-runner/bin/download-node.js";
 import { neededBy } from "../../node-runner/bin/install.js";
 import type { LockedPackage } from "../../node-runner/bin/install.js";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
@@ -31,6 +32,7 @@ beforeEach(() => {
     "package.json",
     "package-lock.json",
     "node-runner/bin",
+    "node-runner/runtime/package.json",
     "node-runner/system",
     TEST,
   ];
@@ -92,7 +94,7 @@ test("on Windows, the checkout's own Node asks for npm ci, which would have to d
   const onWindows = (node: string): string =>
     after(`Object.defineProperty(process, "platform", { value: "win32" });
            process.execPath = process.cwd() + "/${node}";`);
-  const { stdout, stderr, status } = run(onWindows("node_modules/node/bin/node.exe"), START);
+  const { stdout, stderr, status } = run(onWindows("node_modules/.bin/node.exe"), START);
   expect([stdout, status]).toEqual(["", 1]);
   expect(stderr).toContain("Run npm ci, then try again");
   expect(run(onWindows("elsewhere/node.exe"), START).stdout).toContain("quorate: installing");
@@ -129,4 +131,67 @@ test("npm start repeats an interrupted build, but no running or finished one", (
   // A later process has the ID of a build of long ago.
   utimesSync(join(clone, ".cache/build.pid"), 0, 0);
   expect(run(START).stdout).toBe("built\nstarted\n");
+});
+
+describe("the Node of a clone", () => {
+  const WORKING_NODE = `#!/bin/sh\n[ "$1" = --version ] && echo v${pinnedVersion()} || echo "on the download"\n`;
+  const onNode = (version: string): string =>
+    after(`Object.defineProperty(process.versions, "node", { value: "${version}" });`);
+  const isLinked = (): boolean => existsSync(join(clone, "node_modules/.bin/node"));
+
+  /** Makes npm install this executable, in the package that the manifest asks for. */
+  function publish(executable: string): void {
+    write("tools/published", executable);
+    write(
+      "tools/npm",
+      `#!/bin/sh
+       bin=node_modules/$(grep -o 'node-[a-z0-9-]*' package.json)/bin
+       mkdir -p $bin && cp "${clone}/tools/published" $bin/node`,
+    );
+  }
+
+  beforeEach(() => {
+    recordInstalled(Object.keys(LOCKED));
+    write("dist/package.json", "{}");
+    write("node-runner/bin/console.js", "export const ensureConsole = () => undefined;");
+    write("node-runner/cli/dev/main.ts", 'console.log("on its own");');
+    write("test/runner/main.ts", 'console.log("on its own");');
+  });
+
+  test("no dependency brings a Node, which would hide the machine's", () => {
+    expect(Object.keys(LOCKED)).not.toContain("node_modules/node");
+  });
+
+  test.each([START, TEST])("%s downloads one only on an old Node, and once", (script) => {
+    publish(WORKING_NODE);
+    expect(run(onNode("24.0.0"), script).stdout).toBe("on its own\n");
+    expect(isLinked()).toBe(false);
+    expect(run(onNode("20.16.0"), script).stdout).toMatch(/downloading.*\non the download\n$/);
+    expect(isLinked()).toBe(true);
+    expect(run(onNode("20.16.0"), script).stdout).toBe("on the download\n");
+  });
+
+  test.each([
+    ["npm could not download", (): void => undefined],
+    ["doesn't run on this system", (): void => publish("#!/lib/missing-loader\n")],
+  ])("it says what to install, and hides no working Node (%s)", (reason, arrange) => {
+    arrange();
+    const { stderr, status } = run(onNode("22.19.0"), START);
+    expect(stderr).toContain(reason);
+    expect(stderr).toContain("Install Node 24 or newer");
+    expect([status, isLinked()]).toEqual([1, false]);
+  });
+
+  test("the cost gate gets the pinned Node, and other scripts keep the newer one", () => {
+    publish(WORKING_NODE);
+    write(
+      "gate.js",
+      `import { ensurePinnedNode } from "./node-runner/bin/download-node.js";
+       import { versionOf } from "./node-runner/bin/modern-node.js";
+       console.log(versionOf(ensurePinnedNode()));`,
+    );
+    expect(run(onNode("26.0.0"), "gate.js").stdout).toContain("downloading");
+    expect(run(onNode("26.0.0"), "gate.js").stdout).toBe(`${pinnedVersion()}\n`);
+    expect(isLinked()).toBe(false);
+  });
 });

@@ -86,8 +86,9 @@ export function addTools(draft: Draft, names: readonly string[], nodeVersion: st
 function testedVersions(): Readonly<Record<string, string>> {
   const groups = [".", "node-runner/runtime", "test/tools"].flatMap((folder) => {
     const text = readFileSync(join(packageRoot(), folder, MANIFEST), "utf8");
-    const { devDependencies } = JSON.parse(text) as { devDependencies: Record<string, string> };
-    return Object.entries(devDependencies);
+    const manifest = JSON.parse(text) as Record<string, Record<string, string>>;
+    // Node's version is in `config`, because a checkout installs it only if needed.
+    return Object.entries({ ...manifest["devDependencies"], ...manifest["config"] });
   });
   // Only the tests of generated projects install the plugin.
   return { ...Object.fromEntries(groups), [VITE_PLUGIN]: "^1.72.0" };

@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { ensurePinnedNode, pinnedVersion } from "../../../node-runner/bin/download-node.js";
 import { freePorts } from "../../support/processes/ports.ts";
 import { folderOf, ROOT } from "../against/checkout.ts";
 import { compareCosts, type Costs, RISE_MAX } from "./counts.ts";
@@ -14,6 +15,7 @@ const UPDATE = `run \`npm run cost -- --write\`, and commit ${BASELINE}`;
 const USAGE = `npm run cost                       compares the counts with ${BASELINE}
 npm run cost -- --write            also replaces that file
 npm run cost -- --against COMMIT   compares them with a commit's, from 0.5.0 on`;
+const NODE_VERSION = `v${pinnedVersion()}`;
 const PROGRAMS = ["count-member.ts", "count-serverless.ts"];
 
 interface Baseline {
@@ -23,10 +25,11 @@ interface Baseline {
 }
 
 async function countCheckout(root: string): Promise<Costs> {
+  const node = ensurePinnedNode();
   const [port] = await freePorts(1);
   const costs: Costs = {};
   for (const program of PROGRAMS) {
-    Object.assign(costs, runCounted(join(root, FOLDER, program), String(port)));
+    Object.assign(costs, runCounted(join(root, FOLDER, program), String(port), node));
   }
   return costs;
 }
@@ -57,17 +60,17 @@ async function main(): Promise<boolean> {
   const baseline: Baseline =
     against === undefined
       ? JSON.parse(readFileSync(join(ROOT, BASELINE), "utf8"))
-      : { node: process.version, costs: await countCommit(against) };
-  if (baseline.node !== process.version && !write) {
-    const versions = `The baseline is for Node ${baseline.node}, and this is ${process.version}.`;
-    throw new Error(`${versions} Run \`npm ci\`. If the pinned version has changed, ${UPDATE}.`);
+      : { node: NODE_VERSION, costs: await countCommit(against) };
+  if (baseline.node !== NODE_VERSION && !write) {
+    const versions = `The baseline is for Node ${baseline.node}, and the pinned one is ${NODE_VERSION}.`;
+    throw new Error(`${versions} So ${UPDATE}.`);
   }
   const costs = await countCheckout(ROOT);
   const { table, failures, hasFallen } = compareCosts(baseline.costs, costs);
   console.log(`The cost of one call, and its ratio to ${against ?? "the baseline"}:`);
   console.log([table, ...failures].join("\n\n"));
   if (write) {
-    const written: Baseline = { node: process.version, costs };
+    const written: Baseline = { node: NODE_VERSION, costs };
     writeFileSync(join(ROOT, BASELINE), `${JSON.stringify(written, undefined, 2)}\n`);
     console.log(`\nWrote ${BASELINE}. Give the reason for each rise in its commit.`);
     return true;

@@ -25,12 +25,16 @@ const V8_FLAGS = [
 ];
 
 /** Returns what the program writes to `costs.json`. It is counted by the `meter.ts` beside it. */
-export function runCounted(program: string, argument: string): Costs {
+export function runCounted(
+  program: string,
+  argument: string,
+  node: string = process.execPath,
+): Costs {
   const cwd = makeTempDir("cost");
   const modules = ["--import", join(dirname(program), "meter.ts"), program];
   // The environment could name a compile cache, whose code has no counters.
   const options = { cwd, env: {}, stdio: "inherit", timeout: PROGRAM_MILLISECONDS_MAX } as const;
-  execFileSync(process.execPath, [...V8_FLAGS, ...modules, argument], options);
+  execFileSync(node, [...V8_FLAGS, ...modules, argument], options);
   const costs: Costs = JSON.parse(readFileSync(join(cwd, "costs.json"), "utf8"));
   removeTempDir(cwd);
   return costs;

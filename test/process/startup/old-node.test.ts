@@ -3,15 +3,7 @@
  * before anything is installed. `test/package` runs the real package on such a Node.
  */
 import { execFile } from "node:child_process";
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { buildSync } from "esbuild";
@@ -82,15 +74,14 @@ describe.skipIf(oldNode === undefined)("on an old Node", () => {
     expect(await refusal(install("unused.js"))).toContain("--ignore-scripts=false");
   });
 
-  test("a checkout runs on the package `node`, or says how to get it", async () => {
+  test("a checkout runs on its downloaded Node, or says how to get it", async () => {
     const executable = install("node-runner/main.ts");
-    const installed = join(folder, "node_modules", "node");
+    const installed = join(folder, "node_modules", ".bin", "node");
     expect(await refusal(executable)).toMatch(/needs Node 24 or newer; this one is 2\d[^]*npm ci/);
-    write(join(installed, "package.json"), '{ "version": "24.1.0" }');
-    expect(await refusal(executable)).toContain("npm rebuild node");
-    rmSync(installed, { recursive: true });
-    symlinkSync(join(ROOT, "node_modules", "node"), installed);
-    expect((await exec(node, [executable])).stdout).toBe("ran by 24\n");
+    mkdirSync(dirname(installed), { recursive: true });
+    symlinkSync(process.execPath, installed);
+    const major = Number.parseInt(process.versions.node);
+    expect((await exec(node, [executable])).stdout).toBe(`ran by ${major}\n`);
   });
 
   test("its file lock and a new Node's exclude each other, and end with their process", async () => {
