@@ -83,11 +83,15 @@ export class Environment {
       return new Environment(directory, newFormat);
     } catch (cause) {
       if (cause instanceof BackendError) throw cause;
+      const damage = damageOf(cause);
+      const advice =
+        damage === undefined
+          ? "check the path, its permissions and the process's limits"
+          : "it is damaged or not ours";
       const reason =
-        fullDisk(cause, directory)?.message ??
-        `${(cause as Error).message}; it is damaged or not ours`;
+        fullDisk(cause, directory)?.message ?? `${(cause as Error).message}; ${advice}`;
       throw new BackendError(`the database in ${directory} can't be opened: ${reason}`, {
-        cause: damageOf(cause) ?? cause,
+        cause: damage ?? cause,
       });
     }
   }
