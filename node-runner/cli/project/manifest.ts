@@ -10,6 +10,9 @@ import { VITE_PLUGIN } from "./vite-config.ts";
 
 export const MANIFEST = "package.json";
 
+/** The version of the npm package `node` for a project. Many of its versions have no executable for macOS. */
+const PROJECT_NODE = "24.18.1";
+
 /** Returns the version range or other source with which the project depends on a package. */
 export function dependencyOn(draft: Draft, name: string): string | undefined {
   if (!draft.has(MANIFEST)) return undefined;
@@ -86,12 +89,11 @@ export function addTools(draft: Draft, names: readonly string[], nodeVersion: st
 function testedVersions(): Readonly<Record<string, string>> {
   const groups = [".", "node-runner/runtime", "test/tools"].flatMap((folder) => {
     const text = readFileSync(join(packageRoot(), folder, MANIFEST), "utf8");
-    const manifest = JSON.parse(text) as Record<string, Record<string, string>>;
-    // Node's version is in `config`, because a checkout installs it only if needed.
-    return Object.entries({ ...manifest["devDependencies"], ...manifest["config"] });
+    const { devDependencies } = JSON.parse(text) as { devDependencies: Record<string, string> };
+    return Object.entries(devDependencies);
   });
   // Only the tests of generated projects install the plugin.
-  return { ...Object.fromEntries(groups), [VITE_PLUGIN]: "^1.72.0" };
+  return { ...Object.fromEntries(groups), [VITE_PLUGIN]: "^1.72.0", node: PROJECT_NODE };
 }
 
 export function addQuorate(draft: Draft): void {
