@@ -35,12 +35,18 @@ export function ensureModernNode() {
   if (node !== undefined) return node;
   // Some versions are not published for every platform.
   download(`${MODERN_MAJOR}.0.0 - ${pinnedVersion()}`, `Node ${MODERN_MAJOR} or newer`);
-  mkdirSync(dirname(LINKED_NODE), { recursive: true });
-  rmSync(LINKED_NODE, { force: true });
-  // On Windows, a symbolic link needs a privilege.
-  if (process.platform === "win32") linkSync(DOWNLOADED_NODE, LINKED_NODE);
-  else symlinkSync(relative(dirname(LINKED_NODE), DOWNLOADED_NODE), LINKED_NODE);
+  link(LINKED_NODE);
+  // `npx node` looks for a file without an extension.
+  if (process.platform === "win32") link(join(dirname(LINKED_NODE), "node"));
   return LINKED_NODE;
+}
+
+function link(path) {
+  mkdirSync(dirname(path), { recursive: true });
+  rmSync(path, { force: true });
+  // On Windows, a symbolic link needs a privilege.
+  if (process.platform === "win32") linkSync(DOWNLOADED_NODE, path);
+  else symlinkSync(relative(dirname(path), DOWNLOADED_NODE), path);
 }
 
 /** Returns the path of a Node with exactly the pinned version, and downloads it if needed. Exits if that fails. */
