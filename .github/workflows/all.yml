@@ -36,7 +36,7 @@ jobs:
           fetch-depth: 0
       - name: Give the checkout to the container's user, as git requires
         run: chown -R "$(id -u):$(id -g)" .
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

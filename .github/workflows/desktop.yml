@@ -1,5 +1,5 @@
-# A Workers developer's first hour on macOS and Windows: the README's two commands, and a new project.
-name: macOS and Windows
+# A Workers developer's first hour: the README's two commands, and both ways to install the package.
+name: macOS, Windows and the newest Node
 
 on:
   push:
@@ -22,7 +22,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: [macos-latest, windows-latest]
+        include:
+          - { system: macos-latest, node: 24 }
+          - { system: windows-latest, node: 24 }
+          - { system: ubuntu-latest, node: latest }
     defaults:
       run:
         shell: bash
@@ -30,8 +33,10 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: ${{ matrix.node }}
           cache: npm
+      - if: matrix.node == 'latest'
+        run: npm install --global npm@latest
       - name: npm start serves a put and a get
         run: |
           npm start &
@@ -45,4 +50,12 @@ jobs:
           mkdir ../app && mv "$tarball" ../app && cd ../app
           npm init -y && npm install "./$tarball"
           npx quorate init && npm install && npm test
+      - name: The package installs from git
+        if: matrix.node == 'latest'
+        run: |
+          git branch tested
+          mkdir ../from-git && cd ../from-git
+          npm init -y && echo allow-git=root >> .npmrc
+          npm install "git+file://$GITHUB_WORKSPACE#tested"
+          npx quorate --version
       - run: npm test

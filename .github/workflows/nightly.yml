@@ -69,7 +69,7 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm run bench -- --soak ${{ matrix.deployment }} --clients 2500
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: soak-${{ matrix.deployment }}

@@ -49,6 +49,7 @@ beforeAll(async () => {
   await clone.run(`git init -q && git add -A && git ${identity} commit -qm copy`);
   linkModules(clone);
   for (const project of Object.values(projects)) await project.run(documented("npm init -y"));
+  await projects.git.run("echo allow-git=root >> .npmrc");
   [gitInstallLog] = await Promise.all([
     projects.git.run(`npm install git+file://${clone.folder} --foreground-scripts 2>&1`),
     clone
@@ -105,7 +106,9 @@ test("npm installs none of the test tools to prepare a git dependency", async ()
 test.each([22, 24, 26])("the package runs on Node %i", async (major) => {
   const nodes = new UserProject(join(folder, `node-${major}`));
   const isThisNode = Number.parseInt(process.versions.node) === major;
-  if (!isThisNode) await nodes.run(`npm init -y && npm install node@${major}`);
+  // npm 12 runs only the install scripts that a project allows.
+  writeFileSync(nodes.path("package.json"), '{ "allowScripts": { "node": true } }');
+  if (!isThisNode) await nodes.run(`npm install node@${major}`);
   const bin = isThisNode ? dirname(process.execPath) : nodes.path("node_modules", ".bin");
   const quorate = `env PATH="${bin}:$PATH" node_modules/.bin/quorate`;
   expect(await projects.tarball.run(`${bin}/node --version`)).toMatch(`v${major}.`);

@@ -26,6 +26,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { CORE_BYTES_MAX } from "../support/bundle-budgets.ts";
 import { neededBy } from "../../node-runner/bin/install.js";
 import type { LockedPackage } from "../../node-runner/bin/install.js";
+import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { PATIENT } from "../edge/edge.ts";
 import { Child } from "../support/processes/child.ts";
@@ -90,10 +91,9 @@ describe("the published package", () => {
     project = makeTempDir("package");
     await exec(process.execPath, [join(ROOT, "node-runner", "bin", "build.js")], { cwd: ROOT });
     // On Windows, npm is a script that needs a shell.
-    const pack = `npm pack --ignore-scripts --json --pack-destination "${project}"`;
-    const { stdout } = await promisify(execInShell)(pack, { cwd: ROOT });
-    const [packed] = JSON.parse(stdout) as { filename: string }[];
-    tarball = join(project, packed?.filename ?? "");
+    const pack = `npm pack --ignore-scripts --pack-destination "${project}"`;
+    await promisify(execInShell)(pack, { cwd: ROOT });
+    tarball = join(project, `quorate-${QUORATE_VERSION}.tgz`);
     // The tar of Git for Windows would take a drive letter for a host.
     await exec("tar", ["-xzf", basename(tarball)], { cwd: project });
     mkdirSync(join(project, "node_modules"));
