@@ -152,7 +152,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "voteForShorterLog",
     breaks: "a vote doesn't ask whether the candidate's log is complete",
-    failsWith: DIVERGENCE,
+    failsWith: /has committed entries up to \d+, but this member was elected with a log that ends/,
     edits: [
       {
         file: "shared/raft/election.ts",
