@@ -23,6 +23,10 @@ export function durability(store: StoreUnderTest): void {
   test("an installed shadow outlives the process, an abandoned one doesn't", async ({ skip }) => {
     const backend = await store.start();
     if (!store.outlivesProcess) skip("this backend does not outlive its process");
+    skip(
+      process.platform === "win32",
+      "the simulated crash leaves files open, which Windows can't delete",
+    );
     const shadow = backend.shadow();
     shadow.apply((writer) => writer.put("key", utf8("installed"), EMPTY));
     await shadow.install(40);

@@ -26,10 +26,13 @@ import { NodeSql } from "../../../support/disks/node-sql.ts";
 import { makeTempDir, removeTempDir } from "../../../support/processes/temp-dir.ts";
 
 const folders: string[] = [];
+const databases: DatabaseSync[] = [];
 const nodes: PeerNode[] = [];
 
 afterEach(async () => {
   await Promise.all(nodes.splice(0).map((node) => node.peer.stop()));
+  // Windows can't delete an open database.
+  for (const database of databases.splice(0)) database.close();
   for (const folder of folders.splice(0)) removeTempDir(folder);
 });
 
@@ -43,7 +46,9 @@ class Storage implements Sql {
 
   constructor(path: string) {
     this.path = path;
-    this.#sql = new NodeSql(new DatabaseSync(path));
+    const database = new DatabaseSync(path);
+    databases.push(database);
+    this.#sql = new NodeSql(database);
   }
 
   get databaseSize(): number {

@@ -282,7 +282,11 @@ test("a copy that fails leaves everything as it was, and no files", async () => 
   expect(rowCount()).toBe(101);
 });
 
-test("a switch that fails is final: which file a restart opens isn't known", async () => {
+test("a switch that fails is final: which file a restart opens isn't known", async ({ skip }) => {
+  skip(
+    process.platform === "win32",
+    "the simulated crash leaves files open, which Windows can't delete",
+  );
   await fillAndEmpty();
   files.failing = true;
   await expect(backend.defragment()).rejects.toThrow("EIO");
