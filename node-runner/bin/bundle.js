@@ -30,6 +30,7 @@ const OPTIONS = {
     "yaml",
     "jsonc-parser",
     "smol-toml",
+    "cross-spawn",
     "csv-parse",
     "@peculiar/x509",
     "reflect-metadata",

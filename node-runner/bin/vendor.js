@@ -17,6 +17,7 @@ const VENDORED = [
   "@peculiar/x509",
   "@smithy/credential-provider-imds",
   "aws4fetch",
+  "cross-spawn",
   "csv-parse/sync",
   "jsonc-parser",
   "prom-client",

@@ -1,5 +1,4 @@
 /** `watch` prints changes as they happen, and runs the program after `--`, if any, for each. */
-import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { deferred } from "../../../../shared/base/deferred.ts";
 import { errorText } from "../../../../shared/api/errors.ts";
@@ -25,6 +24,7 @@ import {
   messageViews,
   show,
 } from "../../output/show.ts";
+import { runUserProgram } from "../../user-program.ts";
 import { wordsOf } from "./txn.ts";
 
 const TYPES = ["PUT", "DELETE"] as const;
@@ -142,14 +142,10 @@ async function run(
     ETCD_WATCH_KEY: quote(kv?.key ?? ""),
     ETCD_WATCH_VALUE: quote(kv?.value ?? ""),
   };
-  const reason = await new Promise<string>((resolve, reject) => {
-    // `spawn` throws at once if the value is too large for the environment.
-    const child = spawn(program, args, { env, stdio: ["ignore", "inherit", "inherit"] });
-    child.once("error", reject);
-    child.once("close", (code, signal) => {
-      resolve(code === 0 ? "" : `it exited with ${signal ?? `exit code ${code}`}`);
-    });
-  }).catch((error: Error) => error.message);
+  const reason = await runUserProgram(program, args, { env }).then(
+    ({ code, signal }) => (code === 0 ? "" : `it exited with ${signal ?? `exit code ${code}`}`),
+    (error: Error) => error.message,
+  );
   if (reason !== "") throw new CommandFailure(`${program} failed: ${reason}`, EXIT.failed);
 }
 

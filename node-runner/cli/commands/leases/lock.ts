@@ -3,7 +3,6 @@
  * runs. Both are the client's `Election`: a lock is one whose candidates propose nothing. With an
  * owner's label it is a `Mutex`, which has the same keys.
  */
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { constants } from "node:os";
 import { RpcError } from "../../../../shared/api/errors.ts";
@@ -23,6 +22,7 @@ import type { Action, CommandOutput, ParsedArgs } from "../../command.ts";
 import { rangeViews } from "../keys/keys.ts";
 import { bytesOfArgument } from "../../input/raw-text.ts";
 import { formatOf, show } from "../../output/show.ts";
+import { runUserProgram } from "../../user-program.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 const EXPIRED = "the session's lease has expired";
@@ -132,29 +132,18 @@ export const lock: Action = (parsed, output) =>
   });
 
 /** Runs a program and returns its exit code. */
-function run(
+async function run(
   [program = "", ...args]: readonly string[],
   output: CommandOutput,
   variables: Readonly<Record<string, string>>,
 ): Promise<number> {
   const env = { ...variables, ...process.env };
-  const child = spawn(program, args, { env, stdio: ["ignore", "inherit", "inherit"] });
-  const pass = (): void => void child.kill("SIGTERM");
-  process.on("SIGTERM", pass);
-  return new Promise((resolve, reject) => {
-    child.once("error", ({ message }) => {
-      reject(new CommandFailure(`${program} can't be run: ${message}`, EXIT.failed));
-    });
-    child.once("close", (code, signal) => {
-      process.off("SIGTERM", pass);
-      // The program never started, and the `error` event has reported why.
-      if (child.pid === undefined) return;
-      if (code !== 0) {
-        output.err(`Error: ${program} exited with ${signal ?? `exit code ${code}`}\n`);
-      }
-      resolve(code ?? 128 + constants.signals[signal ?? "SIGTERM"]);
-    });
+  const exit = runUserProgram(program, args, { env, forwardsSigterm: true });
+  const { code, signal } = await exit.catch(({ message }: Error) => {
+    throw new CommandFailure(`${program} can't be run: ${message}`, EXIT.failed);
   });
+  if (code !== 0) output.err(`Error: ${program} exited with ${signal ?? `exit code ${code}`}\n`);
+  return code ?? 128 + constants.signals[signal ?? "SIGTERM"];
 }
 
 const ELECTION_TTL_SECONDS = 60;
