@@ -1,12 +1,14 @@
 /**
  * Counts the uses of a serverless store, and writes `costs.json`. The production Worker runs on the
  * simulated platform, because workerd's clock can't be stopped. Three voters also cover replication.
+ *
+ * `--against` runs this file beside an older commit's simulator, so only `story.ts` may be loaded from there.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Store } from "../../../shared/sdk/client/index.ts";
-import { type Edge, SECRET } from "../../sim/serverless/platform/platform.ts";
+import type { Edge } from "../../sim/serverless/platform/platform.ts";
 import type { SimSocket } from "../../sim/serverless/platform/sockets.ts";
 import { playStory } from "../../sim/serverless/story.ts";
 import type { Costs } from "./counts.ts";
@@ -83,8 +85,9 @@ await playStory(async ({ faults, platform, world }) => {
   };
   // The client's code runs in that isolate and in the scenario's process, whose clocks have different origins.
   const now = (): number => world.now;
+  const { QUORATE_SECRET: token } = platform.envOf(isolate) as { QUORATE_SECRET: string };
   const open = (): Store<string> =>
-    connect({ fetcher: { fetch }, transport: "socket", token: SECRET, platform: { now } });
+    connect({ fetcher: { fetch }, transport: "socket", token, platform: { now } });
   const store = open();
   await countUses("link", clientUses(store, open));
   store.close();
