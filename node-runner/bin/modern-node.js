@@ -1,5 +1,5 @@
 /**
- * Finds a Node that runs a checkout's TypeScript directly (24 or newer): the current one, or the one
+ * Finds a Node that runs a checkout's TypeScript directly: the current one, or the one
  * from `download-node.js`. This file is plain JavaScript because it must run on Node 20.
  */
 import { spawn, spawnSync } from "node:child_process";
@@ -7,13 +7,18 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** The oldest major version that strips types without a flag, and has the syntax that the tests use. */
-export const MODERN_MAJOR = 24;
+/**
+ * The oldest version for a checkout. Earlier ones of Node 24 lack `import.meta.main`, warn when they strip types, or
+ * lack `setDefaultCACertificates`, which the tests use.
+ */
+const MODERN = { major: 24, minor: 5 };
+export const MODERN_VERSION = `${MODERN.major}.${MODERN.minor}`;
 
 export const projectRoot = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
-export function isModern() {
-  return majorVersion(process.execPath) >= MODERN_MAJOR;
+export function isModern(node = process.execPath) {
+  const [major, minor] = (versionOf(node) ?? "0.0").split(".").map(Number);
+  return major > MODERN.major || (major === MODERN.major && minor >= MODERN.minor);
 }
 
 /** The version of a Node, such as "24.1.0", or undefined if the executable is missing or can't run. */
@@ -36,15 +41,13 @@ export const LINKED_NODE = join(projectRoot, "node_modules", ".bin", EXECUTABLE)
 /** The path of a modern Node, or undefined when there is none. */
 export function modernNode() {
   // If this process runs on a downloaded Node, `npm ci` may have deleted its executable.
-  return [process.execPath, LINKED_NODE].find(
-    (node) => existsSync(node) && majorVersion(node) >= MODERN_MAJOR,
-  );
+  return [process.execPath, LINKED_NODE].find((node) => existsSync(node) && isModern(node));
 }
 
 /** Returns the error message for when `modernNode` finds none. */
 export function missingNodeText() {
   return (
-    `A checkout of quorate needs Node ${MODERN_MAJOR} or newer; this one is ${process.versions.node}.\n` +
+    `A checkout of quorate needs Node ${MODERN_VERSION} or newer; this one is ${process.versions.node}.\n` +
     "Install one, or run `npm ci --ignore-scripts=false` here, which downloads one, and try again.\n"
   );
 }

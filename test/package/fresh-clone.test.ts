@@ -156,6 +156,12 @@ describe("the Node of a clone", () => {
     write("node-runner/bin/console.js", "export const ensureConsole = () => undefined;");
     write("node-runner/cli/dev/main.ts", 'console.log("on its own");');
     write("test/runner/main.ts", 'console.log("on its own");');
+    write(
+      "gate.js",
+      `import { ensurePinnedNode } from "./node-runner/bin/download-node.js";
+       import { versionOf } from "./node-runner/bin/modern-node.js";
+       console.log(versionOf(ensurePinnedNode()));`,
+    );
   });
 
   test("no dependency brings a Node, which would hide the machine's", () => {
@@ -164,11 +170,21 @@ describe("the Node of a clone", () => {
 
   test.each([START, TEST])("%s downloads one only on an old Node, and once", (script) => {
     publish(WORKING_NODE);
-    expect(run(onNode("24.0.0"), script).stdout).toBe("on its own\n");
+    expect(run(onNode("24.5.0"), script).stdout).toBe("on its own\n");
     expect(isLinked()).toBe(false);
     expect(run(onNode("20.16.0"), script).stdout).toMatch(/downloading.*\non the download\n$/);
     expect(isLinked()).toBe(true);
     expect(run(onNode("20.16.0"), script).stdout).toBe("on the download\n");
+  });
+
+  test.each([
+    ["22.20.0", "on the download"],
+    ["24.1.0", "on the download"],
+    ["24.10.0", "on its own"],
+    ["26.0.0", "on its own"],
+  ])("with Node %s, the tests run %s", (version, where) => {
+    publish(WORKING_NODE);
+    expect(run(onNode(version), TEST).stdout).toContain(where);
   });
 
   test.each([
@@ -178,18 +194,20 @@ describe("the Node of a clone", () => {
     arrange();
     const { stderr, status } = run(onNode("22.19.0"), START);
     expect(stderr).toContain(reason);
-    expect(stderr).toContain("Install Node 24 or newer");
+    expect(stderr).toContain("Install Node 24.5 or newer");
     expect([status, isLinked()]).toEqual([1, false]);
+  });
+
+  test("if the pinned Node can't be downloaded, the checkout keeps the one that it has", () => {
+    publish(WORKING_NODE.replace(pinnedVersion(), "24.5.0"));
+    run(onNode("20.16.0"), TEST);
+    write("tools/npm", "#!/bin/sh\nexit 1");
+    expect(run(onNode("24.5.0"), "gate.js").stderr).toContain("npm could not download");
+    expect(run(onNode("20.16.0"), TEST).stdout).toBe("on the download\n");
   });
 
   test("the cost gate gets the pinned Node, and other scripts keep the newer one", () => {
     publish(WORKING_NODE);
-    write(
-      "gate.js",
-      `import { ensurePinnedNode } from "./node-runner/bin/download-node.js";
-       import { versionOf } from "./node-runner/bin/modern-node.js";
-       console.log(versionOf(ensurePinnedNode()));`,
-    );
     expect(run(onNode("26.0.0"), "gate.js").stdout).toContain("downloading");
     expect(run(onNode("26.0.0"), "gate.js").stdout).toBe(`${pinnedVersion()}\n`);
     expect(isLinked()).toBe(false);

@@ -77,7 +77,9 @@ describe.skipIf(oldNode === undefined)("on an old Node", () => {
   test("a checkout runs on its downloaded Node, or says how to get it", async () => {
     const executable = install("node-runner/main.ts");
     const installed = join(folder, "node_modules", ".bin", "node");
-    expect(await refusal(executable)).toMatch(/needs Node 24 or newer; this one is 2\d[^]*npm ci/);
+    expect(await refusal(executable)).toMatch(
+      /needs Node 24\.5 or newer; this one is 2\d[^]*npm ci/,
+    );
     mkdirSync(dirname(installed), { recursive: true });
     symlinkSync(process.execPath, installed);
     const major = Number.parseInt(process.versions.node);
