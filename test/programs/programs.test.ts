@@ -16,7 +16,11 @@ import { runProgram } from "./run-program.ts";
 import type { Results } from "./run-program.ts";
 
 /** The digest of each release's folder. New programs go into the folder of the next release. */
-const FROZEN = { "0.4.0": "fa7588e6d591ecec", "0.5.0": "36eb3fffc4f7e6d1" };
+const FROZEN = {
+  "0.4.0": "fa7588e6d591ecec",
+  "0.5.0": "36eb3fffc4f7e6d1",
+  "0.6.0": "9741d1a67a7a1d11",
+};
 
 /** The last release lacks these entry points, so no program can compare them yet. */
 const UNRELEASED: readonly string[] = [];
