@@ -15,7 +15,7 @@ import {
 const PERIOD_MILLISECONDS = 1000;
 /** Responses come in convoys, so the rate is averaged over about this many periods. */
 const PERIODS_SMOOTHED = 3;
-/** It stands in for a longer timeout, or none, because the services don't keep a write much longer. */
+/** A longer timeout, or none, counts as this one, because the services don't keep a write much longer. */
 const TIMEOUT_MILLISECONDS_MAX = 10_000;
 /** So many calls always pass, so that a connection without successes can gain some. */
 const OPEN_MIN = 32;
