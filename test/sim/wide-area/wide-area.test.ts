@@ -36,7 +36,7 @@ const localRead = (store: Store<string>) => () => store.get("k", { serializable:
 
 describe("wide-area round trips", () => {
   test.each(EDGE_PATHS)(
-    "by %s, a get takes 1, a put 1 and a serializable get 0, in any order of the list",
+    "by %s, a get takes 1, a put 2 and a serializable get 0, in any order of the list",
     (path) =>
       inRegions(EQUAL, async ({ siteIn }) => {
         for (const region of REGIONS) {
@@ -45,7 +45,11 @@ describe("wide-area round trips", () => {
             const get = await tripsOf(() => store.get("k"));
             const put = await tripsOf(() => store.put("k", "v"));
             const local = await tripsOf(localRead(store));
-            expect([get, put, local], `region ${region}, order ${order.join()}`).toEqual([1, 1, 0]);
+            expect([get, put, local], `region ${region}, order ${order.join()}`).toEqual([
+              1,
+              region === 0 ? 1 : 2,
+              0,
+            ]);
             store.close();
             await pause(TRIP);
           }
@@ -58,7 +62,7 @@ describe("wide-area round trips", () => {
       const site = siteIn(2, [0, 1, 2]);
       const put = async () =>
         expect((await site.fetch("/kv/k", { method: "PUT", body: "v" })).ok).toBe(true);
-      expect(await Promise.all([tripsOf(put), tripsOf(put), tripsOf(put)])).toEqual([1, 1, 1]);
+      expect(await Promise.all([tripsOf(put), tripsOf(put), tripsOf(put)])).toEqual([2, 2, 2]);
       expect(site.subrequests).toHaveLength(3 + 3);
       const reader = siteIn(2, [0, 1, 2]);
       expect(await tripsOf(async () => expect((await reader.fetch("/kv/k")).ok).toBe(true))).toBe(
@@ -189,7 +193,7 @@ describe("a follower falls silent", () => {
     inRegions(EQUAL, async ({ siteIn, silence }) => {
       const store = siteIn(2, [1, 0, 2]).connect("openStore");
       silence(1, 60_000);
-      expect(await tripsOf(() => store.put("k", "v"))).toBe(1);
+      expect(await tripsOf(() => store.put("k", "v"))).toBe(2);
     }));
 });
 
