@@ -61,6 +61,8 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
   readonly #room = new LinkRoom(this.#timers);
   readonly #links = new HibernatingLinks(this.ctx, this.#room);
   readonly #sleep = new ObjectAlarm(this.ctx.storage, () => this.#links.saveAll());
+  /** The timer that retries a failed start. It would hold the clock of a later role, so each start cancels it. */
+  #cancelRetry: (() => void) | undefined;
   #role = this.#start();
 
   /** See `ControlStub.link`. */
@@ -149,6 +151,7 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
   }
 
   #start(): Role {
+    this.#cancelRetry?.();
     const role = this.#tryRole();
     this.#links.restore(role.resumedNode);
     return role;
@@ -163,11 +166,9 @@ export class PeerObject extends DurableObject<EdgeEnv> implements PeerStub {
       const fault = messageOf(error);
       if (fault !== NAMELESS) console.error(logLine(name, "error", `can't start: ${fault}`));
       if (error instanceof RestartForRepair) void this.#restartForRepair(fault);
-      const failed = new FailedRole(fault, this.#sleep);
-      setTimeout(() => {
-        if (this.#role === failed) this.ctx.abort(`starts again: ${fault}`);
-      }, AGAIN_MILLISECONDS);
-      return failed;
+      const timer = setTimeout(() => this.ctx.abort(`starts again: ${fault}`), AGAIN_MILLISECONDS);
+      this.#cancelRetry = () => clearTimeout(timer);
+      return new FailedRole(fault, this.#sleep);
     }
   }
 

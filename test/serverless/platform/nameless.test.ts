@@ -51,3 +51,14 @@ test("a named store is created, and has a replica and a lease hub of its own", a
   await jsonOf(await edge.fetch("/stores/shop/lease/7/keepalive", { method: "POST" }));
   expect(await jsonOf(await edge.fetch("/hub-renewals"))).toBe(1);
 });
+
+test("the retry of a start without a name doesn't hold the voters' clocks later", async () => {
+  // That retry is due after two seconds. The strict platform fails the test if it holds back an input's time.
+  const until = Date.now() + 3000;
+  const keepWriting = async (store: string): Promise<void> => {
+    while (Date.now() < until) await put(`/stores/${store}/kv/key`, store);
+    const response = await answered(() => edge.fetch(`/stores/${store}/kv/key`));
+    expect(await response.text()).toBe(store);
+  };
+  await Promise.all(["a", "a", "b", "b", "c", "c"].map(keepWriting));
+});
