@@ -68,6 +68,12 @@ function targetFor(latency: number): number {
   return TARGET_MILLISECONDS * 2 ** Math.max(0, doublings);
 }
 
+/** When a call was made, and when it got its place in the window. */
+export interface CallTimes {
+  readonly queuedAt: number;
+  readonly startedAt: number;
+}
+
 export interface Load {
   readonly inFlight: number;
   readonly hasQueue: boolean;
@@ -122,15 +128,20 @@ export class DelayWindow {
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
   }
 
-  /** Reports a call that the store has refused or not answered. A far too large window gets no other signal. */
-  failed(startedAt: number, inFlight: number, now: number): void {
+  /**
+   * Reports a call that the store has refused or not answered. A far too large window gets no other signal.
+   * A quick failure may be due to an impatient caller, and doesn't count. But a store also refuses a call quickly
+   * if it has spent its time before the window, so its age is counted from `queuedAt`.
+   */
+  failed({ queuedAt, startedAt }: CallTimes, inFlight: number, now: number): void {
     const state = this.#state;
     const target = state.kind === "open" ? targetFor(state.base) : state.target;
-    if (startedAt < this.#resizedAt || now - startedAt <= target) return;
+    if (startedAt < this.#resizedAt || now - queuedAt <= target) return;
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
     if (state.kind === "open" && state.level <= target) return;
     this.#state = { kind: "limited", target, provenAt: now, trial: undefined };
-    this.#resize((Math.min(this.#size, inFlight) * target) / (now - startedAt), now);
+    const factor = Math.min(SHRINK.max, target / (now - startedAt));
+    this.#resize(Math.min(this.#size, inFlight) * factor, now);
   }
 
   /**

@@ -56,13 +56,19 @@ test.for(RUNS)(
   },
 );
 
-test("busy POST clients stay with their members, although half of them use one", async () => {
-  using leave = vi.spyOn(FixedRing.prototype, "leave");
-  const setting = { servers: "members", count: 3, callers: "post", readShare: 0.5 } as const;
-  const { phases } = await simulatePeak(setting, 842_282);
-  expect(leave).not.toHaveBeenCalled();
-  expect(phases[1]?.goodput).toBeGreaterThan(0.9);
-});
+test.for([
+  { crowd: "five", seed: 842_282 },
+  { crowd: "seven", seed: 5_310_230 },
+])(
+  "busy POST clients stay with their members, although $crowd of ten use one",
+  async ({ seed }) => {
+    using leave = vi.spyOn(FixedRing.prototype, "leave");
+    const setting = { servers: "members", count: 3, callers: "post", readShare: 0.5 } as const;
+    const { phases } = await simulatePeak(setting, seed);
+    expect(leave).not.toHaveBeenCalled();
+    expect(phases[1]?.goodput).toBeGreaterThan(0.9);
+  },
+);
 
 test.for([
   { name: "member's", window: ProposalWindow, callers: "gRPC", readShare: 0.1 },

@@ -117,6 +117,24 @@ test("the front of a convoy doesn't double a window", () => {
   expect(window.size).toBeLessThan(1.2 * size);
 });
 
+test.for([
+  { waited: 7000, shrinks: true },
+  { waited: 0, shrinks: false },
+])(
+  "a quick refusal after a wait of $waited ms shrinks a window: $shrinks",
+  ({ waited, shrinks }) => {
+    const window = new DelayWindow();
+    let now = 0;
+    for (const latency of [10, 200, 600, 1800]) {
+      window.responded(now, (now += latency));
+      window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
+    }
+    expect(window.size).toBe(20);
+    window.failed({ queuedAt: now - waited, startedAt: now }, 20, now + 200);
+    expect(window.size < 20).toBe(shrinks);
+  },
+);
+
 test("a timeout counts as a queue's only while the endpoint serves calls, and not just probes", async () => {
   const { admission } = await offer(queueOf(20), 10);
   const entering = admission.enter(PUT, { timeoutMilliseconds: 60_000, flow: 1 });
