@@ -93,12 +93,18 @@ function createConfig(env: EdgeEnv, settings: Settings, isDefaultStore: boolean)
     settings.peers.length === 0
       ? undefined
       : new ListedMembers(urlMembers(settings.peers, env.MEMBER_NETWORK, platform), settings);
+  const health = new HealthTable();
   return {
     settings,
     listed,
     members:
       voters ??
-      new ListedRing(listed?.members ?? ownMembers(env, settings), { settings, lanes, platform }),
+      new ListedRing(listed?.members ?? ownMembers(env, settings), {
+        settings,
+        health,
+        lanes,
+        platform,
+      }),
     voters,
     lanes,
     tokens: hasKeys ? new JwtVerifier({ keys, keysUrl, issuer, audience }) : undefined,
@@ -107,7 +113,7 @@ function createConfig(env: EdgeEnv, settings: Settings, isDefaultStore: boolean)
     hubs: Array.from({ length: settings.hubShards }, (_, shard) => `leases:${shard}`),
     platform,
     hedges: createHedges(settings, platform),
-    health: new HealthTable(),
+    health,
     readers: new Readers({
       bytesMax: READERS_BYTES_MAX,
       readerBytesMax: READER_BYTES_MAX,

@@ -32,8 +32,6 @@ import { hasBackpressure, knownFrames, reportReplies, withEdgeBlamed } from "./m
 
 /** A longer reply to a call can't be a rejection, and isn't inspected. */
 export const REFUSAL_BYTES_MAX = 1024;
-/** A write that takes longer than this has most likely waited in a queue. */
-const QUEUED_WRITE_MILLISECONDS = 1000;
 
 /** A batch of replies. A long one is still in its response, so that it streams through the edge. */
 export type MemberReplies = Bytes | Response;
@@ -211,12 +209,11 @@ export class PostTransport extends UnaryTransport {
       if (typeof client.greeting.token !== "string") replies = withEdgeBlamed(member, replies);
     }
     if (members.count > 1 && mayQueue(frames)) {
-      const health = config.health.of(member);
-      health.heard();
-      if (Date.now() - sentAt > QUEUED_WRITE_MILLISECONDS || hasBackpressure(decoded)) {
-        health.queued();
-        if (decoded.some(({ kind }) => kind === "result")) health.served();
-      }
+      config.health.of(member).writesEnded({
+        sentAt,
+        hasSuccess: decoded.some(({ kind }) => kind === "result"),
+        hasBackpressure: hasBackpressure(decoded),
+      });
     }
     reportReplies(members, member, decoded, config.health);
     this.#replies ??= replies;

@@ -25,15 +25,17 @@ import type { ClientPlatform, Endpoint } from "../../../shared/transport/platfor
 import { UnaryCaller } from "../../../shared/transport/unary-caller.ts";
 import type { Lanes } from "../../../shared/transport/write-lanes.ts";
 import type { WriteIdentity } from "../../../shared/wire/command.ts";
-import { isLinkWrite } from "../../../shared/wire/link.ts";
+import { isKeyWrite, isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkMethod, LinkRequest, LinkRequestOf } from "../../../shared/wire/link.ts";
 import type { LinkResponse, LinkResponseOf, LinkWelcome } from "../../../shared/wire/link.ts";
 import type { Settings } from "../../settings/settings.ts";
+import type { HealthTable } from "./member-health.ts";
 import type { Member, Members } from "./members.ts";
 
 /** The part of an `EdgeConfig` that a client needs. */
 export interface ClientConfig {
   readonly members: Members;
+  readonly health: HealthTable;
   readonly lanes: Lanes;
   readonly platform: ClientPlatform;
   readonly settings: Pick<Settings, "credentials" | "timeoutMilliseconds">;
@@ -69,8 +71,10 @@ export interface ReadReplies {
 export class MemberCaller extends UnaryCaller {
   readonly options: CallerOptions & Greeting;
   readonly #members: Members;
+  readonly #health: HealthTable;
 
-  constructor({ members, lanes, platform, settings }: ClientConfig, given: ClientOptions = {}) {
+  constructor(config: ClientConfig, given: ClientOptions = {}) {
+    const { members, health, lanes, platform, settings } = config;
     // All clients share which member is current, but each has its own connection state and listeners.
     const endpoints = new Endpoints(members);
     endpoints.storeName = given.storeName;
@@ -86,6 +90,7 @@ export class MemberCaller extends UnaryCaller {
     super(options);
     this.options = options;
     this.#members = members;
+    this.#health = health;
   }
 
   /** Returns a transport with one WebSocket, to the members or to another ring. It connects at its first use. */
@@ -108,13 +113,19 @@ export class MemberCaller extends UnaryCaller {
   ): Promise<LinkResponseOf<Method>> {
     const member = this.#members.current;
     const endpoint = how.via?.(member) ?? member;
+    // Only a write's result shows that the member commits, and only a write's timeout is explained by its queue.
+    const isTracked = this.#members.count > 1 && isKeyWrite(request as LinkRequest);
+    const health = isTracked ? this.#health.of(member) : undefined;
+    const sentAt = isTracked ? Date.now() : 0;
     try {
-      return await this.#post(endpoint, request, how, (welcome) => {
+      const response = await this.#post(endpoint, request, how, (welcome) => {
         heard(this.options, welcome);
         how.heard?.(welcome);
       });
+      health?.writesEnded({ sentAt, hasSuccess: true, hasBackpressure: false });
+      return response;
     } catch (error) {
-      reportFailure(this.options.endpoints, member, "attempt", error);
+      reportFailure(this.options.endpoints, member, "attempt", error, health?.isServingQueue);
       throw error;
     }
   }

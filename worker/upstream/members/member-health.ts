@@ -1,7 +1,7 @@
 /**
- * One record of health for each member, to which this isolate's sockets and proxied requests report.
- * A new connection costs both sides a TLS
- * handshake. If thousands of sockets each dialled or tested a busy member, they would keep it busy. So:
+ * One record of health for each member, to which this isolate's sockets and forwarded requests report.
+ * A new connection costs both sides a TLS handshake. If thousands of sockets each dialled or tested a busy member,
+ * they would keep it busy. So:
  *
  * - A member that talks to one socket is alive. The others needn't ping it.
  * - One socket at a time tests a silent member, and the others take its verdict.
@@ -26,8 +26,17 @@ const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
+/** A write that takes longer than this has most likely waited in a queue. */
+const QUEUED_WRITE_MILLISECONDS = 1000;
 /** Consecutive hedges that a member may lose before other members are asked first. */
 export const HEDGE_LOSSES_MAX = 3;
+
+export interface WritesEnd {
+  readonly sentAt: number;
+  readonly hasSuccess: boolean;
+  /** Whether the member has refused one of them because it has too much to do. */
+  readonly hasBackpressure: boolean;
+}
 
 export class HealthRecord implements EndpointHealth {
   /** Whether a socket has given the member up since it was last heard. */
@@ -65,9 +74,13 @@ export class HealthRecord implements EndpointHealth {
     this.#busyAt = Date.now();
   }
 
-  /** Reports a write that has succeeded in spite of a queue. */
-  served(): void {
-    this.#servedAt = Date.now();
+  /** Reports the member's response to writes that were sent together. */
+  writesEnded({ sentAt, hasSuccess, hasBackpressure }: WritesEnd): void {
+    const now = Date.now();
+    this.heard();
+    if (!hasBackpressure && now - sentAt <= QUEUED_WRITE_MILLISECONDS) return;
+    this.queued();
+    if (hasSuccess) this.#servedAt = now;
   }
 
   heard(): void {

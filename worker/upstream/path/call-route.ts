@@ -83,7 +83,7 @@ export class CallRoute {
       CLUSTERS.set(config.members, welcome.clusterId);
     };
     this.client = new MemberCaller(
-      { members: this.members, lanes, platform, settings },
+      { members: this.members, health: config.health, lanes, platform, settings },
       { ...clientOptions, onWelcome },
     );
   }

@@ -12,6 +12,7 @@ import type {
   LinkCallFrame,
   LinkReplyFrame,
   LinkRequest,
+  LinkResponse,
 } from "../../../../../shared/wire/link.ts";
 import { proxyLink } from "../../../../../worker/api/link/link-proxy.ts";
 import { EVERYTHING } from "../../../../../worker/auth/grant.ts";
@@ -35,7 +36,7 @@ const WELCOME = {
   memberId: 1n,
   appliedIndex: 1,
 } as const;
-/** The members end every call with this error, since only its arrival matters. */
+/** By default, the members end a call with this error, since only its arrival matters. */
 const ENDED = {
   status: "notFound",
   message: "the call has ended",
@@ -45,7 +46,7 @@ const ENDED = {
 } as const;
 
 /** Three members that take 8 seconds for a call. `called` has the port of each call's member. */
-function slowMembers(isFirstSilent: boolean) {
+function slowMembers(isFirstSilent: boolean, response?: LinkResponse) {
   const called: string[] = [];
   const fetch = async (url: string, init: { readonly body?: unknown }): Promise<Response> => {
     const { port } = new URL(url);
@@ -53,8 +54,10 @@ function slowMembers(isFirstSilent: boolean) {
     if (calls.length > 0) called.push(port);
     if (isFirstSilent && port === "1") return new Promise(() => undefined);
     if (calls.length > 0) await new Promise((resolve) => void setTimeout(resolve, 8000));
-    const errors = calls.map(({ id }): LinkReplyFrame => ({ kind: "error", id, failure: ENDED }));
-    return new Response(Uint8Array.from(joinFrames([WELCOME, ...errors].map(encodeReplyFrame))));
+    const replies = calls.map(({ id }): LinkReplyFrame =>
+      response ? { kind: "result", id, response } : { kind: "error", id, failure: ENDED },
+    );
+    return new Response(Uint8Array.from(joinFrames([WELCOME, ...replies].map(encodeReplyFrame))));
   };
   const config = configOver(PEERS, { fetch, now: () => Date.now() });
   /** Returns the HTTP status or the error's, and how many seconds that took. */
@@ -146,3 +149,28 @@ test("if all members are slow, the retry of a POSTed write waits at the second",
   expect(await post(putRequest("k", "v"), 10_000, true)).toEqual([200, 8]);
   expect(called).toEqual(["1", "2"]);
 });
+
+test.for([
+  { last: "half a second", timesOutAt: 8500, port: ":1" },
+  { last: "three seconds", timesOutAt: 11_000, port: ":2" },
+])(
+  "if a relayed write times out $last after a queued one succeeded, the next goes to $port",
+  async ({ timesOutAt, port }) => {
+    const header = { clusterId: 1n, memberId: 1n, revision: 2, raftTerm: 1 };
+    const result = { kind: "put", revision: 2, prevKv: undefined } as const;
+    const { config } = slowMembers(false, { method: "put", header, result });
+    const put = (timeoutMilliseconds: number) =>
+      new MemberCaller(config)
+        .attempt(putRequest("k", "v"), { timeoutMilliseconds, requireLeader: true })
+        .catch((error: unknown) => error);
+    const served = put(9000);
+    await vi.advanceTimersByTimeAsync(timesOutAt - 3000);
+    const late = put(3000);
+    await vi.advanceTimersByTimeAsync(3000);
+    expect([await served, await late]).toMatchObject([
+      { method: "put" },
+      { status: "deadlineExceeded" },
+    ]);
+    expect(config.members.current.name).toContain(port);
+  },
+);
