@@ -45,6 +45,7 @@ import { type Bytes, EMPTY, ofHalves, readUint32, utf8, writeUint32 } from "../b
 import type { KeyRange } from "../base/key-value.ts";
 import type { Slab } from "../base/slab.ts";
 import { checkStored } from "../base/storage-damage.ts";
+import { sizeOfVarint } from "../base/wire-format.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import type { KeyValue } from "./types.ts";
 
@@ -233,13 +234,6 @@ export function changeOfRevisionRow(row: Bytes): ChangeId {
   return { main: readMain(row, 0), sub: low >>> 1, tombstone: (low & 1) === 1 };
 }
 
-/** Returns the length of a number as a varint. */
-function varintBytes(value: number): number {
-  let length = 1;
-  for (let rest = value; rest >= 128; rest = Math.floor(rest / 128)) length += 1;
-  return length;
-}
-
 /** Returns the offset after the varint. */
 function writeVarint(target: Bytes, offset: number, value: number): number {
   let rest = value;
@@ -258,7 +252,7 @@ export function encodeValueRow(kv: KeyValue, slab: Slab): Bytes {
   const age = kv.modRevision - kv.createRevision;
   assert(age >= 0 && kv.version >= 1, "a key is created before it is modified, at version 1");
   const leaseBytes = kv.lease === 0n ? 0 : 8;
-  const header = 1 + varintBytes(kv.version) + varintBytes(age) + leaseBytes;
+  const header = 1 + sizeOfVarint(kv.version) + sizeOfVarint(age) + leaseBytes;
   const row = slab.take(header + kv.value.length);
   row[0] = leaseBytes === 0 ? 0 : FLAG_LEASE;
   const offset = writeVarint(row, writeVarint(row, 1, kv.version), age);

@@ -31,7 +31,7 @@ import {
 import type { ChangeId } from "../../../shared/mvcc/key-layout.ts";
 import { writeOwedCompaction } from "../../../shared/mvcc/backend-compaction.ts";
 import type { KeyValue } from "../../../shared/mvcc/types.ts";
-import { ProtobufReader } from "../../network/client/protobuf.ts";
+import { ProtobufReader } from "../../../shared/base/protobuf-reader.ts";
 import { BboltError } from "./bbolt.ts";
 import type { BboltFile, BboltItem } from "./bbolt.ts";
 import { usersOf } from "./etcd-users.ts";
