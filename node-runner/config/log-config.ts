@@ -1,5 +1,5 @@
 /** Validates the logging flags: level, format, outputs and rotation. */
-import { pathOfFileUrl } from "../system/files/file-url.ts";
+import { literalPathOf } from "../system/files/file-url.ts";
 import { ConfigError } from "./values.ts";
 import type { Values } from "./values.ts";
 import { LOG_LEVELS } from "./log-flags.ts";
@@ -77,7 +77,7 @@ function targetsOf(flag: string, values: Values): LogTarget[] {
     const stream = STREAMS.get(name);
     if (stream !== undefined) return { kind: stream };
     try {
-      return { kind: "file", path: pathOfFileUrl(name, { isLiteral: true }) };
+      return { kind: "file", path: literalPathOf(name) };
     } catch (cause) {
       throw new ConfigError(`--${flag}: ${(cause as URIError).message}`, { cause });
     }

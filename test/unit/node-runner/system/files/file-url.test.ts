@@ -1,6 +1,6 @@
 /** File URLs as Windows and the other systems read them. Every case runs on every system. */
 import { expect, test } from "vitest";
-import { pathOfFileUrl } from "../../../../../node-runner/system/files/file-url.ts";
+import { literalPathOf, pathOfFileUrl } from "../../../../../node-runner/system/files/file-url.ts";
 
 test.each([
   ["file:///C:/x.log", "C:\\x.log"],
@@ -9,12 +9,12 @@ test.each([
   ["file://C:/x", "C:\\x"],
 ])("%s names a drive on Windows", (url, path) => {
   expect(pathOfFileUrl(url, { isWindows: true })).toBe(path);
-  expect(pathOfFileUrl(url, { isWindows: true, isLiteral: true })).toBe(path);
+  expect(literalPathOf(url, { isWindows: true })).toBe(path);
 });
 
 test("other systems have no drives", () => {
   expect(pathOfFileUrl("file:///C:/a%20b", { isWindows: false })).toBe("/C:/a b");
-  expect(pathOfFileUrl("file:///C:/%20", { isWindows: false, isLiteral: true })).toBe("/C:/%20");
+  expect(literalPathOf("file:///C:/%20", { isWindows: false })).toBe("/C:/%20");
 });
 
 test.each([
@@ -25,7 +25,7 @@ test.each([
   ["C:\\a%20b", "C:\\a%20b"],
 ])("a literal %s keeps its characters", (url, path) => {
   for (const isWindows of [false, true]) {
-    expect(pathOfFileUrl(url, { isWindows, isLiteral: true })).toBe(path);
+    expect(literalPathOf(url, { isWindows })).toBe(path);
   }
 });
 
