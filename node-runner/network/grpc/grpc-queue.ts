@@ -10,6 +10,7 @@
  * surplus out of this queue.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
+import { DrainRate } from "./drain-rate.ts";
 
 /** It is half of the apply loop's time, so that an iteration starts no more writes than it can finish. */
 const WINDOW_MILLISECONDS = 10;
@@ -22,6 +23,8 @@ const CALL_BYTES = 512;
 const PERIOD_MILLISECONDS = 1000;
 /** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
 const ITERATIONS_PER_CALL = 4;
+/** Reading a call takes less than this share of its cost, so a burst that fits its timeout has been read by then. */
+const READ_SHARE = 1 / 2;
 
 export interface QueuedCall extends Queued {
   readonly requestBytes: number;
@@ -38,14 +41,31 @@ export class GrpcQueue {
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
   #period = { since: 0, iterations: 0 };
+  #drain = new DrainRate(0, 0);
 
   get size(): number {
     return this.#queue.size;
   }
 
+  sizeOf(flow: object): number {
+    return this.#queue.sizeOf(flow);
+  }
+
   /** How long the last call to leave the queue has waited; 0 while the queue is empty. */
   get delayMilliseconds(): number {
     return this.size > 0 ? this.#waitedMilliseconds : 0;
+  }
+
+  /**
+   * Whether a new call would not have its turn before its timeout. Queueing such calls can take so much of the time
+   * that even their refusals come too late, so they are refused unread.
+   */
+  isTooLongFor(flow: object, timeoutMilliseconds: number): boolean {
+    if (this.size === 0) return false;
+    const queue = this.#queue;
+    const ahead = Math.min(this.size, (queue.sizeOf(flow) + 1) * queue.flowCount);
+    if (ahead <= this.#drain.perMillisecond * timeoutMilliseconds) return false;
+    return performance.now() - this.#drain.since > READ_SHARE * timeoutMilliseconds;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */
@@ -58,6 +78,7 @@ export class GrpcQueue {
   add(call: QueuedCall): void {
     if (this.size === 0) {
       this.#beginPeriod(call.queuedAt);
+      this.#drain = new DrainRate(this.#startedCount, call.queuedAt);
       this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
@@ -90,6 +111,7 @@ export class GrpcQueue {
     if (this.size === 0) return;
     const now = performance.now();
     this.#measure(now);
+    this.#drain.iterationEnded(this.#startedCount, now);
     this.#openWindow(now);
     do this.#startNext(now);
     while (this.size > 0 && this.#hasTime());
