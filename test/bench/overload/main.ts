@@ -64,8 +64,7 @@ async function closedLoop({ start, callers }: Subject, seconds: number): Promise
   return (1000 * succeeded) / (performance.now() - began);
 }
 
-async function underLimit(subject: Subject, share: number) {
-  const countLost = await subject.holdLeases();
+async function underLimit(subject: Subject, share: number, countLost: () => number) {
   await using _ = limitCpu({ pids: subject.pids, share });
   const capacity = await closedLoop(subject, CAPACITY_SECONDS);
   const figures = await offerPeak(capacity, subject.start);
@@ -89,9 +88,11 @@ export async function overload(args: string[]): Promise<number> {
   for (const [name, start] of options.cases) {
     await using stack = new AsyncDisposableStack();
     const subject = await start({ checkout, etcd: options.etcd, stack });
-    await closedLoop(subject, WARMUP_SECONDS);
+    // A new kind of call makes V8 discard hot code. If it recompiled under the limit, the capacity would seem too low.
+    const countLost = await subject.holdLeases();
     const term = await subject.term();
-    const figures = await underLimit(subject, options.share);
+    await closedLoop(subject, WARMUP_SECONDS);
+    const figures = await underLimit(subject, options.share, countLost);
     const result = { ...figures, name, elections: (await subject.term()) - term };
     results.push(result);
     console.log(rowOf(result));
