@@ -72,10 +72,6 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size;
   }
 
-  get flowCount(): number {
-    return this.#flows.size;
-  }
-
   sizeOf(flow: Queued["flow"]): number {
     return this.#flows.get(flow)?.waiting.size ?? 0;
   }

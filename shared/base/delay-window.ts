@@ -68,12 +68,6 @@ function targetFor(latency: number): number {
   return TARGET_MILLISECONDS * 2 ** Math.max(0, doublings);
 }
 
-/** When a call was made, and when it got its place in the window. */
-export interface CallTimes {
-  readonly queuedAt: number;
-  readonly startedAt: number;
-}
-
 export interface Load {
   readonly inFlight: number;
   readonly hasQueue: boolean;
@@ -93,6 +87,8 @@ export class DelayWindow {
   };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
+  /** The calls that have failed within the target since the last response. */
+  #quickFailures = 0;
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
   #lowest = Infinity;
@@ -122,6 +118,7 @@ export class DelayWindow {
 
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
+    this.#quickFailures = 0;
     if (startedAt < this.#resizedAt) return;
     if (this.#size < Infinity) this.#samples.push(now - startedAt);
     this.#lowest = Math.min(this.#lowest, now - startedAt);
@@ -130,18 +127,23 @@ export class DelayWindow {
 
   /**
    * Reports a call that the store has refused or not answered. A far too large window gets no other signal.
-   * A quick failure may be due to an impatient caller, and doesn't count. But a store also refuses a call quickly
-   * if it has spent its time before the window, so its age is counted from `queuedAt`.
+   *
+   * A quick refusal may be due to one caller's short timeout or limit. But a store also refuses calls quickly once
+   * they have spent their time before the window. So quick refusals count if a whole window of them has no success.
    */
-  failed({ queuedAt, startedAt }: CallTimes, inFlight: number, now: number): void {
+  failed(startedAt: number, inFlight: number, now: number): void {
     const state = this.#state;
     const target = state.kind === "open" ? targetFor(state.base) : state.target;
-    if (startedAt < this.#resizedAt || now - queuedAt <= target) return;
+    if (startedAt < this.#resizedAt) return;
+    if (now - startedAt <= target) {
+      this.#quickFailures += 1;
+      if (this.#quickFailures >= this.#size) this.#resize(this.#size / 2, now);
+      return;
+    }
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
     if (state.kind === "open" && state.level <= target) return;
     this.#state = { kind: "limited", target, provenAt: now, trial: undefined };
-    const factor = Math.min(SHRINK.max, target / (now - startedAt));
-    this.#resize(Math.min(this.#size, inFlight) * factor, now);
+    this.#resize((Math.min(this.#size, inFlight) * target) / (now - startedAt), now);
   }
 
   /**

@@ -12,7 +12,7 @@
  */
 import { RpcError } from "../api/errors.ts";
 import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
-import { DelayWindow, type CallTimes } from "../base/delay-window.ts";
+import { DelayWindow } from "../base/delay-window.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import { linkCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
@@ -47,8 +47,9 @@ export interface CallBounds extends Pick<Queued, "flow"> {
 }
 
 /** A call's place in a window. */
-export interface Ticket extends CallTimes {
+export interface Ticket {
   readonly window: CallWindow;
+  readonly startedAt: number;
   readonly expiresAt: number;
 }
 
@@ -152,15 +153,15 @@ export class CallAdmission {
       this.#windows.set(kind, window);
     }
     const now = this.#now();
-    const call = { flow: bounds.flow, queuedAt: now, expiresAt: now + bounds.timeoutMilliseconds };
+    const expiresAt = now + bounds.timeoutMilliseconds;
     this.#admit(window, now);
-    if (this.#hasRoom(window)) return this.#issue(window, call, now);
-    return this.#wait(window, call, bounds.signal);
+    if (this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
+    return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
   }
 
   /** Reports that the store has refused an attempt as too much. The call keeps its place. */
   refused(ticket: Ticket | undefined): void {
-    ticket?.window.limit.failed(ticket, ticket.window.tickets.size, this.#now());
+    ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
   }
 
   /** Reports the end of a call, with its error if it has failed. */
@@ -173,7 +174,7 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.isUnanswered = isOutage(error);
-    if (window.isUnanswered) window.limit.failed(ticket, window.tickets.size, now);
+    if (window.isUnanswered) window.limit.failed(startedAt, window.tickets.size, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     if (error === undefined && window.isSizedByDelay) {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);
@@ -199,8 +200,8 @@ export class CallAdmission {
     return tickets.size < size && (this.#calls < this.#callsMax || tickets.size < RESERVED_CALLS);
   }
 
-  #issue(window: CallWindow, { queuedAt, expiresAt }: Queued, now: number): Ticket {
-    const ticket = { window, queuedAt, startedAt: now, expiresAt };
+  #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
+    const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
     window.started += 1;
     this.#calls += 1;
@@ -213,7 +214,7 @@ export class CallAdmission {
     while (window.queue.size > 0 && this.#hasRoom(window)) {
       const call = window.queue.shift() as WaitingCall;
       const isLate = window.queue.expires(call, now);
-      call.settle(isLate ? window.refusal() : this.#issue(window, call, now));
+      call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
     }
   }
 

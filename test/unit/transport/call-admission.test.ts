@@ -118,22 +118,22 @@ test("the front of a convoy doesn't double a window", () => {
 });
 
 test.for([
-  { waited: 7000, shrinks: true },
-  { waited: 0, shrinks: false },
-])(
-  "a quick refusal after a wait of $waited ms shrinks a window: $shrinks",
-  ({ waited, shrinks }) => {
-    const window = new DelayWindow();
-    let now = 0;
-    for (const latency of [10, 200, 600, 1800]) {
-      window.responded(now, (now += latency));
-      window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
-    }
-    expect(window.size).toBe(20);
-    window.failed({ queuedAt: now - waited, startedAt: now }, 20, now + 200);
-    expect(window.size < 20).toBe(shrinks);
-  },
-);
+  { refused: "every call", served: 0, size: 10 },
+  { refused: "every second call", served: 1, size: 20 },
+])("quick refusals of $refused take a window from 20 to $size", ({ served, size }) => {
+  const window = new DelayWindow();
+  let now = 0;
+  for (const latency of [10, 200, 600, 1800]) {
+    window.responded(now, now + latency);
+    now += latency;
+    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
+  }
+  for (let call = 0; call < 30; call += 1) {
+    window.failed(now, 20, now + 200);
+    if (served > 0) window.responded(now, now + 200);
+  }
+  expect(window.size).toBe(size);
+});
 
 test("a timeout counts as a queue's only while the endpoint serves calls, and not just probes", async () => {
   const { admission } = await offer(queueOf(20), 10);

@@ -6,7 +6,7 @@
  * A read comes here only after its first portion has shown that it is long. So gets and short ranges never wait.
  */
 import { AdmissionQueue, type Queued } from "../../../base/admission-queue.ts";
-import { DelayWindow, type CallTimes } from "../../../base/delay-window.ts";
+import { DelayWindow } from "../../../base/delay-window.ts";
 
 /** A read gives up its place after this many steps, or a few huge reads would keep all others waiting. */
 const STEPS_MAX = 64;
@@ -20,7 +20,7 @@ export interface LongRead extends Queued {
 export class ReadWindow {
   readonly #limit = new DelayWindow();
   readonly #queue = new AdmissionQueue<LongRead>();
-  readonly #running = new Map<LongRead, CallTimes & { steps: number }>();
+  readonly #running = new Map<LongRead, { readonly startedAt: number; steps: number }>();
   #started = 0;
 
   add(read: LongRead): void {
@@ -48,7 +48,7 @@ export class ReadWindow {
     if (place === undefined) return;
     this.#running.delete(read);
     if (hasSucceeded) this.#limit.responded(place.startedAt, now);
-    else this.#limit.failed(place, this.#running.size, now);
+    else this.#limit.failed(place.startedAt, this.#running.size, now);
     this.#admit(now);
     if (this.#running.size === 0 && this.#limit.size < Infinity) this.#limit.open();
   }
@@ -65,7 +65,7 @@ export class ReadWindow {
       if (queue.expires(read, now)) {
         read.refused();
       } else {
-        this.#running.set(read, { queuedAt: read.queuedAt, startedAt: now, steps: 0 });
+        this.#running.set(read, { startedAt: now, steps: 0 });
         this.#started += 1;
         read.admitted();
       }

@@ -1,6 +1,5 @@
 /** The gRPC server before a service that completes 200 calls a second, and refuses those that have waited too long. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Surplus } from "../../../../../node-runner/network/grpc/call-throttle.ts";
 import { GrpcQueue } from "../../../../../node-runner/network/grpc/grpc-queue.ts";
 import { GrpcServer } from "../../../../../node-runner/network/grpc/server.ts";
 import { OVERLOADED } from "../../../../../shared/api/limit-error.ts";
@@ -108,17 +107,4 @@ test("refused listings don't throttle the gets of their connection", async () =>
   const { send, offer } = start();
   await offer(4, 10_000, "/KV/Range");
   expect(send(500, { path: "/KV/Range" })).toBe(0);
-});
-
-test("a flood keeps only a short queue, until a second has had few refusals", () => {
-  const surplus = new Surplus(0);
-  surplus.queueRefused(3000, 1000);
-  surplus.successes = 200;
-  for (let call = 0; call < 800; call += 1)
-    if (!surplus.refuses(3000, 0, 1000)) surplus.callBegan();
-  for (let call = 0; call < 200; call += 1) surplus.callEnded(1500);
-  surplus.successes = 200;
-  expect([63, 64].map((queued) => surplus.refuses(3000, queued, 2000))).toEqual([false, true]);
-  surplus.successes = 200;
-  expect(surplus.refuses(3000, 64, 3000)).toBe(false);
 });

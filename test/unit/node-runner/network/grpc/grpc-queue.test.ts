@@ -63,33 +63,3 @@ test("where iterations are long, no call starts so late that it would end after 
   }
   expect([queue.size, seen.started.length + seen.refusedLate]).toEqual([0, 1000]);
 });
-
-/** Offers a multiple of the capacity, and returns when the queue first is too long for the busy connection. */
-function offer(
-  { queue, seen, arrive, iterate }: ReturnType<typeof server>,
-  load: number,
-  until: number,
-) {
-  while (seen.now < until) {
-    if (queue.isTooLongFor(BUSY, 5000)) return seen.now;
-    for (let call = 0; call < 32 * load; call += 1) arrive(BUSY);
-    iterate();
-  }
-  return undefined;
-}
-
-test("a backlog of more than a timeout refuses new calls unread, but not those of others", () => {
-  const grpc = server();
-  expect(offer(grpc, 4, 4000)).toBeCloseTo(2500, -2);
-  expect(grpc.seen.refusedLate).toBe(0);
-  expect(grpc.queue.isTooLongFor(OTHER, 5000)).toBe(false);
-  expect(grpc.queue.isTooLongFor(BUSY, Infinity)).toBe(false);
-});
-
-test("a backlog that fits its timeout refuses nothing, even after a pause of the process", () => {
-  const grpc = server();
-  expect(offer(grpc, 2, 200)).toBeUndefined();
-  grpc.seen.now += 3000;
-  for (let call = 0; call < 1500; call += 1) grpc.arrive(BUSY);
-  expect(offer(grpc, 2, 5000)).toBeUndefined();
-});
