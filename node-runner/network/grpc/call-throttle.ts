@@ -20,10 +20,10 @@ const TIMEOUT_MILLISECONDS_MAX = 10_000;
 /** So many calls always pass, so that a connection without successes can gain some. */
 const OPEN_MIN = 32;
 /**
- * With this many refusals for each success, new calls keep the event loop busy, and only a few need to wait for it.
- * In a long queue they would outlive the young generation, and cost half as much again.
+ * If calls arrive at this multiple of the best rate of successes, they keep the event loop busy, and only a few need to
+ * wait for it. In a long queue they would outlive the young generation, and cost half as much again.
  */
-const FLOOD = { refusalsPerSuccess: 1 / 2, queuedMax: 64 };
+const FLOOD = { load: 1.5, queuedMax: 64 };
 /** A peak is over after this time without any refusal. */
 const REST_MILLISECONDS = 3000;
 /**
@@ -46,6 +46,8 @@ export class Surplus {
   #periodStart: number;
   /** Successes per millisecond. */
   #rate = Infinity;
+  /** A short queue cuts batches, which lowers the rate. Compared with that, half the load would seem a flood. */
+  #rateMax = 0;
   /** An impatient caller's failure says nothing about calls with a longer timeout. */
   #timeoutMax = 0;
   #queueRefusedAt: number;
@@ -102,7 +104,8 @@ export class Surplus {
     const rate = this.successes / milliseconds;
     if (this.#rate === Infinity) this.#rate = rate;
     else this.#rate += (rate - this.#rate) / PERIODS_SMOOTHED;
-    const isFlood = this.#refusals > this.successes * FLOOD.refusalsPerSuccess;
+    this.#rateMax = Math.max(this.#rateMax, rate);
+    const isFlood = rate + this.#refusals / milliseconds > FLOOD.load * this.#rateMax;
     this.#queuedMax = isFlood ? FLOOD.queuedMax : Infinity;
     this.successes = 0;
     this.#refusals = 0;

@@ -1,32 +1,31 @@
 /**
- * The rate at which calls leave a backlog, for a forecast of a new call's wait. The forecast may refuse that call, so it
- * is optimistic: a pause of the process lowers the average and one iteration's rate, but not that of the next.
+ * The rate at which calls leave one connection's backlog. A new call may be refused by it, so it is optimistic:
+ * a pause of the process lowers the average and one iteration's rate, but not that of the next.
  */
 export class DrainRate {
   /** When the backlog formed. */
   readonly since: number;
-  readonly #firstCount: number;
-  #last: { readonly at: number; readonly count: number; readonly rate: number };
+  /** The calls that have left it and started. */
+  started = 0;
+  #last: { readonly at: number; readonly started: number; readonly rate: number };
   #perMillisecond = Infinity;
 
-  /** `count` is the number of calls that were ever started. */
-  constructor(count: number, now: number) {
+  constructor(now: number) {
     this.since = now;
-    this.#firstCount = count;
-    this.#last = { at: now, count, rate: Infinity };
+    this.#last = { at: now, started: 0, rate: Infinity };
   }
 
-  /** The best of the average and the last two iterations; infinite until there were two. */
+  /** The best of the average and the last two iterations that started any call; infinite until there were two. */
   get perMillisecond(): number {
     return this.#perMillisecond;
   }
 
-  iterationEnded(count: number, now: number): void {
+  iterationEnded(now: number): void {
+    const { started } = this;
     const last = this.#last;
-    if (now === last.at || count === last.count) return;
-    const rate = (count - last.count) / (now - last.at);
-    const average = (count - this.#firstCount) / (now - this.since);
-    this.#perMillisecond = Math.max(average, last.rate, rate);
-    this.#last = { at: now, count, rate };
+    if (started === last.started) return;
+    const rate = (started - last.started) / (now - last.at);
+    this.#perMillisecond = Math.max(started / (now - this.since), last.rate, rate);
+    this.#last = { at: now, started, rate };
   }
 }

@@ -25,6 +25,8 @@ const PERIOD_MILLISECONDS = 1000;
 const ITERATIONS_PER_CALL = 4;
 /** Reading a call takes less than this share of its cost, so a burst that fits its timeout has been read by then. */
 const READ_SHARE = 1 / 2;
+/** A connection has a backlog while at least this many of its calls wait. */
+const BACKLOG_CALLS_MIN = 32;
 
 export interface QueuedCall extends Queued {
   readonly requestBytes: number;
@@ -41,7 +43,8 @@ export class GrpcQueue {
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
   #period = { since: 0, iterations: 0 };
-  #drain = new DrainRate(0, 0);
+  /** The connections that have a backlog. */
+  readonly #drains = new Map<Queued["flow"], DrainRate>();
 
   get size(): number {
     return this.#queue.size;
@@ -57,15 +60,14 @@ export class GrpcQueue {
   }
 
   /**
-   * Whether a new call would not have its turn before its timeout. Queueing such calls can take so much of the time
-   * that even their refusals come too late, so they are refused unread.
+   * Whether a connection's new call would not have its turn before its timeout. Queueing such calls can take so
+   * much time that even their refusals come too late, so they are refused unread.
    */
   isTooLongFor(flow: object, timeoutMilliseconds: number): boolean {
-    if (this.size === 0) return false;
-    const queue = this.#queue;
-    const ahead = Math.min(this.size, (queue.sizeOf(flow) + 1) * queue.flowCount);
-    if (ahead <= this.#drain.perMillisecond * timeoutMilliseconds) return false;
-    return performance.now() - this.#drain.since > READ_SHARE * timeoutMilliseconds;
+    const drain = this.size > 0 ? this.#drains.get(flow) : undefined;
+    if (drain === undefined) return false;
+    const isTooLong = this.sizeOf(flow) > drain.perMillisecond * timeoutMilliseconds;
+    return isTooLong && performance.now() - drain.since > READ_SHARE * timeoutMilliseconds;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */
@@ -78,11 +80,12 @@ export class GrpcQueue {
   add(call: QueuedCall): void {
     if (this.size === 0) {
       this.#beginPeriod(call.queuedAt);
-      this.#drain = new DrainRate(this.#startedCount, call.queuedAt);
       this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
     this.#queue.add(call);
+    if (this.#queue.sizeOf(call.flow) === BACKLOG_CALLS_MIN)
+      this.#drains.set(call.flow, new DrainRate(call.queuedAt));
     this.#bytes += CALL_BYTES + call.requestBytes;
     while (this.#bytes > BYTES_MAX) this.#startNext(call.queuedAt);
   }
@@ -90,8 +93,13 @@ export class GrpcQueue {
   /** Drops a call that has ended while it waited. */
   delete(call: QueuedCall): void {
     if (!this.#queue.delete(call)) return;
-    this.#bytes -= CALL_BYTES + call.requestBytes;
+    this.#removed(call);
     if (this.#queue.expires(call, performance.now())) this.refusedCount += 1;
+  }
+
+  #removed({ flow, requestBytes }: QueuedCall): void {
+    this.#bytes -= CALL_BYTES + requestBytes;
+    if (this.#queue.sizeOf(flow) < BACKLOG_CALLS_MIN) this.#drains.delete(flow);
   }
 
   #hasTime(): boolean {
@@ -111,7 +119,7 @@ export class GrpcQueue {
     if (this.size === 0) return;
     const now = performance.now();
     this.#measure(now);
-    this.#drain.iterationEnded(this.#startedCount, now);
+    for (const drain of this.#drains.values()) drain.iterationEnded(now);
     this.#openWindow(now);
     do this.#startNext(now);
     while (this.size > 0 && this.#hasTime());
@@ -133,10 +141,12 @@ export class GrpcQueue {
   /** Starts the next call that can still finish, and refuses those before it. */
   #startNext(now: number): void {
     for (let call = this.#queue.shift(); call !== undefined; call = this.#queue.shift()) {
-      this.#bytes -= CALL_BYTES + call.requestBytes;
+      this.#removed(call);
       this.#waitedMilliseconds = now - call.queuedAt;
       if (!this.#queue.expires(call, now)) {
         this.#startedCount += 1;
+        const drain = this.#drains.get(call.flow);
+        if (drain) drain.started += 1;
         return call.start();
       }
       this.refusedCount += 1;
