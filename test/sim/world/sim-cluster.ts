@@ -274,10 +274,10 @@ export class SimCluster {
       if (member.hasLostDisk && member.disk.takesPart) {
         this.world.fail(`${member.name} takes part although it has lost its disk`);
       }
-      const { commit, lastIndex, role, term } = peer.raftStatus();
+      const { applied, commit, lastIndex, role, term } = peer.raftStatus();
       if (role === "leader") this.#leads(member.id.toString(), term);
       // Raft takes a snapshot one turn before the store drops its uncommitted entries, so this waits for the next call.
-      if (commit === lastIndex && log.lastIndex !== lastIndex) continue;
+      if (applied < commit && commit === lastIndex && log.lastIndex !== lastIndex) continue;
       const last = Math.min(commit, log.lastIndex);
       const first = Math.max(member.compared + 1, log.firstIndex);
       if (last < first) continue;
