@@ -24,11 +24,13 @@ const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 const TARGET_MILLISECONDS = 1000;
 /** A steady load needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
-const LONG_CLIMB = { steps: 3, milliseconds: 2500 };
+const LONG_CLIMB_STEPS = 3;
+const LONG_CLIMB_MILLISECONDS = 2500;
 /** Latencies that differ by less than this factor count as equal. */
 const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */
-const STEP = { factor: 1.4, milliseconds: 100 };
+const STEP_FACTOR = 1.4;
+const STEP_MILLISECONDS = 100;
 const SIZE_MIN = 2;
 /** Fewer calls than this are no cause of a queue. */
 const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
@@ -37,8 +39,10 @@ const TRIAL_MILLISECONDS = 2000;
 /** A queue that has been shown explains high latency for this long. */
 const PROOF_MILLISECONDS = 15_000;
 /** The factors by which one interval changes the size. A pause of the store must not take most of it away. */
-const SHRINK = { min: 0.7, max: 0.9 };
-const GROW = { min: 1.1, max: 2 };
+const SHRINK_MIN = 0.7;
+const SHRINK_MAX = 0.9;
+const GROW_MIN = 1.1;
+const GROW_MAX = 2;
 
 interface Open {
   readonly kind: "open";
@@ -60,7 +64,7 @@ interface Limited {
 }
 
 function isStepAbove(level: number, latency: number): boolean {
-  return latency >= Math.max(level * STEP.factor, level + STEP.milliseconds);
+  return latency >= Math.max(level * STEP_FACTOR, level + STEP_MILLISECONDS);
 }
 
 function targetFor(latency: number): number {
@@ -113,7 +117,7 @@ export class DelayWindow {
   /** Whether the window is limited, or one more step of the latency would limit it. */
   get suspectsQueue(): boolean {
     const state = this.#state;
-    return state.kind === "limited" || state.steps + 1 >= LONG_CLIMB.steps;
+    return state.kind === "limited" || state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
   /** Reports the store's response to a call. */
@@ -189,8 +193,8 @@ export class DelayWindow {
     if (latency > target) return this.#shrink(state, { latency, isProven }, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
-    const factor = isQueued ? Math.max(GROW.min, Math.sqrt(target / latencyMax)) : GROW.max;
-    if (hasQueue) this.#resize(this.#size * Math.min(GROW.max, factor), now);
+    const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
+    if (hasQueue) this.#resize(this.#size * Math.min(GROW_MAX, factor), now);
     else if (latency < target / TOLERANCE) this.open(latency);
   }
 
@@ -214,13 +218,13 @@ export class DelayWindow {
     inFlight: number,
     now: number,
   ): void {
-    const hasFallen = latency < level / STEP.factor;
+    const hasFallen = latency < level / STEP_FACTOR;
     if (latency < base || (hasFallen && latency > TARGET_MILLISECONDS)) return this.open(latency);
     if (!hasFallen && !isStepAbove(level, latency)) return;
     const target = targetFor(base);
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
-    const isLong = steps + 1 >= LONG_CLIMB.steps || latency > LONG_CLIMB.milliseconds;
+    const isLong = steps + 1 >= LONG_CLIMB_STEPS || latency > LONG_CLIMB_MILLISECONDS;
     const mayBeOwnQueue = inFlight >= QUEUE_CALLS_MIN && (isLong || this.#trend.isRising);
     if (isClimb && latency > target && mayBeOwnQueue) {
       this.#close({ target, latency, inFlight }, now);
@@ -257,7 +261,7 @@ export class DelayWindow {
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
     if (isProven) {
-      this.#resize(this.#size * Math.max(SHRINK.min, Math.min(SHRINK.max, target / latency)), now);
+      this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);

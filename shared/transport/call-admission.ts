@@ -67,7 +67,7 @@ class CallWindow {
   /** The start of the newest call that has had a response. */
   servedUpTo = -Infinity;
   started = 0;
-  prunedAt = -Infinity;
+  #prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   isUnanswered = false;
   #usedAt = -Infinity;
@@ -88,8 +88,8 @@ class CallWindow {
 
   update(now: number): void {
     const { tickets, queue, started } = this;
-    if (now - this.prunedAt >= PRUNE_MILLISECONDS) {
-      this.prunedAt = now;
+    if (now - this.#prunedAt >= PRUNE_MILLISECONDS) {
+      this.#prunedAt = now;
       for (const ticket of tickets) {
         const isOvertaken = ticket.startedAt < this.servedUpTo - OVERTAKEN_MILLISECONDS;
         if (isOvertaken || ticket.expiresAt < now) tickets.delete(ticket);
