@@ -23,8 +23,6 @@ const CALL_BYTES = 512;
 const PERIOD_MILLISECONDS = 1000;
 /** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
 const ITERATIONS_PER_CALL = 4;
-/** Reading a call takes less than this share of its cost, so a burst that fits its timeout has been read by then. */
-const READ_SHARE = 1 / 2;
 /** A connection has a backlog while at least this many of its calls wait. */
 const BACKLOG_CALLS_MIN = 32;
 
@@ -65,9 +63,7 @@ export class GrpcQueue {
    */
   isTooLongFor(flow: object, timeoutMilliseconds: number): boolean {
     const drain = this.size > 0 ? this.#drains.get(flow) : undefined;
-    if (drain === undefined) return false;
-    const isTooLong = this.sizeOf(flow) > drain.perMillisecond * timeoutMilliseconds;
-    return isTooLong && performance.now() - drain.since > READ_SHARE * timeoutMilliseconds;
+    return drain?.isTooLong(this.sizeOf(flow), timeoutMilliseconds, performance.now()) === true;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */

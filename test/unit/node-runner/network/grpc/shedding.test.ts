@@ -13,7 +13,7 @@ afterEach(() => {
 const EMPTY_MESSAGE = Buffer.alloc(5);
 
 function start() {
-  const clock = { now: 0 };
+  const clock = { now: 0, perCall: 1 };
   const immediates: (() => void)[] = [];
   vi.stubGlobal("performance", { now: () => clock.now });
   vi.stubGlobal("setImmediate", (run: () => void) => immediates.push(run));
@@ -22,7 +22,7 @@ function start() {
     kind: "unary",
     decode: () => undefined,
     encode: () => EMPTY_MESSAGE,
-    handle: () => void (clock.now += 1),
+    handle: () => void (clock.now += clock.perCall),
   } as const;
   const server = new GrpcServer({ services: { KV: { Put } }, queues: { KV: queue } });
   const busy = { runningCalls: 0 };
@@ -78,4 +78,12 @@ test("a flood's queue is short, and batches pass again soon after it", () => {
   expect(queue.size).toBeLessThanOrEqual(64);
   offer(0.5, 2500, 225);
   expect(offer(0.5, 5000, 225)).toBe(0);
+});
+
+test("a burst is not judged by the costlier calls before it", () => {
+  const { clock, send, offer } = start();
+  clock.perCall = 10;
+  send(400);
+  offer(0, 2700);
+  expect(send(1000)).toBe(0);
 });
