@@ -4,7 +4,7 @@
  *
  * The work of one flow keeps its order. Flows take turns, so one tenant's backlog doesn't delay another tenant.
  *
- *     absorbing --work keeps expiring, or soon must---> shedding
+ *     absorbing --work keeps expiring in the queue----> shedding
  *         ^                                                |
  *         +------- the queue rests, or a minute ends ------+
  *
@@ -25,11 +25,6 @@ const WAIT_SHARE_MIN = 0.1;
 /** Shedding begins if this share of the work expires for this long. The tail of a burst expires all at once. */
 const EXCESS_SHARE = 0.1;
 const EXCESS_MILLISECONDS = 1000;
-/**
- * Shedding also begins if a queue is overrun, and work has waited for this share of its timeout. Otherwise work would
- * start with only its margin left for seconds, and one pause would give a whole window an unknown outcome.
- */
-const LATE_SHARE = 2 / 3;
 /** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
 export const SHEDDING_SHARE = 1 / 3;
 /** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
@@ -146,20 +141,20 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /** Returns whether the work has waited too long. The owner must then refuse it. */
-  expires({ flow, queuedAt, expiresAt }: Work, now: number): boolean {
+  expires({ queuedAt, expiresAt }: Work, now: number): boolean {
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
-    const { since, served } = this.#burst ?? { since: now, served: 0 };
-    // A queue is overrun if it has stood for a whole timeout, and this flow's backlog alone needs more than another.
-    const isOverrun = now - since > timeout && (now - since) * this.sizeOf(flow) > timeout * served;
-    if (isOverrun && now - queuedAt > timeout * LATE_SHARE) this.#shed(timeout, now);
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
-    // If the whole queue has its turn in time at its pace so far, a refusal would make room for nobody.
-    const left = expiresAt - marginOf(timeout) * TAIL_SHARE - now;
-    if ((now - since) * this.#size < left * served) return false;
+    if (this.#isBurstOverBy(expiresAt - marginOf(timeout) * TAIL_SHARE, now)) return false;
     this.#burst = undefined;
     if (!this.#isShedding(timeout, now)) this.#countExcess(timeout, now);
     return true;
+  }
+
+  /** If the whole queue has its turn in time at its pace so far, a refusal would make room for nobody. */
+  #isBurstOverBy(time: number, now: number): boolean {
+    const burst = this.#burst;
+    return !!burst && (time - now) * burst.served > (now - burst.since) * this.#size;
   }
 
   #countExcess(timeout: number, now: number): void {
@@ -170,13 +165,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (now - excess.since < EXCESS_MILLISECONDS) return;
     this.#excess = undefined;
     if (excess.expired < excess.left * EXCESS_SHARE) return;
-    this.#shed(excess.timeouts / excess.expired, now);
-  }
-
-  #shed(timeout: number, now: number): void {
-    this.#shedding = {
-      timeoutMax: timeout * TIMEOUT_TOLERANCE,
-      until: now + SHEDDING_MILLISECONDS,
-    };
+    const timeoutMax = (excess.timeouts / excess.expired) * TIMEOUT_TOLERANCE;
+    this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
   }
 }

@@ -43,6 +43,9 @@ const SHRINK_MIN = 0.7;
 const SHRINK_MAX = 0.9;
 const GROW_MIN = 1.1;
 const GROW_MAX = 2;
+/** A slow call counts less with each interval. A stall says little about the next call, so its time is capped. */
+const SWING_MILLISECONDS_MAX = 2000;
+const SWING_DECAY = 0.95;
 
 interface Open {
   readonly kind: "open";
@@ -91,7 +94,7 @@ export class DelayWindow {
   };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
-  /** The calls that have failed within the target since the last response. */
+  /** The calls that have failed within the target since the last response or resize. */
   #quickFailures = 0;
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
@@ -100,14 +103,19 @@ export class DelayWindow {
   readonly #samples: number[] = [];
   /** The signal of the last interval. */
   #latency = 0;
+  /** The slowest call of recent intervals, while the window is limited. */
+  #swing = 0;
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
   /** It covers only the time since the window has opened, so that a peak never becomes the usual load. */
   #trend = new RateTrend();
 
-  /** The time to allow for a call that starts now. */
+  /**
+   * The time to allow for a call that starts now. If latency swings, the last interval's is too short. A whole window
+   * of writes would then time out, and each would cost its store a fence as well.
+   */
   get finishMilliseconds(): number {
-    return this.#latency * FINISH_FACTOR;
+    return Math.max(this.#latency, this.#swing) * FINISH_FACTOR;
   }
 
   get size(): number {
@@ -178,6 +186,10 @@ export class DelayWindow {
     // An interval that has run out of time may have seen only the front of a convoy.
     const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
     this.#latency = latency;
+    this.#swing = Math.min(
+      SWING_MILLISECONDS_MAX,
+      Math.max(this.#swing * SWING_DECAY, samples.at(-1) ?? 0),
+    );
     this.#floor = Math.min(this.#floor, latency);
     this.#startInterval();
     if (state.kind === "open") {
@@ -277,5 +289,6 @@ export class DelayWindow {
     this.#startInterval();
     this.#size = Math.max(SIZE_MIN, size);
     this.#resizedAt = now;
+    this.#quickFailures = 0;
   }
 }

@@ -73,30 +73,3 @@ test("shedding outlasts an empty moment, and ends after a rest or a minute", () 
   expect(isSheddingAfter(8500, 68_000)).toBe(false);
   expect(isSheddingAfter(9500, 9500)).toBe(false);
 });
-
-test.for([
-  { load: 2, seconds: 20, longestWait: 6.7, refuses: true },
-  { load: 1.5, seconds: 17, longestWait: 8.5, refuses: false },
-])(
-  "at $load times the capacity for $seconds s, work starts within $longestWait of 10 s",
-  ({ load, seconds, ...expected }) => {
-    const queue = new AdmissionQueue();
-    const seen = { longestWait: 0, refuses: false };
-    for (let now = 0; now < 30_000; now += 20) {
-      const arrivals = now < seconds * 1000 ? 2 * load : 0;
-      for (let count = 0; count < arrivals; count += 1)
-        queue.add({ flow: undefined, queuedAt: now, expiresAt: now + 10_000 });
-      for (let room = 2; room > 0;) {
-        const work = queue.shift();
-        if (work === undefined) break;
-        if (queue.expires(work, now)) {
-          seen.refuses = true;
-          continue;
-        }
-        room -= 1;
-        seen.longestWait = Math.max(seen.longestWait, Math.round((now - work.queuedAt) / 100) / 10);
-      }
-    }
-    expect(seen).toEqual(expected);
-  },
-);

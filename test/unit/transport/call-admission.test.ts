@@ -135,6 +135,21 @@ test.for([
   expect(window.size).toBe(size);
 });
 
+test("a call's margin covers a recent slow interval, and returns to the usual latency", () => {
+  const window = new DelayWindow();
+  let now = 0;
+  const marginAfter = (latencies: number[]): number => {
+    for (const latency of latencies) {
+      window.responded(now, now + latency);
+      now += latency;
+      window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
+    }
+    return window.finishMilliseconds;
+  };
+  expect(marginAfter([10, 200, 600, 1800, 6000, 400])).toBeCloseTo(2850);
+  expect(marginAfter(Array.from({ length: 20 }, () => 900))).toBe(1350);
+});
+
 test("a timeout counts as a queue's only while the endpoint serves calls, and not just probes", async () => {
   const { admission } = await offer(queueOf(20), 10);
   const entering = admission.enter(PUT, { timeoutMilliseconds: 60_000, flow: 1 });

@@ -157,8 +157,7 @@ test.for([
   "if a relayed write times out $last after a queued one succeeded, the next goes to $port",
   async ({ timesOutAt, port }) => {
     const header = { clusterId: 1n, memberId: 1n, revision: 2, raftTerm: 1 };
-    const result = { kind: "put", revision: 2, prevKv: undefined } as const;
-    const { config } = slowMembers(false, { method: "put", header, result });
+    const { config } = slowMembers(false, { method: "put", header, previous: undefined });
     const put = (timeoutMilliseconds: number) =>
       new MemberCaller(config)
         .attempt(putRequest("k", "v"), { timeoutMilliseconds, requireLeader: true })
