@@ -33,9 +33,6 @@ const INTERNAL_FLAGS = {
     "--no-memory-reducer",
     // `system/memory-reducer.ts` takes its place, and collects only after a burst.
     "--expose-gc",
-    // Once calls have waited in a backlog, V8 would allocate the objects of all later calls in the old generation.
-    // Their full collections would then keep an overloaded member slow.
-    "--no-allocation-site-pretenuring",
     // Maglev compiles hot functions sooner (defaults: 400 and 500), which saves 1 to 10 % of CPU in the first seconds.
     "--invocation-count-for-maglev=200",
     "--minimum-invocations-after-ic-update=100",

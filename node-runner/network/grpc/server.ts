@@ -116,20 +116,15 @@ export class GrpcServer {
     }
     const { method, info, queue, throttle } = found;
     const surplus = throttle?.surplusOf(connection);
-    const call = {
-      method,
-      info,
-      queue,
-      throttle,
-      surplus,
-      timeoutMilliseconds,
-      isGzip: encoding === "gzip",
-    };
-    if (queue && isShed(call, queue, connection)) {
+    if (queue && surplus?.refuses(timeoutMilliseconds, performance.now()) === true) {
       queue.refusedCount += 1;
       return new ShedCall(stream);
     }
-    return this.#begin(call, stream, connection);
+    return this.#begin(
+      { method, info, queue, throttle, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" },
+      stream,
+      connection,
+    );
   }
 
   #begin(head: CallHead, stream: Http2Stream, connection: Http2Connection): StreamListener {
@@ -166,16 +161,6 @@ class ShedCall implements StreamListener {
   onData(): void {}
   onWritable(): void {}
   onReset(): void {}
-}
-
-/** Whether a call is refused unread. A refusal by the queue is reported to the throttle. */
-function isShed(call: CallHead, queue: GrpcQueue, connection: Http2Connection): boolean {
-  const { surplus, throttle, timeoutMilliseconds } = call;
-  if (surplus?.refuses(timeoutMilliseconds, queue.sizeOf(connection), performance.now()))
-    return true;
-  if (!queue.isTooLongFor(connection, timeoutMilliseconds)) return false;
-  throttle?.queueRefused(connection, timeoutMilliseconds);
-  return true;
 }
 
 /** "application/grpc", alone or with a subtype or parameters. */
