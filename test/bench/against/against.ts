@@ -11,7 +11,7 @@ import type { Deployment, Load, Turn } from "./deployments.ts";
 import { verdictOf } from "./verdict.ts";
 
 /** Each side goes first equally often. */
-const ORDER = ["own", "other", "other", "own", "own", "other", "other", "own"] as const;
+const ORDER = [0, 1, 1, 0, 0, 1, 1, 0] as const;
 const TURN_MILLISECONDS = 180;
 const WARM_UP_MILLISECONDS = 250;
 const USAGE = "npm run bench -- --help lists the options";
@@ -40,7 +40,10 @@ async function addRound(
   deployment: Deployment,
   checkouts: Sides<Checkout>,
   rows: readonly Row[],
+  round: number,
 ): Promise<void> {
+  // A round's first turn shares the cores with the compiler of the side that has just warmed up, so rounds swap sides.
+  const sides = round % 2 === 0 ? (["own", "other"] as const) : (["other", "own"] as const);
   await using stack = new AsyncDisposableStack();
   const running = {
     own: await start(deployment, checkouts.own, stack),
@@ -51,9 +54,9 @@ async function addRound(
       row.load.run(running[side], milliseconds).catch((cause: unknown) => {
         throw new Error(`"${row.name}" has failed on the ${side} side`, { cause });
       });
-    await turn("own", WARM_UP_MILLISECONDS);
-    await turn("other", WARM_UP_MILLISECONDS);
-    for (const side of ORDER) row[side].push(await turn(side, TURN_MILLISECONDS));
+    for (const side of sides) await turn(side, WARM_UP_MILLISECONDS);
+    for (const side of ORDER.map((place) => sides[place]))
+      row[side].push(await turn(side, TURN_MILLISECONDS));
   }
 }
 
@@ -94,7 +97,7 @@ export async function compareAgainst({ other, only, rounds }: AgainstOptions): P
     const offered = rows.filter(({ load }) => load.isOffered?.(checkouts.other) ?? true);
     for (let round = 0; round < rounds && offered.length > 0; round += 1) {
       console.error(`${deployment.name}: round ${round + 1} of ${rounds}`);
-      await addRound(deployment, checkouts, offered);
+      await addRound(deployment, checkouts, offered, round);
     }
     for (const row of rows) {
       if (!offered.includes(row)) console.log(`| ${row.name} | | lacks it | | | |`);
