@@ -34,7 +34,16 @@ const REST_MILLISECONDS = 1000;
 /** Equal timeouts differ by up to this factor, because hops subtract the time that they have taken. */
 export const TIMEOUT_TOLERANCE = 1.25;
 
-export interface Queued {
+/**
+ * A place in a flow's circular list. Only the queue sets it. A `Set` would drag all work that passes through it into
+ * the old generation, as `rising-map.ts` explains.
+ */
+export interface QueueLink {
+  previous?: QueueLink | undefined;
+  next?: QueueLink | undefined;
+}
+
+export interface Queued extends QueueLink {
   /** The tenant, user or connection. Undefined stands for all callers that have no flow of their own. */
   readonly flow: number | object | undefined;
   readonly queuedAt: number;
@@ -42,11 +51,14 @@ export interface Queued {
   readonly expiresAt: number;
 }
 
-interface Flow<Work> {
-  /** It is never empty. */
-  readonly waiting: Set<Work>;
-  /** The iterator is kept, because a new one would step over every deleted entry. */
-  readonly oldest: Iterator<Work>;
+/** The sentinel of a list that is never empty. Its `next` is the oldest work. */
+interface Flow extends QueueLink {
+  size: number;
+}
+
+function link(previous: QueueLink, next: QueueLink): void {
+  previous.next = next;
+  next.previous = previous;
 }
 
 function marginOf(timeoutMilliseconds: number): number {
@@ -57,7 +69,7 @@ export class AdmissionQueue<Work extends Queued> {
   /** The time that work now needs after the queue, if the owner can tell that this is longer than usual. */
   finishMilliseconds = 0;
   /** The flow whose turn is next comes first. */
-  readonly #flows = new Map<Queued["flow"], Flow<Work>>();
+  readonly #flows = new Map<Queued["flow"], Flow>();
   #size = 0;
   /** When the owner last asked whether some work expires, as it does for all work that leaves. */
   #checkedAt = -Infinity;
@@ -73,11 +85,11 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   sizeOf(flow: Queued["flow"]): number {
-    return this.#flows.get(flow)?.waiting.size ?? 0;
+    return this.#flows.get(flow)?.size ?? 0;
   }
 
   has(work: Work): boolean {
-    return this.#flows.get(work.flow)?.waiting.has(work) === true;
+    return work.next !== undefined;
   }
 
   add(work: Work): void {
@@ -89,20 +101,22 @@ export class AdmissionQueue<Work extends Queued> {
       this.#burst = { since: work.queuedAt, served: 0 };
     }
     this.#size += 1;
-    const flow = this.#flows.get(work.flow);
-    if (flow === undefined) {
-      const waiting = new Set([work]);
-      this.#flows.set(work.flow, { waiting, oldest: waiting.values() });
-    } else {
-      flow.waiting.add(work);
-    }
+    const flow = this.#flows.get(work.flow) ?? { size: 0 };
+    if (flow.size === 0) this.#flows.set(work.flow, flow);
+    flow.size += 1;
+    link(flow.previous ?? flow, work);
+    link(work, flow);
   }
 
   /** Returns false if the work is not in the queue. */
   delete(work: Work): boolean {
-    const flow = this.#flows.get(work.flow);
-    if (flow?.waiting.delete(work) !== true) return false;
-    if (flow.waiting.size === 0) this.#flows.delete(work.flow);
+    if (!work.previous || !work.next) return false;
+    link(work.previous, work.next);
+    work.previous = undefined;
+    work.next = undefined;
+    const flow = this.#flows.get(work.flow) as Flow;
+    flow.size -= 1;
+    if (flow.size === 0) this.#flows.delete(work.flow);
     this.#size -= 1;
     if (this.#excess) this.#excess.left += 1;
     return true;
@@ -115,7 +129,7 @@ export class AdmissionQueue<Work extends Queued> {
         this.#flows.delete(name);
         this.#flows.set(name, flow);
       }
-      const work = flow.oldest.next().value as Work;
+      const work = flow.next as Work;
       this.delete(work);
       if (this.#burst) this.#burst.served += 1;
       return work;

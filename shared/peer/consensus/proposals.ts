@@ -247,6 +247,8 @@ export class Proposals {
       owner,
       connection,
       flow: options.caller,
+      previous: undefined,
+      next: undefined,
       queuedAt: options.now,
       expiresAt: callerDeadline < Infinity ? callerDeadline : deadline,
       deadline,
