@@ -168,7 +168,7 @@ export class DelayWindow {
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
-    if (isClimb && inFlight >= QUEUE_CALLS_MIN) this.#close({ target, latency, inFlight }, now);
+    if (isClimb && inFlight >= QUEUE_CALLS_MIN) this.#close(target, latency, inFlight, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -201,8 +201,7 @@ export class DelayWindow {
       state.provenAt = now;
       state.trial = undefined;
     }
-    const isProven = now - state.provenAt < PROOF_MILLISECONDS;
-    if (latency > target) return this.#shrink(state, { latency, isProven }, now);
+    if (latency > target) return this.#shrink(state, latency, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
     const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
@@ -215,6 +214,7 @@ export class DelayWindow {
     if (this.#state.kind === "limited") this.#trend = new RateTrend();
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
+    this.#swing = 0;
     this.#startInterval();
   }
 
@@ -239,7 +239,7 @@ export class DelayWindow {
     const isLong = steps + 1 >= LONG_CLIMB_STEPS || latency > LONG_CLIMB_MILLISECONDS;
     const mayBeOwnQueue = inFlight >= QUEUE_CALLS_MIN && (isLong || this.#trend.isRising);
     if (isClimb && latency > target && mayBeOwnQueue) {
-      this.#close({ target, latency, inFlight }, now);
+      this.#close(target, latency, inFlight, now);
     } else {
       this.#state = {
         kind: "open",
@@ -251,20 +251,13 @@ export class DelayWindow {
     }
   }
 
-  #close(
-    { target, latency, inFlight }: Record<"target" | "latency" | "inFlight", number>,
-    now: number,
-  ): void {
+  #close(target: number, latency: number, inFlight: number, now: number): void {
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
     this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
   }
 
-  #shrink(
-    state: Limited,
-    { latency, isProven }: { readonly latency: number; readonly isProven: boolean },
-    now: number,
-  ): void {
+  #shrink(state: Limited, latency: number, now: number): void {
     const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (state.trial === undefined || latency > 2 * state.trial.latency) {
@@ -272,6 +265,7 @@ export class DelayWindow {
     }
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
+    const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     if (isProven) {
       this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {

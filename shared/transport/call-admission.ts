@@ -32,6 +32,11 @@ const RESERVED_CALLS = 8;
 const OVERTAKEN_MILLISECONDS = 1000;
 /** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
 const IDLE_MILLISECONDS = 5000;
+/**
+ * Waiting calls fill their window to this multiple, so that they leave in groups, which share a POST or a frame. If each
+ * took the place of one that has ended, batches could only split, as in TCP's silly window syndrome.
+ */
+const GROUP_FACTOR = 1.2;
 const PRUNE_MILLISECONDS = 100;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 const CHECK_MILLISECONDS = 3000;
@@ -196,8 +201,11 @@ export class CallAdmission {
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
-  #hasRoom({ tickets, limit: { size } }: CallWindow): boolean {
-    return tickets.size < size && (this.#calls < this.#callsMax || tickets.size < RESERVED_CALLS);
+  #hasRoom({ tickets, limit: { size } }: CallWindow, factor = 1): boolean {
+    return (
+      tickets.size + 1 <= size * factor &&
+      (this.#calls < this.#callsMax || tickets.size < RESERVED_CALLS)
+    );
   }
 
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
@@ -211,7 +219,8 @@ export class CallAdmission {
   /** Afterwards, the window is full or its queue is empty. */
   #admit(window: CallWindow, now: number): void {
     window.update(now);
-    while (window.queue.size > 0 && this.#hasRoom(window)) {
+    if (!this.#hasRoom(window)) return;
+    while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
       const isLate = window.queue.expires(call, now);
       call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));

@@ -103,17 +103,24 @@ test("the window closes between two convoys of responses", async () => {
   expect(waited).toBeGreaterThan(0);
 });
 
-test("the front of a convoy doesn't double a window", () => {
+/** Returns a window that a climb has limited to 20 calls. `respond` is an interval in which all calls take that long. */
+function limitedWindow() {
   const window = new DelayWindow();
-  let now = 0;
-  const respond = (count: number, latency: number): void => {
-    for (let each = 0; each < count; each += 1) window.responded(now, now + latency);
-    now += latency;
-    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
+  const respond = (latency: number, count = 40): void => {
+    const startedAt = Date.now();
+    vi.advanceTimersByTime(latency);
+    for (let each = 0; each < count; each += 1) window.responded(startedAt, Date.now());
+    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, Date.now());
   };
-  for (const latency of [10, 200, 600, 1800, 900]) respond(40, latency);
+  for (const latency of [10, 200, 600, 1800]) respond(latency);
+  return { window, respond };
+}
+
+test("the front of a convoy doesn't double a window", () => {
+  const { window, respond } = limitedWindow();
+  respond(900);
   const { size } = window;
-  respond(2, 150);
+  respond(150, 2);
   expect(window.size).toBeLessThan(1.2 * size);
 });
 
@@ -121,13 +128,8 @@ test.for([
   { refused: "every call", served: 0, size: 10 },
   { refused: "every second call", served: 1, size: 20 },
 ])("quick refusals of $refused take a window from 20 to $size", ({ served, size }) => {
-  const window = new DelayWindow();
-  let now = 0;
-  for (const latency of [10, 200, 600, 1800]) {
-    window.responded(now, now + latency);
-    now += latency;
-    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
-  }
+  const { window } = limitedWindow();
+  const now = Date.now();
   for (let call = 0; call < 30; call += 1) {
     window.failed(now, 20, now + 200);
     if (served > 0) window.responded(now, now + 200);
@@ -136,18 +138,30 @@ test.for([
 });
 
 test("a call's margin covers a recent slow interval, and returns to the usual latency", () => {
-  const window = new DelayWindow();
-  let now = 0;
-  const marginAfter = (latencies: number[]): number => {
-    for (const latency of latencies) {
-      window.responded(now, now + latency);
-      now += latency;
-      window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, now);
-    }
-    return window.finishMilliseconds;
-  };
-  expect(marginAfter([10, 200, 600, 1800, 6000, 400])).toBeCloseTo(2850);
-  expect(marginAfter(Array.from({ length: 20 }, () => 900))).toBe(1350);
+  const { window, respond } = limitedWindow();
+  respond(6000);
+  respond(400);
+  expect(window.finishMilliseconds).toBeCloseTo(2850);
+  for (let interval = 0; interval < 20; interval += 1) respond(900);
+  expect(window.finishMilliseconds).toBe(1350);
+});
+
+test("a window that opens forgets its slow calls", () => {
+  const { window, respond } = limitedWindow();
+  respond(6000);
+  window.open();
+  respond(10);
+  expect(window.finishMilliseconds).toBe(15);
+});
+
+test("waiting calls leave in groups, although the store responds to one at a time", async () => {
+  const store = queueOf(20);
+  const sentAt: number[] = [];
+  await offer((now) => {
+    if (now > 15_000) sentAt.push(now);
+    return store(now);
+  });
+  expect(sentAt.length / new Set(sentAt).size).toBeGreaterThan(4);
 });
 
 test("a timeout counts as a queue's only while the endpoint serves calls, and not just probes", async () => {
