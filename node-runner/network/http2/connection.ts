@@ -15,6 +15,7 @@ import { HeaderDecoder } from "./hpack-decoder.ts";
 import { SocketOutbox } from "./outbox.ts";
 import { ERROR, FLAG, FRAME, INITIAL_WINDOW, SETTING, STREAM_ID_MAX } from "./protocol.ts";
 import { WINDOW_MAX } from "./protocol.ts";
+import { exceedsReadBudget } from "./read-budget.ts";
 import { RequestHead } from "./request-head.ts";
 import { Sender } from "./sender.ts";
 import { readSettings } from "./settings.ts";
@@ -158,7 +159,12 @@ export class Http2Connection implements FrameSink, StreamOwner {
     this.#reader.read(chunk);
     this.#outbox.uncork();
     const unread = this.#outbox.bytes + this.sender.queuedBytes;
-    if (this.#outbox.isFull && unread > HTTP2_UNREAD_OUTPUT_BYTES_MAX) this.socket.pause();
+    if (this.#outbox.isFull && unread > HTTP2_UNREAD_OUTPUT_BYTES_MAX) {
+      this.socket.pause();
+    } else if (exceedsReadBudget((this.#lastId - this.#formerId) / 2)) {
+      this.socket.pause();
+      setImmediate(() => this.socket.resume());
+    }
   }
 
   #drained(): void {
