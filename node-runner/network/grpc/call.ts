@@ -33,15 +33,20 @@ export interface CallEnvironment {
   onLimitExceeded(failure: Failure, info: MethodInfo): void;
 }
 
-/** A call's request, as its headers describe it. */
-export interface CallHead {
+/** What all calls of a method share. */
+export interface CallRoute {
   readonly method: Method;
   readonly info: MethodInfo;
-  readonly timeoutMilliseconds: number;
-  readonly isGzip: boolean;
   /** The queue that a unary call must pass, if any, and the throttle before it. */
   readonly queue: GrpcQueue | undefined;
   readonly throttle: CallThrottle | undefined;
+}
+
+/** A call's request, as its headers describe it. The call copies it, for the reason given at `QueuedCall`. */
+export interface CallHead {
+  readonly route: CallRoute;
+  readonly timeoutMilliseconds: number;
+  readonly isGzip: boolean;
   /** Defined if the call has begun during a peak of its connection. */
   readonly surplus: Surplus | undefined;
 }
@@ -59,7 +64,9 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   protected readonly environment: CallEnvironment;
   protected readonly reader: MessageReader;
   protected readonly isGzip: boolean;
-  protected readonly head: CallHead;
+  protected readonly route: CallRoute;
+  protected readonly timeoutMilliseconds: number;
+  readonly #surplus: Surplus | undefined;
   readonly #startedAt: number;
   #cancelCallbacks: (() => void)[] | undefined;
   #isOver = false;
@@ -70,12 +77,14 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
     head: CallHead,
     listener: { stream: Http2Stream; connection: Http2Connection; environment: CallEnvironment },
   ) {
-    this.method = head.method;
-    this.info = head.info;
+    this.method = head.route.method;
+    this.info = head.route.info;
     const timeout = head.timeoutMilliseconds;
     this.deadline = timeout === Infinity ? timeout : performance.now() + timeout;
     this.isGzip = head.isGzip;
-    this.head = head;
+    this.route = head.route;
+    this.timeoutMilliseconds = timeout;
+    this.#surplus = head.surplus;
     head.surplus?.callBegan();
     this.stream = listener.stream;
     this.connection = listener.connection;
@@ -83,7 +92,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
     this.reader = new MessageReader(this, listener.environment.messageBytesMax);
     this.#startedAt = listener.environment.observer === undefined ? 0 : performance.now();
     if (timeout !== Infinity) this.#ticket = listener.environment.deadlines.add(this);
-    listener.environment.observer?.started(head.info, this.metadata("client-api-version"));
+    listener.environment.observer?.started(this.info, this.metadata("client-api-version"));
   }
 
   get isOver(): boolean {
@@ -261,7 +270,7 @@ export abstract class ServedCall implements CallContext, StreamListener, Message
   #end(code: number): void {
     assert(!this.#isOver, "a call ends once");
     this.#isOver = true;
-    this.head.surplus?.callEnded(performance.now());
+    this.#surplus?.callEnded(performance.now());
     this.#cancelCallbacks = undefined;
     this.reader.stop();
     const { deadlines, observer } = this.environment;

@@ -11,7 +11,7 @@ import type { RequestHead } from "../http2/request-head.ts";
 import { IGNORED, type Http2Stream, type StreamListener } from "../http2/stream.ts";
 import { CallThrottle } from "./call-throttle.ts";
 import type { GrpcQueue } from "./grpc-queue.ts";
-import type { CallEnvironment, CallHead } from "./call.ts";
+import type { CallEnvironment, CallHead, CallRoute } from "./call.ts";
 import { parseTimeout } from "../../../shared/api/grpc-timeout.ts";
 import { CallDeadlines } from "./deadline.ts";
 import type { GrpcObserver, MethodInfo, Services } from "./service.ts";
@@ -50,7 +50,7 @@ export function isGrpc(head: RequestHead): boolean {
 }
 
 export class GrpcServer {
-  readonly #methods = new Map<string, Pick<CallHead, "method" | "info" | "queue" | "throttle">>();
+  readonly #methods = new Map<string, CallRoute>();
   readonly #services: ReadonlySet<string>;
   readonly #environment: CallEnvironment;
   readonly #callsMax: number;
@@ -92,8 +92,8 @@ export class GrpcServer {
       const message = `Received a HEADERS frame with :method ${quote(head.method)} which should be POST`;
       return refuse(stream, STATUS.internal, message, 405);
     }
-    const found = this.#methods.get(head.path);
-    if (found === undefined) return refuse(stream, STATUS.unimplemented, this.#unknown(head.path));
+    const route = this.#methods.get(head.path);
+    if (route === undefined) return refuse(stream, STATUS.unimplemented, this.#unknown(head.path));
     const encoding = head.header("grpc-encoding");
     if (
       encoding !== undefined &&
@@ -114,22 +114,18 @@ export class GrpcServer {
       stream.reset(ERROR.refusedStream);
       return IGNORED;
     }
-    const { method, info, queue, throttle } = found;
-    const surplus = throttle?.surplusOf(connection);
-    if (queue && surplus?.refuses(timeoutMilliseconds, performance.now()) === true) {
-      queue.refusedCount += 1;
+    const surplus = route.throttle?.surplusOf(connection);
+    const call = { route, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" };
+    if (route.queue && isShed(call, route.queue, connection)) {
+      route.queue.refusedCount += 1;
       return new ShedCall(stream);
     }
-    return this.#begin(
-      { method, info, queue, throttle, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" },
-      stream,
-      connection,
-    );
+    return this.#begin(call, stream, connection);
   }
 
   #begin(head: CallHead, stream: Http2Stream, connection: Http2Connection): StreamListener {
     const listener = { stream, connection, environment: this.#environment };
-    if (head.method.kind === "unary") return new UnaryCall(head, listener);
+    if (head.route.method.kind === "unary") return new UnaryCall(head, listener);
     const call = new StreamingCall(head, listener);
     call.start();
     return call;
@@ -161,6 +157,16 @@ class ShedCall implements StreamListener {
   onData(): void {}
   onWritable(): void {}
   onReset(): void {}
+}
+
+/** Whether a call is refused unread. A refusal by the queue is reported to the throttle. */
+function isShed(call: CallHead, queue: GrpcQueue, connection: Http2Connection): boolean {
+  const { route, surplus, timeoutMilliseconds } = call;
+  if (surplus?.refuses(timeoutMilliseconds, queue.sizeOf(connection), performance.now()))
+    return true;
+  if (!queue.isTooLongFor(connection, timeoutMilliseconds)) return false;
+  route.throttle?.queueRefused(connection, timeoutMilliseconds);
+  return true;
 }
 
 /** "application/grpc", alone or with a subtype or parameters. */

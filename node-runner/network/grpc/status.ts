@@ -42,8 +42,15 @@ export const DEADLINE_EXCEEDED: Failure = {
   code: STATUS.deadlineExceeded,
   message: "context deadline exceeded",
 };
-/** Under overload these failures must cost far less than a call, so their responses are encoded once. */
-const frequentReplies = new Map<Failure, PreparedHeaders>();
+/** Longer messages are truncated, because clients limit the size of a header list. */
+const MESSAGE_BYTES_MAX = 4096;
+/** Under overload these failures must cost far less than a call, so they are encoded once, and sent as HPACK indexes. */
+const FREQUENT_REPLIES: ReadonlyMap<Failure, PreparedHeaders> = new Map(
+  [OVERLOAD, DEADLINE_EXCEEDED].map((failure) => [
+    failure,
+    [...REPLY_HEADERS, ...failureTrailers(failure, indexed)],
+  ]),
+);
 
 /** Converts a handler's error to a status. A failed assertion is rethrown, and stops the member. */
 export function failureOf(error: unknown): Failure {
@@ -57,22 +64,23 @@ export function failureOf(error: unknown): Failure {
   return { code: STATUS.unknown, message: messageOf(error) };
 }
 
-export function failureTrailers({ code, message, limit, advice }: Failure): PreparedHeaders {
+export function failureTrailers(
+  { code, message, limit, advice }: Failure,
+  options?: { indexed: boolean },
+): PreparedHeaders {
   const fields: [string, string][] = [
     ["grpc-status", String(code)],
     ["grpc-message", percentEncode(message)],
   ];
   if (limit !== undefined) fields.push([LIMIT_TRAILER, percentEncode(limit)]);
   if (advice !== undefined) fields.push([ADVICE_TRAILER, percentEncode(advice)]);
-  return prepareHeaders(fields);
+  return prepareHeaders(fields, options);
 }
 
 /** Builds a trailers-only response. `httpStatus` differs from 200 only if the request isn't gRPC. */
 export function failureReply(failure: Failure, httpStatus = 200): PreparedHeaders {
   const status = httpStatus === 200 ? REPLY_HEADERS : unusualHeaders(httpStatus);
-  const reply = frequentReplies.get(failure) ?? [...status, ...failureTrailers(failure)];
-  if (failure === OVERLOAD || failure === DEADLINE_EXCEEDED) frequentReplies.set(failure, reply);
-  return reply;
+  return FREQUENT_REPLIES.get(failure) ?? [...status, ...failureTrailers(failure)];
 }
 
 function unusualHeaders(httpStatus: number): PreparedHeaders {
@@ -81,9 +89,6 @@ function unusualHeaders(httpStatus: number): PreparedHeaders {
     ["content-type", "application/grpc"],
   ]);
 }
-
-/** Longer messages are truncated, because clients limit the size of a header list. */
-const MESSAGE_BYTES_MAX = 4096;
 
 /**
  * UTF-8 with everything but printable ASCII, and the percent sign, as `%XX` (gRPC over HTTP2,

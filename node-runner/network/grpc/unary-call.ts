@@ -1,6 +1,7 @@
 /** A unary call: one complete, half-closed request, then one response or an error. */
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
 import { isRefusal } from "../../../shared/api/refusal-pacer.ts";
+import type { QueueLink } from "../../../shared/base/admission-queue.ts";
 import { lengthOf, type BytesInParts } from "../../../shared/base/bytes.ts";
 import type { QueuedCall } from "./grpc-queue.ts";
 import { ServedCall } from "./call.ts";
@@ -8,13 +9,28 @@ import { DEFLATED_AT_ONCE_BYTES_MAX, deflateLongMessage } from "./compression.ts
 import type { UnaryMethod } from "./service.ts";
 import { OVERLOAD, type Failure } from "./status.ts";
 
-export class UnaryCall extends ServedCall {
+export class UnaryCall extends ServedCall implements QueuedCall {
+  previous: QueueLink | undefined;
+  next: QueueLink | undefined;
+  queuedAt = Number.NaN;
   #request: Buffer | undefined;
   /** The size of the request, once it is complete or refused. */
   #requestBytes = 0;
   /** Why the start of the request was refused. Some clients read no response until they have sent all. */
   #refusal: RpcError | undefined;
-  #queued: QueuedCall | undefined;
+  #isQueued = false;
+
+  get flow(): object {
+    return this.connection;
+  }
+
+  get expiresAt(): number {
+    return this.deadline;
+  }
+
+  get requestBytes(): number {
+    return this.#requestBytes;
+  }
 
   /** Screens a large request as it arrives, so that the rest of a refused one isn't buffered. */
   began(start: Buffer, length: number): void {
@@ -46,24 +62,23 @@ export class UnaryCall extends ServedCall {
       this.fail({ code: STATUS.internal, message: "unexpected EOF" });
       return;
     }
-    this.#request = undefined;
     this.#requestBytes = bytes.length;
     this.hold(-bytes.length);
-    const { queue } = this.head;
-    if (queue === undefined || queue.admits()) return this.#start(bytes);
-    this.#queued = {
-      flow: this.connection,
-      queuedAt: performance.now(),
-      expiresAt: this.deadline,
-      requestBytes: bytes.length,
-      start: () => this.#start(bytes),
-      refuse: () => this.fail(OVERLOAD),
-    };
-    queue.add(this.#queued);
+    const { queue } = this.route;
+    if (queue === undefined || queue.admits()) return this.start();
+    this.#isQueued = true;
+    this.queuedAt = performance.now();
+    queue.add(this);
   }
 
-  #start(bytes: Buffer): void {
-    this.#queued = undefined;
+  refuse(): void {
+    this.fail(OVERLOAD);
+  }
+
+  start(): void {
+    const bytes = this.#request as Buffer;
+    this.#request = undefined;
+    this.#isQueued = false;
     const decoded = this.decode(bytes);
     if (decoded !== undefined) this.#handle(decoded.request);
   }
@@ -96,7 +111,7 @@ export class UnaryCall extends ServedCall {
 
   #reply(response: unknown): void {
     if (this.isOver) return;
-    const surplus = this.head.throttle?.surplusOf(this.connection);
+    const surplus = this.route.throttle?.surplusOf(this.connection);
     if (surplus) surplus.successes += 1;
     const message = this.method.encode(response);
     if (this.isGzip && lengthOf(message) > DEFLATED_AT_ONCE_BYTES_MAX) {
@@ -120,10 +135,10 @@ export class UnaryCall extends ServedCall {
   }
 
   protected override fail(failure: Failure): void {
-    const { throttle, timeoutMilliseconds } = this.head;
-    const hasReachedService = this.#queued === undefined;
+    const { throttle } = this.route;
+    const hasReachedService = !this.#isQueued;
     if (failure === OVERLOAD && throttle && !(hasReachedService && throttle.isPartlyQueued)) {
-      throttle.queueRefused(this.connection, timeoutMilliseconds);
+      throttle.queueRefused(this.connection, this.timeoutMilliseconds);
     }
     const request = { bytes: this.#requestBytes, deadline: this.deadline };
     const isPaced = !this.isOver && isRefusal(failure.code);
@@ -137,7 +152,7 @@ export class UnaryCall extends ServedCall {
   }
 
   protected override over(): void {
-    if (this.#queued !== undefined) this.head.queue?.delete(this.#queued);
+    if (this.#isQueued) this.route.queue?.delete(this);
     this.#request = undefined;
   }
 }

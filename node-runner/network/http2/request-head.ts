@@ -5,13 +5,16 @@
 import { KIND, type HeaderField } from "./header-field.ts";
 import { HEADER_LIST_BYTES_MAX } from "./limits.ts";
 
+/** V8 may pretenure an array literal, but not a copy (see `QueuedCall`). */
+const NO_FIELDS: readonly HeaderField[] = [];
+
 export class RequestHead {
   method = "";
   scheme = "";
   authority = "";
   path = "";
   /** All fields but pseudo-headers, in the client's order. */
-  readonly fields: HeaderField[] = [];
+  readonly fields: HeaderField[] = NO_FIELDS.slice();
   /** Bytes that the body must have, or -1. */
   contentLength = -1;
   /** Counted as RFC 9113 section 10.5.1 says. */
