@@ -15,7 +15,7 @@ const HELP = `npm run bench -- --overload [options]
 Offers each deployment 0.5, 2, 4 and again 0.5 times its capacity, beside bystanders with leases of 10 s. A case takes 80 s.
 
   --only REGEXP     the cases to run, of: ${Object.keys(CASES).join("; ")}
-  --share 0.05      the share of a core that each server process gets
+  --share 0.15      the share of a core that each server process gets
   --commit COMMIT   measures that commit's servers and client instead of this checkout's
   --etcd PATH       the etcd to compare with, instead of the one in PATH
   --write           puts the table into docs/reference/measurements.md, and the plot into docs/images/goodput.svg
@@ -37,7 +37,7 @@ function readOptions(args: string[]) {
     help: boolean,
   };
   const { values } = parseArgs({ args, options });
-  const share = Number(values.share ?? 0.05);
+  const share = Number(values.share ?? 0.15);
   if (!(share > 0 && share <= 1)) throw new Error("--share must be above 0 and at most 1");
   if (values.write === true && (values.only ?? values.commit) !== undefined) {
     throw new Error("--write needs every case of this checkout: leave --only and --commit out");
