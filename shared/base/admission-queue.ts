@@ -37,6 +37,8 @@ export const TIMEOUT_TOLERANCE = 1.25;
 /**
  * A place in a flow's circular list. Only the queue sets it. A `Set` would drag all work that passes through it into
  * the old generation, as `rising-map.ts` explains.
+ *
+ * V8 stops a Worker's request only at a function's entry or in a loop, so a change of the list has neither.
  */
 export interface QueueLink {
   previous?: QueueLink | undefined;
@@ -54,11 +56,6 @@ export interface Queued extends QueueLink {
 /** The sentinel of a list that is never empty. Its `next` is the oldest work. */
 interface Flow extends QueueLink {
   size: number;
-}
-
-function link(previous: QueueLink, next: QueueLink): void {
-  previous.next = next;
-  next.previous = previous;
 }
 
 function marginOf(timeoutMilliseconds: number): number {
@@ -84,12 +81,17 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size;
   }
 
+  /** Whether all work since the queue's last rest has had its turn in time. */
+  get isBurst(): boolean {
+    return !!this.#burst;
+  }
+
   sizeOf(flow: Queued["flow"]): number {
     return this.#flows.get(flow)?.size ?? 0;
   }
 
   has(work: Work): boolean {
-    return work.next !== undefined;
+    return !!work.next;
   }
 
   add(work: Work): void {
@@ -102,16 +104,19 @@ export class AdmissionQueue<Work extends Queued> {
     }
     this.#size += 1;
     const flow = this.#flows.get(work.flow) ?? { size: 0 };
-    if (flow.size === 0) this.#flows.set(work.flow, flow);
+    this.#flows.set(work.flow, flow);
     flow.size += 1;
-    link(flow.previous ?? flow, work);
-    link(work, flow);
+    work.previous = flow.previous ?? flow;
+    work.next = flow;
+    work.previous.next = work;
+    flow.previous = work;
   }
 
   /** Returns false if the work is not in the queue. */
   delete(work: Work): boolean {
     if (!work.previous || !work.next) return false;
-    link(work.previous, work.next);
+    work.previous.next = work.next;
+    work.next.previous = work.previous;
     work.previous = undefined;
     work.next = undefined;
     const flow = this.#flows.get(work.flow) as Flow;
@@ -145,8 +150,8 @@ export class AdmissionQueue<Work extends Queued> {
 
   /** Returns how long work with this timeout may wait, unless it is at the end of a burst. */
   waitMax(timeoutMilliseconds: number, now: number): number {
-    const usual = marginOf(timeoutMilliseconds);
-    const wait = timeoutMilliseconds - Math.max(usual, this.finishMilliseconds);
+    const wait =
+      timeoutMilliseconds - Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds);
     const share = this.#isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,

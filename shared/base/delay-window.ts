@@ -112,7 +112,8 @@ export class DelayWindow {
 
   /**
    * The time to allow for a call that starts now. If latency swings, the last interval's is too short. A whole window
-   * of writes would then time out, and each would cost its store a fence as well.
+   * of writes would then time out, and each would cost its store a fence as well. It errs on the long side, so it
+   * is only for a queue that must refuse some calls anyway.
    */
   get finishMilliseconds(): number {
     return Math.max(this.#latency, this.#swing) * FINISH_FACTOR;
@@ -124,8 +125,7 @@ export class DelayWindow {
 
   /** Whether the window is limited, or one more step of the latency would limit it. */
   get suspectsQueue(): boolean {
-    const state = this.#state;
-    return state.kind === "limited" || state.steps + 1 >= LONG_CLIMB_STEPS;
+    return this.#state.kind === "limited" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
   /** Reports the store's response to a call. */

@@ -105,8 +105,8 @@ class CallWindow {
     }
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
-      queue.finishMilliseconds = this.limit.finishMilliseconds;
     }
+    queue.finishMilliseconds = queue.isBurst ? 0 : this.limit.finishMilliseconds;
     if (tickets.size + queue.size > 0) this.#usedAt = now;
     else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
       this.limit.open();

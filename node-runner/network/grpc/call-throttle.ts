@@ -19,11 +19,6 @@ const PERIODS_SMOOTHED = 3;
 const TIMEOUT_MILLISECONDS_MAX = 10_000;
 /** So many calls always pass, so that a connection without successes can gain some. */
 const OPEN_MIN = 32;
-/**
- * If calls arrive at this multiple of the best rate of successes, they keep the event loop busy, and only a few need to
- * wait for it. In a long queue they would outlive the young generation, and cost half as much again.
- */
-const FLOOD = { load: 1.5, queuedMax: 64 };
 /** A peak is over after this time without any refusal. */
 const REST_MILLISECONDS = 3000;
 /**
@@ -38,16 +33,11 @@ export class Surplus {
   #open = 0;
   /** When `#open` last fell below `OPEN_MIN`. */
   #drainedAt: number;
-  /** The current period's successes, and its refusals by this throttle. */
   successes = 0;
-  #refusals = 0;
-  #queuedMax = Infinity;
   readonly #since: number;
   #periodStart: number;
   /** Successes per millisecond. */
   #rate = Infinity;
-  /** A short queue cuts batches, which lowers the rate. Compared with that, half the load would seem a flood. */
-  #rateMax = 0;
   /** An impatient caller's failure says nothing about calls with a longer timeout. */
   #timeoutMax = 0;
   #queueRefusedAt: number;
@@ -87,14 +77,12 @@ export class Surplus {
     this.#timeoutMax = Math.max(this.#timeoutMax, timeoutMilliseconds * TIMEOUT_TOLERANCE);
   }
 
-  /** `queued` is the number of the connection's calls that wait for the event loop. */
-  refuses(timeoutMilliseconds: number, queued: number, now: number): boolean {
+  refuses(timeoutMilliseconds: number, now: number): boolean {
     this.#measure(now);
     const allowed = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX) * SHEDDING_SHARE;
-    const isFull = queued >= this.#queuedMax || this.#open >= OPEN_MIN + this.#rate * allowed;
+    const isFull = this.#open >= OPEN_MIN + this.#rate * allowed;
     if (!isFull || timeoutMilliseconds > this.#timeoutMax) return false;
     this.#refusedAt = now;
-    this.#refusals += 1;
     return true;
   }
 
@@ -104,11 +92,7 @@ export class Surplus {
     const rate = this.successes / milliseconds;
     if (this.#rate === Infinity) this.#rate = rate;
     else this.#rate += (rate - this.#rate) / PERIODS_SMOOTHED;
-    this.#rateMax = Math.max(this.#rateMax, this.#rate);
-    const isFlood = rate + this.#refusals / milliseconds > FLOOD.load * this.#rateMax;
-    this.#queuedMax = isFlood ? FLOOD.queuedMax : Infinity;
     this.successes = 0;
-    this.#refusals = 0;
     this.#periodStart = now;
   }
 }

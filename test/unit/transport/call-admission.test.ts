@@ -79,6 +79,36 @@ test("no call of a steady load waits because latency jumps up twice, and falls a
   expect(counts).toMatchObject({ waited: 0, failed: 0 });
 });
 
+test.for([
+  { callers: 170, timeoutMilliseconds: 10_000, pause: 0 },
+  { callers: 75, timeoutMilliseconds: 5000, pause: 0 },
+  { callers: 62, timeoutMilliseconds: 5000, pause: 900 },
+])(
+  "$callers callers in a loop, who nearly need their timeout, all succeed",
+  async ({ callers, timeoutMilliseconds, pause }) => {
+    const admission = new CallAdmission(Date.now);
+    let busyUntil = 0;
+    let served = 0;
+    let slowest = 0;
+    const loop = async (): Promise<void> => {
+      while (Date.now() < 25_000) {
+        const began = Date.now();
+        const ticket = await admission.enter(PUT, { ...BOUNDS, timeoutMilliseconds });
+        served += 1;
+        busyUntil = Math.max(busyUntil, Date.now()) + 50 + (served === 300 ? pause : 0);
+        await new Promise((resolve) => setTimeout(resolve, busyUntil - Date.now()));
+        admission.leave(ticket);
+        slowest = Math.max(slowest, Date.now() - began);
+      }
+    };
+    await Promise.all([
+      ...Array.from({ length: callers }, loop),
+      vi.advanceTimersByTimeAsync(40_000),
+    ]);
+    expect(slowest).toBeLessThan(timeoutMilliseconds);
+  },
+);
+
 test("a steady load is limited once the store has lost most of its capacity", async () => {
   const store = queueOf(20);
   let highest = 0;

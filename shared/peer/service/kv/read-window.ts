@@ -58,8 +58,8 @@ export class ReadWindow {
     if (this.#limit.isDue(now)) {
       const hasQueue = queue.size + this.#running.size > this.#limit.size;
       this.#limit.adjust({ inFlight: this.#running.size, hasQueue, started: this.#started }, now);
-      queue.finishMilliseconds = this.#limit.finishMilliseconds;
     }
+    queue.finishMilliseconds = queue.isBurst ? 0 : this.#limit.finishMilliseconds;
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
