@@ -2,7 +2,7 @@
  * Refuses a connection's lasting surplus of one method unread. A call that first waits in a queue, here or in the
  * services, outlives the young generation, and its refusal then costs about as much as serving a small put.
  *
- * A connection is throttled only once queues keep refusing its calls, so a burst that fits its timeout is never cut.
+ * A connection is throttled only once queues keep refusing its calls, so it never cuts a burst by itself.
  * By Little's law, a new call would take `open calls / successes per second`. The throttle refuses the call if
  * a shedding queue would not keep it for that long (`admission-queue.ts`).
  */

@@ -1,5 +1,5 @@
 /**
- * The rate at which calls leave one connection's backlog. A new call may be refused by it, so it is optimistic:
+ * The rate at which calls leave a backlog. A new call may be refused by it, so it is the best of several estimates:
  * a pause of the process lowers the average and one iteration's rate, but not that of the next.
  */
 
@@ -23,9 +23,13 @@ export class DrainRate {
     this.#last = { at: now, started: 0, rate: Infinity };
   }
 
+  fits(size: number, timeoutMilliseconds: number): boolean {
+    return size <= this.#perMillisecond * timeoutMilliseconds;
+  }
+
   /** Whether a call behind `size` others would miss its timeout, and that is not just the start of a burst. */
   isTooLong(size: number, timeoutMilliseconds: number, now: number): boolean {
-    if (size <= this.#perMillisecond * timeoutMilliseconds) {
+    if (this.fits(size, timeoutMilliseconds)) {
       this.#tooLongSince = undefined;
       return false;
     }

@@ -25,6 +25,8 @@ const PERIOD_MILLISECONDS = 1000;
 const ITERATIONS_PER_CALL = 4;
 /** A connection has a backlog while at least this many of its calls wait. */
 const BACKLOG_CALLS_MIN = 32;
+/** A few costly calls say nothing about those behind them. And beside such calls, queueing costs little. */
+const SAMPLE_CALLS_MIN = 1024;
 
 /**
  * A waiting call must hold no object or array literal of its own. If most objects of a literal survive a scavenge, V8
@@ -46,15 +48,12 @@ export class GrpcQueue {
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
   #period = { since: 0, iterations: 0 };
+  #total = new DrainRate(0);
   /** The connections that have a backlog. */
   readonly #drains = new Map<Queued["flow"], DrainRate>();
 
   get size(): number {
     return this.#queue.size;
-  }
-
-  sizeOf(flow: object): number {
-    return this.#queue.sizeOf(flow);
   }
 
   /** How long the last call to leave the queue has waited; 0 while the queue is empty. */
@@ -67,8 +66,11 @@ export class GrpcQueue {
    * much time that even their refusals come too late, so they are refused unread.
    */
   isTooLongFor(flow: object, timeoutMilliseconds: number): boolean {
-    const drain = this.size > 0 ? this.#drains.get(flow) : undefined;
-    return drain?.isTooLong(this.sizeOf(flow), timeoutMilliseconds, performance.now()) === true;
+    if (this.size === 0 || this.#total.started < SAMPLE_CALLS_MIN) return false;
+    // A connection's rate rises when the others' backlogs end.
+    if (this.#total.fits(this.size, timeoutMilliseconds)) return false;
+    const size = this.#queue.sizeOf(flow);
+    return this.#drains.get(flow)?.isTooLong(size, timeoutMilliseconds, performance.now()) === true;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */
@@ -81,6 +83,7 @@ export class GrpcQueue {
   add(call: QueuedCall): void {
     if (this.size === 0) {
       this.#beginPeriod(call.queuedAt);
+      this.#total = new DrainRate(call.queuedAt);
       this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
@@ -120,6 +123,7 @@ export class GrpcQueue {
     if (this.size === 0) return;
     const now = performance.now();
     this.#measure(now);
+    this.#total.iterationEnded(now);
     for (const drain of this.#drains.values()) drain.iterationEnded(now);
     this.#openWindow(now);
     do this.#startNext(now);
@@ -146,6 +150,7 @@ export class GrpcQueue {
       this.#waitedMilliseconds = now - call.queuedAt;
       if (!this.#queue.expires(call, now)) {
         this.#startedCount += 1;
+        this.#total.started += 1;
         const drain = this.#drains.get(call.flow);
         if (drain) drain.started += 1;
         return call.start();

@@ -162,8 +162,7 @@ class ShedCall implements StreamListener {
 /** Whether a call is refused unread. A refusal by the queue is reported to the throttle. */
 function isShed(call: CallHead, queue: GrpcQueue, connection: Http2Connection): boolean {
   const { route, surplus, timeoutMilliseconds } = call;
-  if (surplus?.refuses(timeoutMilliseconds, queue.sizeOf(connection), performance.now()))
-    return true;
+  if (surplus?.refuses(timeoutMilliseconds, performance.now())) return true;
   if (!queue.isTooLongFor(connection, timeoutMilliseconds)) return false;
   route.throttle?.queueRefused(connection, timeoutMilliseconds);
   return true;

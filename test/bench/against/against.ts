@@ -42,7 +42,7 @@ async function addRound(
   rows: readonly Row[],
   round: number,
 ): Promise<void> {
-  // A round's first turn shares the cores with the compiler of the side that has just warmed up, so rounds swap sides.
+  // Rounds swap sides, so that neither side always warms up first.
   const sides = round % 2 === 0 ? (["own", "other"] as const) : (["other", "own"] as const);
   await using stack = new AsyncDisposableStack();
   const running = {

@@ -43,7 +43,8 @@ function start() {
     return queue.refusedCount - before;
   };
   /** Sends a multiple of the capacity, in batches. Returns how many calls were refused unread. */
-  const offer = (load: number, milliseconds: number, batch = 20): number => {
+  const offer = (load: number, milliseconds: number): number => {
+    const batch = 20;
     const began = clock.now;
     let refused = 0;
     for (let sent = 0; clock.now < began + milliseconds;) {
@@ -54,7 +55,7 @@ function start() {
     }
     return refused;
   };
-  return { queue, clock, send, offer };
+  return { clock, send, offer };
 }
 
 test("a backlog of more than a timeout stops growing before its first call expires", () => {
@@ -72,18 +73,25 @@ test("a backlog that fits its timeout takes new calls, even after a pause of the
   expect([send(1500), offer(2, 1500)]).toEqual([0, 0]);
 });
 
-test("a flood's queue is short, and batches pass again soon after it", () => {
-  const { queue, offer } = start();
-  offer(4, 12_000);
-  expect(queue.size).toBeLessThanOrEqual(64);
-  offer(0.5, 2500, 225);
-  expect(offer(0.5, 5000, 225)).toBe(0);
+test("a connection is not judged by its share while its neighbours' bursts last", () => {
+  const { send, offer } = start();
+  for (let each = 0; each < 8; each += 1) send(420, { connection: { runningCalls: 0 } });
+  expect(offer(0.45, 6000)).toBe(0);
+});
+
+test("calls with a long timeout don't hide a flood", () => {
+  const { send, offer } = start();
+  let refused = 0;
+  for (let step = 0; step < 12; step += 1) refused += offer(4, 300) + send(1, { timeout: "60S" });
+  expect(refused).toBeGreaterThan(1500);
 });
 
 test("a burst is not judged by the costlier calls before it", () => {
   const { clock, send, offer } = start();
   clock.perCall = 10;
   send(400);
-  offer(0, 2700);
+  offer(0, 1400);
+  send(600);
+  offer(0, 1300);
   expect(send(1000)).toBe(0);
 });
