@@ -18,34 +18,26 @@
  * targets they would outbid each other without end.
  */
 import { FINISH_FACTOR } from "./admission-queue.ts";
+import {
+  GROW_MAX,
+  GROW_MIN,
+  INTERVAL_MILLISECONDS,
+  LONG_CLIMB_MILLISECONDS,
+  LONG_CLIMB_STEPS,
+  PROOF_MILLISECONDS,
+  QUEUE_CALLS_MIN,
+  SHRINK_MAX,
+  SHRINK_MIN,
+  SIZE_MIN,
+  STEP_FACTOR,
+  STEP_MILLISECONDS,
+  SWING_DECAY,
+  SWING_MILLISECONDS_MAX,
+  TARGET_MILLISECONDS,
+  TOLERANCE,
+  TRIAL_MILLISECONDS,
+} from "./delay-tuning.ts";
 import { RateTrend } from "./rate-trend.ts";
-
-const INTERVAL_MILLISECONDS = 100;
-/** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
-const TARGET_MILLISECONDS = 1000;
-/** A steady load needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
-const LONG_CLIMB_STEPS = 3;
-const LONG_CLIMB_MILLISECONDS = 2500;
-/** Latencies that differ by less than this factor count as equal. */
-const TOLERANCE = 1.25;
-/** Latency has risen by a step if it exceeds the last step by both of these. */
-const STEP_FACTOR = 1.4;
-const STEP_MILLISECONDS = 100;
-const SIZE_MIN = 2;
-/** Fewer calls than this are no cause of a queue. */
-const QUEUE_CALLS_MIN = 2 * SIZE_MIN;
-/** Other clients need this time to shrink their windows too, before the latency can show the effect. */
-const TRIAL_MILLISECONDS = 2000;
-/** A queue that has been shown explains high latency for this long. */
-const PROOF_MILLISECONDS = 15_000;
-/** The factors by which one interval changes the size. A pause of the store must not take most of it away. */
-const SHRINK_MIN = 0.7;
-const SHRINK_MAX = 0.9;
-const GROW_MIN = 1.1;
-const GROW_MAX = 2;
-/** A slow call counts less with each interval. A stall says little about the next call, so its time is capped. */
-const SWING_MILLISECONDS_MAX = 2000;
-const SWING_DECAY = 0.95;
 
 interface Open {
   readonly kind: "open";
@@ -201,7 +193,7 @@ export class DelayWindow {
       state.provenAt = now;
       state.trial = undefined;
     }
-    if (latency > target) return this.#shrink(state, latency, now);
+    if (latency > target) return this.#shrink(state, latency, hasQueue, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
     const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
@@ -257,7 +249,7 @@ export class DelayWindow {
     this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
   }
 
-  #shrink(state: Limited, latency: number, now: number): void {
+  #shrink(state: Limited, latency: number, hasQueue: boolean, now: number): void {
     const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (state.trial === undefined || latency > 2 * state.trial.latency) {
@@ -267,7 +259,9 @@ export class DelayWindow {
     const half = Math.max(SIZE_MIN, trial.size / 2);
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     if (isProven) {
-      this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
+      const factor = Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency));
+      // Without a queue, calls no longer leave in groups, and each costs more than those that the size was found for.
+      this.#resize(this.#size * (hasQueue ? factor : factor / 2), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);

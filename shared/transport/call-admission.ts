@@ -37,6 +37,8 @@ const IDLE_MILLISECONDS = 5000;
  * took the place of one that has ended, batches could only split, as in TCP's silly window syndrome.
  */
 const GROUP_FACTOR = 1.2;
+/** A timeout is reported within this time. If its place were free sooner, a whole new window would be sent first. */
+const REPORT_MILLISECONDS = 1000;
 const PRUNE_MILLISECONDS = 100;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 const CHECK_MILLISECONDS = 3000;
@@ -59,6 +61,8 @@ export interface Ticket {
 }
 
 interface WaitingCall extends Queued {
+  /** The window's load when the call began to wait. */
+  readonly load: number;
   settle(result: Ticket | RpcError): void;
 }
 
@@ -84,6 +88,10 @@ class CallWindow {
     this.#now = now;
   }
 
+  get load(): number {
+    return this.tickets.size + this.queue.size;
+  }
+
   /** Returns nothing while there is no sign of a queue. */
   healthOf({ name }: Endpoint): WindowHealth | undefined {
     if (!this.limit.suspectsQueue) return undefined;
@@ -97,7 +105,7 @@ class CallWindow {
       this.#prunedAt = now;
       for (const ticket of tickets) {
         const isOvertaken = ticket.startedAt < this.servedUpTo - OVERTAKEN_MILLISECONDS;
-        if (isOvertaken || ticket.expiresAt < now) tickets.delete(ticket);
+        if (isOvertaken || ticket.expiresAt < now - REPORT_MILLISECONDS) tickets.delete(ticket);
       }
       const [oldest] = tickets;
       if (oldest && oldest.startedAt >= this.servedUpTo)
@@ -106,10 +114,20 @@ class CallWindow {
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
     }
-    queue.finishMilliseconds = queue.isBurst ? 0 : this.limit.finishMilliseconds;
-    if (tickets.size + queue.size > 0) this.#usedAt = now;
+    if (this.load > 0) this.#usedAt = now;
     else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
       this.limit.open();
+  }
+
+  /**
+   * Returns whether the call has waited too long. A new call will wait longer than this one by the factor by which
+   * the load has grown. While even that fits the timeout, as for callers in a loop, the usual margin is enough.
+   */
+  expires(call: WaitingCall, now: number): boolean {
+    const { queuedAt, expiresAt, load } = call;
+    const fits = (now - queuedAt) * this.load < (expiresAt - queuedAt) * load;
+    this.queue.finishMilliseconds = fits && this.queue.isBurst ? 0 : this.limit.finishMilliseconds;
+    return this.queue.expires(call, now);
   }
 
   refusal(): RpcError {
@@ -222,7 +240,7 @@ export class CallAdmission {
     if (!this.#hasRoom(window)) return;
     while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
-      const isLate = window.queue.expires(call, now);
+      const isLate = window.expires(call, now);
       call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
     }
   }
@@ -236,7 +254,7 @@ export class CallAdmission {
     const { queuedAt, expiresAt } = queued;
     let cancelTimer = (): void => undefined;
     const result = await new Promise<Ticket | RpcError>((settle) => {
-      const call = { ...queued, settle };
+      const call = { ...queued, settle, load: window.load };
       const fail = (error: RpcError): void => {
         if (queue.delete(call)) settle(error);
       };
@@ -245,7 +263,7 @@ export class CallAdmission {
         const now = this.#now();
         this.#admit(window, now);
         if (!queue.has(call)) return;
-        if (queue.expires(call, now)) return fail(window.refusal());
+        if (window.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
         const milliseconds =
           left > 0 ? Math.min(Math.ceil(left), CHECK_MILLISECONDS) : TAIL_CHECK_MILLISECONDS;

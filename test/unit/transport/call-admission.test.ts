@@ -29,7 +29,7 @@ function queueOf(perSecond: number): Model {
 /** Starts 50 puts a second. */
 async function offer(model: Model, seconds = 30) {
   const admission = new CallAdmission(Date.now);
-  const counts = { waited: 0, failed: 0, sent: 0, latency: 0 };
+  const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0 };
   const call = async (): Promise<void> => {
     const deadline = Date.now() + BOUNDS.timeoutMilliseconds;
     const entering = admission.enter(PUT, BOUNDS);
@@ -39,7 +39,10 @@ async function offer(model: Model, seconds = 30) {
     counts.sent += 1;
     if (latency === Infinity) return;
     counts.latency = latency;
-    if (Date.now() + latency > deadline) counts.failed += 1;
+    if (Date.now() + latency > deadline) {
+      counts.failed += 1;
+      counts.late += 1;
+    }
     setTimeout(() => admission.leave(ticket), latency);
   };
   const starting = setInterval(() => void call().catch(() => (counts.failed += 1)), 20);
@@ -174,6 +177,27 @@ test("a call's margin covers a recent slow interval, and returns to the usual la
   expect(window.finishMilliseconds).toBeCloseTo(2850);
   for (let interval = 0; interval < 20; interval += 1) respond(900);
   expect(window.finishMilliseconds).toBe(1350);
+});
+
+test("a window whose queue has drained shrinks fast if its calls get slow", () => {
+  const { window, respond } = limitedWindow();
+  respond(900);
+  window.responded(Date.now(), Date.now() + 1500);
+  window.adjust({ inFlight: 20, hasQueue: false, started: 0 }, Date.now() + 1500);
+  expect(window.size).toBeLessThan(10);
+});
+
+test("a call that has just timed out keeps its place until it reports that", async () => {
+  const admission = new CallAdmission(Date.now, 8);
+  for (let call = 0; call < 8; call += 1) await admission.enter(PUT, BOUNDS);
+  vi.advanceTimersByTime(BOUNDS.timeoutMilliseconds + 150);
+  expect(admission.enter(PUT, BOUNDS)).toBeInstanceOf(Promise);
+});
+
+test("under a growing load, no call is sent with too little time to finish", async () => {
+  const store = queueOf(20);
+  const { late } = await offer((now) => store(now) + (now % 3000 < 1000 ? 700 : 0), 20);
+  expect(late).toBe(0);
 });
 
 test("a window that opens forgets its slow calls", () => {

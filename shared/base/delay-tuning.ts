@@ -1,0 +1,28 @@
+/** The parameters of `delay-window.ts`. This file imports nothing, so that bundlers inline them. */
+
+export const INTERVAL_MILLISECONDS = 100;
+/** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
+export const TARGET_MILLISECONDS = 1000;
+/** A steady load needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
+export const LONG_CLIMB_STEPS = 3;
+export const LONG_CLIMB_MILLISECONDS = 2500;
+/** Latencies that differ by less than this factor count as equal. */
+export const TOLERANCE = 1.25;
+/** Latency has risen by a step if it exceeds the last step by both of these. */
+export const STEP_FACTOR = 1.4;
+export const STEP_MILLISECONDS = 100;
+export const SIZE_MIN = 2;
+/** Fewer calls than this are no cause of a queue. */
+export const QUEUE_CALLS_MIN = 4;
+/** Other clients need this time to shrink their windows too, before the latency can show the effect. */
+export const TRIAL_MILLISECONDS = 2000;
+/** A queue that has been shown explains high latency for this long. */
+export const PROOF_MILLISECONDS = 15_000;
+/** The factors by which one interval changes the size. A pause of the store must not take most of it away. */
+export const SHRINK_MIN = 0.7;
+export const SHRINK_MAX = 0.9;
+export const GROW_MIN = 1.1;
+export const GROW_MAX = 2;
+/** A slow call counts less with each interval. A stall says little about the next call, so its time is capped. */
+export const SWING_MILLISECONDS_MAX = 2000;
+export const SWING_DECAY = 0.95;
