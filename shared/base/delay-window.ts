@@ -193,7 +193,7 @@ export class DelayWindow {
       state.provenAt = now;
       state.trial = undefined;
     }
-    if (latency > target) return this.#shrink(state, latency, hasQueue, now);
+    if (latency > target) return this.#shrink(state, latency, now);
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
     const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
@@ -249,7 +249,7 @@ export class DelayWindow {
     this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
   }
 
-  #shrink(state: Limited, latency: number, hasQueue: boolean, now: number): void {
+  #shrink(state: Limited, latency: number, now: number): void {
     const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (state.trial === undefined || latency > 2 * state.trial.latency) {
@@ -259,9 +259,7 @@ export class DelayWindow {
     const half = Math.max(SIZE_MIN, trial.size / 2);
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     if (isProven) {
-      const factor = Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency));
-      // Without a queue, calls no longer leave in groups, and each costs more than those that the size was found for.
-      this.#resize(this.#size * (hasQueue ? factor : factor / 2), now);
+      this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);

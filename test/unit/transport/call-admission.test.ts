@@ -179,14 +179,6 @@ test("a call's margin covers a recent slow interval, and returns to the usual la
   expect(window.finishMilliseconds).toBe(1350);
 });
 
-test("a window whose queue has drained shrinks fast if its calls get slow", () => {
-  const { window, respond } = limitedWindow();
-  respond(900);
-  window.responded(Date.now(), Date.now() + 1500);
-  window.adjust({ inFlight: 20, hasQueue: false, started: 0 }, Date.now() + 1500);
-  expect(window.size).toBeLessThan(10);
-});
-
 test("a call that has just timed out keeps its place until it reports that", async () => {
   const admission = new CallAdmission(Date.now, 8);
   for (let call = 0; call < 8; call += 1) await admission.enter(PUT, BOUNDS);
