@@ -177,8 +177,7 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   #countExcess(timeout: number, now: number): void {
-    this.#excess ??= { since: now, expired: 0, timeouts: 0, left: 0 };
-    const excess = this.#excess;
+    const excess = (this.#excess ??= { since: now, expired: 0, timeouts: 0, left: 0 });
     excess.expired += 1;
     excess.timeouts += timeout;
     if (now - excess.since < EXCESS_MILLISECONDS) return;

@@ -18,6 +18,8 @@ export const QUEUE_CALLS_MIN = 4;
 export const TRIAL_MILLISECONDS = 2000;
 /** A queue that has been shown explains high latency for this long. */
 export const PROOF_MILLISECONDS = 15_000;
+/** It doesn't explain a latency that half the window has changed by less than this share. */
+export const STEADY_SHARE = 0.05;
 /** The factors by which one interval changes the size. A pause of the store must not take most of it away. */
 export const SHRINK_MIN = 0.7;
 export const SHRINK_MAX = 0.9;

@@ -29,6 +29,7 @@ import {
   SHRINK_MAX,
   SHRINK_MIN,
   SIZE_MIN,
+  STEADY_SHARE,
   STEP_FACTOR,
   STEP_MILLISECONDS,
   SWING_DECAY,
@@ -258,7 +259,8 @@ export class DelayWindow {
     const { trial } = state;
     const half = Math.max(SIZE_MIN, trial.size / 2);
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
-    if (isProven) {
+    const isSteady = this.#size <= half && Math.abs(latency / trial.latency - 1) < STEADY_SHARE;
+    if (isProven && !isSteady) {
       this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };

@@ -71,8 +71,7 @@ class CallWindow {
   readonly limit = new DelayWindow();
   readonly queue = new AdmissionQueue<WaitingCall>();
   readonly tickets = new Set<Ticket>();
-  /** A function may rightly take any time, and its server has its own queue. */
-  readonly isSizedByDelay: boolean;
+  readonly kind: CallKind;
   /** The start of the newest call that has had a response. */
   servedUpTo = -Infinity;
   started = 0;
@@ -84,7 +83,7 @@ class CallWindow {
   readonly #now: () => number;
 
   constructor(kind: CallKind, now: () => number) {
-    this.isSizedByDelay = kind !== "function";
+    this.kind = kind;
     this.#now = now;
   }
 
@@ -199,7 +198,8 @@ export class CallAdmission {
     window.isUnanswered = isOutage(error);
     if (window.isUnanswered) window.limit.failed(startedAt, window.tickets.size, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
-    if (error === undefined && window.isSizedByDelay) {
+    // A function may rightly take any time, and its server has its own queue.
+    if (error === undefined && window.kind !== "function") {
       window.servedUpTo = Math.max(window.servedUpTo, startedAt);
       window.limit.responded(startedAt, now);
     }

@@ -192,6 +192,13 @@ test("under a growing load, no call is sent with too little time to finish", asy
   expect(late).toBe(0);
 });
 
+test("a steady delay just after a peak doesn't shrink a window to nothing", () => {
+  const { window, respond } = limitedWindow();
+  respond(900);
+  for (let interval = 0; interval < 5; interval += 1) respond(1600);
+  expect(window.size).toBeGreaterThan(20);
+});
+
 test("a window that opens forgets its slow calls", () => {
   const { window, respond } = limitedWindow();
   respond(6000);
