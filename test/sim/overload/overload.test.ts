@@ -1,4 +1,5 @@
 /** Peaks and bursts at stores whose work takes time. `OVERLOAD_SEEDS=500` runs so many peaks, each with its seed. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
@@ -109,6 +110,24 @@ test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retr
       expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
     },
   ));
+
+test.for([1, 3])(
+  "behind seconds of queued writes, a dead holder's lease ends on time, and a read passes (%i members)",
+  (count) =>
+    onCostlyStore({ servers: "members", count, readShare: 0.1 }, 1, async (deployment) => {
+      await using store = deployment.connect("socket");
+      const lease = await store.lease(12);
+      await store.put("lock", "mine", { lease });
+      lease.close();
+      using _ = setInterval(() => void outcomeOf(deployment.put("k")), 500 / deployment.capacity);
+      await sleep(10_000);
+      // Health checks make such a read.
+      const bounds = { timeoutMilliseconds: 1500 };
+      expect(await store.get("lock", bounds)).toBeDefined();
+      await sleep(2000);
+      expect(await store.get("lock", bounds)).toBeUndefined();
+    }),
+);
 
 test("a revocation doesn't overtake its client's queued writes", () =>
   onCostlyStore(

@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { type RpcError, rpcError } from "../../../../shared/api/errors.ts";
 import { type Budgets, NODE_BUDGETS, OBJECT_BUDGETS } from "../../../../shared/peer/budgets.ts";
 import { ProposalWindow } from "../../../../shared/peer/consensus/proposal-window.ts";
+import { COUNT_METRICS } from "../../../../shared/peer/metrics.ts";
 import { OWN_CALL } from "../../../../shared/peer/services.ts";
 import { refuse } from "../../../../shared/peer/gateway/gateway.ts";
 import { connect } from "../../../../shared/sdk/client/index.ts";
@@ -83,7 +84,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
       isStalled = false;
       return settled(call);
     };
-    return { peer, kv, lease, id, flood, flooder, cancels, resume };
+    return { peer, clock, kv, lease, id, flood, flooder, cancels, resume };
   }
 
   test("those whose caller has gone are dropped", async () => {
@@ -94,6 +95,17 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
       reason: { code: "canceled", outcome: "none" },
     });
     expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
+  });
+
+  test("the metrics count them, and then their refusals", async () => {
+    const { peer, clock } = await backlog();
+    const metric = (name: string) =>
+      COUNT_METRICS.find((each) => each.name === `quorate_write_queue_${name}`)?.read(
+        peer.counts(),
+      );
+    expect(["length", "refused_total"].map(metric)).toEqual([744, 0]);
+    await clock.advance(10_000);
+    expect(["length", "refused_total"].map(metric)).toEqual([0, 744]);
   });
 
   test("a revocation passes them", async () => {
