@@ -33,7 +33,7 @@ const OVERTAKEN_MILLISECONDS = 1000;
 /** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
 const IDLE_MILLISECONDS = 5000;
 /**
- * Waiting calls fill their window to this multiple, so that they leave in groups, which share a POST or a frame. If each
+ * Waiting calls fill their window to this multiple, so that they leave in groups and share a POST or a frame. If each
  * took the place of one that has ended, batches could only split, as in TCP's silly window syndrome.
  */
 const GROUP_FACTOR = 1.2;

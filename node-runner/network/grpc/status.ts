@@ -44,7 +44,7 @@ export const DEADLINE_EXCEEDED: Failure = {
 };
 /** Longer messages are truncated, because clients limit the size of a header list. */
 const MESSAGE_BYTES_MAX = 4096;
-/** Under overload these failures must cost far less than a call, so they are encoded once, and sent as HPACK indexes. */
+/** Under overload these failures must cost far less than a call, so they are encoded once, and indexed by HPACK. */
 const FREQUENT_REPLIES: ReadonlyMap<Failure, PreparedHeaders> = new Map(
   [OVERLOAD, DEADLINE_EXCEEDED].map((failure) => [
     failure,

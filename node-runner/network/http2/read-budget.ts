@@ -3,7 +3,7 @@
  * before it goes on, which takes a member with little CPU time seconds. A renewal needs several iterations.
  */
 
-/** It far exceeds the time for starting and applying calls, so that a surplus is read and refused, and not left to age. */
+/** It far exceeds the time for starting and applying calls, so that a surplus is refused, and not left to age. */
 const READ_MILLISECONDS_MAX = 200;
 /** A chunk with fewer new streams is no part of a flood, and doesn't pay for the clock. */
 const FLOOD_STREAMS_MIN = 16;

@@ -136,7 +136,7 @@ test("the window closes between two convoys of responses", async () => {
   expect(waited).toBeGreaterThan(0);
 });
 
-/** Returns a window that a climb has limited to 20 calls. `respond` is an interval in which all calls take that long. */
+/** Returns a window that a climb has limited to 20. `respond` is an interval in which all calls take that long. */
 function limitedWindow() {
   const window = new DelayWindow();
   const respond = (latency: number, count = 40): void => {

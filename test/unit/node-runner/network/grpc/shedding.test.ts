@@ -73,7 +73,7 @@ test("a backlog that fits its timeout takes new calls, even after a pause of the
   expect([send(1500), offer(2, 1500)]).toEqual([0, 0]);
 });
 
-test("a connection is not judged by its share while its neighbours' bursts last", () => {
+test("a connection is not refused for its small share while its neighbours' bursts last", () => {
   const { send, offer } = start();
   for (let each = 0; each < 8; each += 1) send(420, { connection: { runningCalls: 0 } });
   expect(offer(0.45, 6000)).toBe(0);
@@ -86,7 +86,7 @@ test("calls with a long timeout don't hide a flood", () => {
   expect(refused).toBeGreaterThan(1500);
 });
 
-test("a burst is not judged by the costlier calls before it", () => {
+test("a burst is not refused because of the costlier calls before it", () => {
   const { clock, send, offer } = start();
   clock.perCall = 10;
   send(400);
