@@ -41,14 +41,25 @@ import type { Compare, Op, RangeOp, TxnOp } from "./command.ts";
 import type { KeyValue, RangeResult } from "../base/key-value.ts";
 import type { WatchedEvent, LinkFailure, OpResult } from "./link.ts";
 import { isCauseCode } from "../base/cause-codes.ts";
+import {
+  PUT_ADDS,
+  PUT_IGNORE_LEASE,
+  PUT_IGNORE_VALUE,
+  PUT_MERGES,
+  PUT_PREVIOUS_KV,
+  PUT_TTL,
+  RANGE_IS_NO_PAGE,
+  RANGE_IS_PAGE,
+  RANGE_SKIPS_COUNT,
+  RANGE_WITH_EXPIRIES,
+  TXN_WITH_RECEIPT,
+} from "./op-flags.ts";
 
 const SORT_ORDERS = ["none", "ascend", "descend"] as const;
 export const SORT_TARGETS = ["key", "version", "create", "mod", "value"] as const;
 export const COMPARE_TARGETS = ["version", "create", "mod", "value", "lease"] as const;
 const COMPARE_RESULTS = ["equal", "greater", "less", "notEqual"] as const;
 const OP_KINDS = ["range", "put", "deleteRange", "txn"] as const;
-const TXN_WITH_RECEIPT = 4;
-const RANGE_WITH_EXPIRIES = 256;
 
 export function encodeKeyValue(kv: KeyValue): unknown[] {
   return [kv.key, kv.value, kv.createRevision, kv.modRevision, kv.version, kv.lease];
@@ -69,14 +80,6 @@ export function keyValueOf(value: unknown): KeyValue {
 export function encodeOptional(kv: KeyValue | undefined): unknown[] | null {
   return kv === undefined ? null : encodeKeyValue(kv);
 }
-
-/** The flags of a put; see the layout above. */
-const PUT_PREVIOUS_KV = 1;
-const PUT_IGNORE_VALUE = 2;
-const PUT_IGNORE_LEASE = 4;
-const PUT_TTL = 8;
-const PUT_ADDS = 16;
-const PUT_MERGES = 32;
 
 export function encodeOp(op: Op): unknown[] {
   switch (op.kind) {
@@ -110,11 +113,6 @@ export function encodeOp(op: Op): unknown[] {
       ];
   }
 }
-
-/** Members before 0.2.0 ignore this flag, and count. */
-const RANGE_SKIPS_COUNT = 128;
-const RANGE_IS_PAGE = 512;
-const RANGE_IS_NO_PAGE = 1024;
 
 function encodeRange(op: RangeOp): unknown[] {
   const flags =

@@ -20,27 +20,16 @@ import { markRequest } from "../../../transport/platform.ts";
 import type { ClientPlatform } from "../../../transport/platform.ts";
 import { Opaque } from "../data/opaque.ts";
 import type { Confirmable } from "./confirm.ts";
-
-/** One client's renewals that fall due within this time share a message. */
-const RENEW_GATHER_MILLISECONDS = 100;
-/**
- * A lease's owner considers it expired this share of its TTL early, to allow for clock drift
- * against the members.
- */
-const DRIFT_SHARE = 0.01;
-/** The minimum of that margin: a busy event loop fires a timer late, however short the TTL. */
-const MARGIN_MILLISECONDS_MIN = 100;
-/** A timer that is this late belonged to a Worker request that has ended. */
-const MINDER_LATE_MILLISECONDS = 1000;
-
-/** An election with the members' default timing takes up to this long if its first vote is split. */
-const ELECTION_MILLISECONDS = 4000;
-/** A short lease is renewed early so that it outlasts an election, but not more often than this. */
-const EARLY_RENEWAL_MILLISECONDS_MIN = 1000;
-/** The least time before a renewal in flight gets a second one. It exceeds the time that gathers renewals. */
-const OVERLAP_MILLISECONDS_MIN = 250;
-/** The least pause after a failed renewal. A retry that was due within the gathering time would leave at once. */
-const RETRY_MILLISECONDS_MIN = RENEW_GATHER_MILLISECONDS + 10;
+import {
+  DRIFT_SHARE,
+  EARLY_RENEWAL_MILLISECONDS_MIN,
+  ELECTION_MILLISECONDS,
+  MARGIN_MILLISECONDS_MIN,
+  MINDER_LATE_MILLISECONDS,
+  OVERLAP_MILLISECONDS_MIN,
+  RENEW_GATHER_MILLISECONDS,
+  RETRY_MILLISECONDS_MIN,
+} from "./lease-tuning.ts";
 
 /** Options of `Store.lease`. */
 export interface LeaseOptions extends CallOptions {

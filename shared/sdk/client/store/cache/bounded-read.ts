@@ -18,31 +18,23 @@ import { realTimer } from "../../../../base/time/real-time.ts";
 import { pause, settledWithin } from "../../../../base/time/timers.ts";
 import type { Connection } from "../../../../transport/connection.ts";
 import type { Consistency } from "../../data/consistency.ts";
+import {
+  REFRESH_AGE_SHARE,
+  REFRESH_HITS_MIN,
+  REFRESH_TRIPS,
+  RESULT_BYTES_MAX,
+  TAKEOVER_ASSUMED_TRIP_MILLISECONDS,
+  TAKEOVER_MILLISECONDS_MIN,
+  TAKEOVER_TRIPS,
+  WAIT_MILLISECONDS_MAX,
+  WAIT_SHARE,
+} from "./cache-tuning.ts";
 import { forgetWrites, lastWriteOf } from "./recent-writes.ts";
 import type { Keys } from "./recent-writes.ts";
 import { OVERHEAD_BYTES } from "./slots.ts";
 import type { Slot } from "./slots.ts";
 
-/** A larger result would evict too many others. */
-const RESULT_BYTES_MAX = 1024 * 1024;
-/** A reader waits for another's call until that is this old, and for this share of its own timeout. */
-const WAIT_MILLISECONDS_MAX = 1000;
-const WAIT_SHARE = 0.25;
-/**
- * In a Worker, the other's request may have ended, and nothing reports that. So a reader takes over after this many
- * round trips. Until a result has measured the trip, it is assumed. The minimum allows for a near store's jitter.
- */
-const TAKEOVER_TRIPS = 2;
-const TAKEOVER_ASSUMED_TRIP_MILLISECONDS = 100;
-const TAKEOVER_MILLISECONDS_MIN = 50;
 const POLL_MILLISECONDS = { first: 1, max: 16 };
-/**
- * A result with this many hits is refreshed this many round trips before it expires. The refresh allows only a
- * share of the bound, because a member would otherwise respond with a state that is about to expire too.
- */
-const REFRESH_HITS_MIN = 16;
-const REFRESH_TRIPS = 2;
-const REFRESH_AGE_SHARE = 0.25;
 
 /** What the cache needs to know of a result. Its other fields must be immutable. */
 export interface Cacheable {

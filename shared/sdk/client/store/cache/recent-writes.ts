@@ -4,11 +4,7 @@
  */
 import { compareBytes } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
-
-/** An older write, or one with longer keys, counts as a write of all keys of its scope. */
-const WRITES_MAX = 1024;
-const KEY_BYTES_MAX = 1024;
-const SCOPES_MAX = 1024;
+import { KEY_BYTES_MAX, SCOPES_MAX, WRITES_MAX } from "./cache-tuning.ts";
 
 /** One key, or a range as the link has it. */
 export interface Keys {
