@@ -19,30 +19,22 @@ import * as LIMITS from "../base/link-limits.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
+import {
+  BACKOFF_MILLISECONDS,
+  BACKOFF_MILLISECONDS_MAX,
+  HEAD_START_MILLISECONDS,
+  KEEPALIVE_TIMEOUT_MILLISECONDS,
+  PING_AT_TICK,
+  PONG_MILLISECONDS_MAX,
+  PONG_MILLISECONDS_MIN,
+  SLOW_BYTES_PER_MILLISECOND,
+  STABLE_MILLISECONDS,
+  TICK_MILLISECONDS,
+} from "./link-tuning.ts";
 import type { Endpoint, SocketLike } from "./platform.ts";
 
-/** The tick while a call or a probe is in flight. */
-const TICK_MILLISECONDS = 300;
-/** The tick while only watches wait, and another member could serve them. */
-export const WATCH_TICK_MILLISECONDS = 3000;
-/** The first tick may come right after a message, so only the second one shows silence. */
-const PING_AT_TICK = 2;
-/** The time that a pong may take. Within these bounds, it is twice what recent pongs took. */
-const PONG_MILLISECONDS_MIN = 2 * TICK_MILLISECONDS;
-const PONG_MILLISECONDS_MAX = 12_000;
-const HEAD_START_MILLISECONDS = 500;
-/** The silence that ends a socket although its endpoint responds. TCP repairs a few lost packets sooner. */
-const KEEPALIVE_TIMEOUT_MILLISECONDS = 2700;
 /** The same while a large message may be on its way. An idle link is pinged just before that. */
 export const BULK_TIMEOUT_MILLISECONDS = 2 * LIMITS.clientSilenceMilliseconds + 3000;
-/** A message that was announced adds the time that it needs on a line of 64 kbit/s. */
-const SLOW_BYTES_PER_MILLISECOND = 8;
-/** A verdict that may have been wrong adds this to the keepalive timeout, after quadrupling what was added before. */
-const BACKOFF_MILLISECONDS = 6000;
-/** It lets the largest message, of 16 MiB, pass a line of 300 kbit/s. */
-const BACKOFF_MILLISECONDS_MAX = 400_000;
-/** A socket that works for this long beyond the added time ends the backoff. */
-const STABLE_MILLISECONDS = 60_000;
 
 /** An edge's other sockets to the same member. They spare each other pings and races. */
 interface Siblings {

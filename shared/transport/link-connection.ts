@@ -1,5 +1,5 @@
 /**
- * The client side of one WebSocket connection: pipelined calls, batched per microtask, and watch
+ * The client side of one WebSocket connection: pipelined calls, batched by `LinkOutbox`, and watch
  * streams. It does not reconnect; `LinkCaller` does. When it closes, writes that were sent fail
  * with outcome `unknown`, and all other calls with outcome `none`.
  *
@@ -16,7 +16,14 @@ import * as LIMITS from "../base/link-limits.ts";
 import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import { encodeCallFrame, joinFrames } from "../wire/link-codec.ts";
-import { LINK_PING, LINK_PONG, LINK_VERSION, isLinkWrite, watchFrameOf } from "../wire/link.ts";
+import {
+  LINK_PING,
+  LINK_PONG,
+  LINK_VERSION,
+  isKeyWrite,
+  isLinkWrite,
+  watchFrameOf,
+} from "../wire/link.ts";
 import type {
   LinkResponse,
   LinkCallFrame,
@@ -39,18 +46,19 @@ import type { WatchHandle, WatchListener } from "./caller.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { COMMITTING_MILLISECONDS } from "./endpoint-health.ts";
-import { FailureDetector, WATCH_TICK_MILLISECONDS } from "./failure-detector.ts";
+import { FailureDetector } from "./failure-detector.ts";
+import { LinkOutbox } from "./link-outbox.ts";
+import {
+  BATCH_HEAD_BYTES_MAX,
+  BULK_REQUEST_BYTES,
+  BUSY_FACTOR,
+  HELD_TIMEOUT_MILLISECONDS_MIN,
+  WATCH_TICK_MILLISECONDS,
+} from "./link-tuning.ts";
 import { onWake, whenOpen } from "./platform.ts";
 import type { Endpoint, SocketLike } from "./platform.ts";
 import type { Greeting } from "./token.ts";
 import { unreachableError } from "./unreachable.ts";
-
-/** The largest header of a batch of frames. */
-const BATCH_HEAD_BYTES_MAX = 9;
-/** A slow uplink needs seconds for requests of this size in all, and a ping waits behind them. */
-const BULK_REQUEST_BYTES = 16 * 1024;
-/** After a handshake that has queued, the rest of its crowd may keep the server busy for this multiple of its time. */
-const BUSY_FACTOR = 4;
 
 interface ConnectionOptions {
   /** The client's endpoints, of which the others could take over from this one. */
@@ -63,7 +71,6 @@ interface Pending {
   readonly write: boolean;
   /** What may delay a pong without a sign of progress: its request, or a response of any size. */
   readonly bytes: number;
-  sent: boolean;
   /** Cancels the call's timeout. */
   off(): void;
   resolve(response: LinkResponse): void;
@@ -90,9 +97,9 @@ export class LinkConnection {
   /** Settles `opened`; undefined afterwards. */
   #welcomed: ((error?: RpcError) => void) | undefined;
   #nextNumber = 1;
-  #batch: Bytes[] = [];
-  #batchBytes = 0;
-  #batchCalls: Pending[] = [];
+  readonly #outbox: LinkOutbox;
+  /** The calls with lower numbers may have reached the server. */
+  #firstUnsent = 0;
   #state: State = { kind: "connecting" };
   /** Undefined before the handshake. */
   #detector: FailureDetector | undefined;
@@ -119,6 +126,11 @@ export class LinkConnection {
     this.#greeting = greeting;
     this.#options = options;
     this.dialedAt = this.#now();
+    this.#outbox = new LinkOutbox(
+      (frames) => this.#send(frames),
+      () => this.#now(),
+      options.schedule ?? runtimeTimer,
+    );
     const off = limit({ milliseconds: LIMITS.clientHandshakeMilliseconds }, () => {
       this.#fail(unreachableError(`${endpoint.name} did not respond in time`));
     });
@@ -186,17 +198,18 @@ export class LinkConnection {
       const off = limit({ milliseconds: timeoutMilliseconds, signal, schedule }, (aborted) => {
         this.#isDoubted ||= !aborted;
         // A request that is still queued goes out in the same batch as its cancellation.
-        this.#queue({ kind: "cancel", id });
+        this.#queue({ kind: "cancel", id }, !aborted);
         const abandoned = { write, cause: signal?.reason };
         this.#settle(id)?.reject(aborted ? cancelledError(abandoned) : deadlineError(abandoned));
       });
       // Only reads have responses of several megabytes, and some runtimes show those as they arrive.
       const isRead = !write && "op" in request && this.#socket.receivedBytes === undefined;
       const bytes = isRead ? Infinity : frame.length;
-      const pending: Pending = { write, bytes, sent: false, off, resolve, reject };
-      this.#calls.set(id, pending);
-      this.#batchCalls.push(pending);
-      this.#queueBytes(frame);
+      this.#calls.set(id, { write, bytes, off, resolve, reject });
+      this.#outbox.add(
+        frame,
+        isKeyWrite(request) && timeoutMilliseconds >= HELD_TIMEOUT_MILLISECONDS_MIN,
+      );
       this.#detector?.sent();
     });
   }
@@ -267,7 +280,7 @@ export class LinkConnection {
     socket.binaryType = "arraybuffer";
     const hello = (): void => {
       this.#progressed();
-      this.#queueBytes(this.#hello({ asksForProgress: true }));
+      this.#outbox.add(this.#hello({ asksForProgress: true }));
     };
     if (socket.readyState === 1) hello();
     else socket.addEventListener("open", hello);
@@ -302,6 +315,7 @@ export class LinkConnection {
       return;
     }
     for (const frame of frames) this.#handle(frame);
+    this.#outbox.received();
   }
 
   #handle(frame: LinkReplyFrame): void {
@@ -358,6 +372,7 @@ export class LinkConnection {
     const canFailOver = server === "member" && (endpoints?.ring.count ?? 1) > 1;
     const wasQueued = (this.progressMilliseconds ?? 0) >= LIMITS.handshakeProgressMilliseconds;
     const waited = wasQueued ? this.#now() - this.dialedAt : 0;
+    this.#outbox.handshakeMilliseconds = this.#now() - this.dialedAt;
     const busyUntil = this.#now() + BUSY_FACTOR * waited;
     const detector = new FailureDetector({
       endpoint,
@@ -401,28 +416,14 @@ export class LinkConnection {
     });
   }
 
-  #queue(frame: LinkCallFrame): void {
-    this.#queueBytes(encodeCallFrame(frame));
+  #queue(frame: LinkCallFrame, mayWait?: boolean): void {
+    this.#outbox.add(encodeCallFrame(frame), mayWait);
   }
 
-  #queueBytes(frame: Bytes): void {
+  #send(frames: readonly Bytes[]): void {
     if (this.isDrained) return;
-    // A batch has the same size limit as a frame.
-    if (this.#batchBytes + frame.length + BATCH_HEAD_BYTES_MAX > LIMITS.frameBytesMax)
-      this.#flush();
-    this.#batchBytes += frame.length;
-    // All frames that are queued before the next microtask go out in one batch.
-    if (this.#batch.push(frame) === 1) queueMicrotask(() => this.#flush());
-  }
-
-  #flush(): void {
-    if (this.isDrained || this.#batch.length === 0) return;
-    const batch = joinFrames(this.#batch);
-    for (const call of this.#batchCalls) call.sent = true;
-    this.#batch = [];
-    this.#batchBytes = 0;
-    this.#batchCalls = [];
-    this.#socket.send(batch);
+    this.#firstUnsent = this.#nextNumber;
+    this.#socket.send(joinFrames(frames));
   }
 
   #closeIfRetired(): void {
@@ -435,13 +436,14 @@ export class LinkConnection {
   #fail(error: RpcError): void {
     if (this.isDrained) return;
     this.#state = { kind: "closed", error };
+    this.#outbox.release();
     this.#stopListening();
     this.#detector?.stop();
     this.#guard?.stop();
     this.#welcomed?.(error);
     for (const [id, call] of this.#calls) {
       this.#settle(id);
-      call.reject(withOutcome(error, call.write && call.sent ? "unknown" : "none"));
+      call.reject(withOutcome(error, call.write && id < this.#firstUnsent ? "unknown" : "none"));
     }
     this.endWatches(error);
     this.#socket.close();

@@ -14,10 +14,8 @@ import { errorOf } from "../../../shared/transport/caller.ts";
 import { reportFailure, type FailureKind } from "../../../shared/transport/endpoint-health.ts";
 import { ClusterGuard } from "../../../shared/transport/cluster-guard.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
-import {
-  FailureDetector,
-  WATCH_TICK_MILLISECONDS,
-} from "../../../shared/transport/failure-detector.ts";
+import { FailureDetector } from "../../../shared/transport/failure-detector.ts";
+import { WATCH_TICK_MILLISECONDS } from "../../../shared/transport/link-tuning.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import {
   beginsWithFailure,

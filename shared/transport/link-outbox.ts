@@ -1,0 +1,85 @@
+/**
+ * Joins a client's frames into messages, in their order. All frames of one microtask share a message. While the server
+ * is silent, writes also wait for each other, much as under Nagle's algorithm.
+ *
+ * A message costs a voter several times as much as a further write in it. If a client kept sending single writes while
+ * its server pauses, the server would need a multiple of that pause to read them, and renewals would wait behind them.
+ * No window prevents that, because a window closes only once responses have got slower.
+ */
+import type { Bytes } from "../base/bytes.ts";
+import { frameBytesMax } from "../base/link-limits.ts";
+import type { Schedule } from "../base/time/timers.ts";
+import {
+  BATCH_HEAD_BYTES_MAX,
+  HOLD_MILLISECONDS,
+  SILENT_MILLISECONDS_MAX,
+  SILENT_MILLISECONDS_MIN,
+  UNANSWERED_MESSAGES_MIN,
+} from "./link-tuning.ts";
+
+export class LinkOutbox {
+  /** A handshake takes at least a round trip. That much silence is due to the distance. */
+  handshakeMilliseconds = 0;
+  readonly #send: (frames: readonly Bytes[]) => void;
+  readonly #now: () => number;
+  readonly #schedule: Schedule;
+  readonly #frames: Bytes[] = [];
+  #bytes = 0;
+  /** Defined exactly while `#frames` are held. */
+  #cancelHold: (() => void) | undefined;
+  /** The messages that could have waited since the server's last message, and the time of the first. */
+  #unanswered = 0;
+  #unansweredSince = 0;
+
+  constructor(send: (frames: readonly Bytes[]) => void, now: () => number, schedule: Schedule) {
+    this.#send = send;
+    this.#now = now;
+    this.#schedule = schedule;
+  }
+
+  /** A frame that may not wait takes the held ones with it. */
+  add(frame: Bytes, mayWait?: boolean): void {
+    // A message has the same size limit as a frame.
+    if (this.#bytes + frame.length + BATCH_HEAD_BYTES_MAX > frameBytesMax) this.#flush();
+    this.#bytes += frame.length;
+    if (!mayWait) this.release();
+    if (this.#frames.push(frame) > 1) return;
+    if (mayWait && this.#countUnanswered()) {
+      this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.release());
+    } else {
+      queueMicrotask(() => this.#flush());
+    }
+  }
+
+  /** Reports a message from the server. */
+  received(): void {
+    this.#unanswered = 0;
+    this.release();
+  }
+
+  /** Ends a hold. The other frames of this microtask still join its message. */
+  release(): void {
+    if (!this.#cancelHold) return;
+    this.#cancelHold();
+    this.#cancelHold = undefined;
+    queueMicrotask(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.release();
+    this.#bytes = 0;
+    if (this.#frames.length > 0) this.#send(this.#frames.splice(0));
+  }
+
+  /** Counts a new message, and returns whether the server is silent. */
+  #countUnanswered(): boolean {
+    const now = this.#now();
+    if (this.#unanswered === 0) this.#unansweredSince = now;
+    this.#unanswered += 1;
+    const usual = Math.min(
+      SILENT_MILLISECONDS_MIN + this.handshakeMilliseconds,
+      SILENT_MILLISECONDS_MAX,
+    );
+    return this.#unanswered > UNANSWERED_MESSAGES_MIN && now - this.#unansweredSince > usual;
+  }
+}

@@ -1,0 +1,99 @@
+/** Which of a link's calls share a message while its server is silent. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
+import { LinkConnection } from "../../../shared/transport/link-connection.ts";
+import { decodeCallBatch, encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
+import { LINK_VERSION, type LinkRequest } from "../../../shared/wire/link.ts";
+import { outcomeOf } from "../../support/open-loop.ts";
+import { untyped } from "../../support/untyped.ts";
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+const DELETE: LinkRequest = {
+  method: "deleteRange",
+  op: { kind: "deleteRange", key: utf8("k"), rangeEnd: EMPTY, previousKv: false },
+};
+const WELCOME = {
+  kind: "welcome",
+  version: LINK_VERSION,
+  clusterId: 1n,
+  memberId: 1n,
+  appliedIndex: 1,
+  server: "member",
+  respondsToPings: true,
+};
+
+async function open(handshakeMilliseconds = 0) {
+  /** The number of frames in each message. */
+  const messages: number[] = [];
+  const socket = Object.assign(new EventTarget(), {
+    send(data: unknown) {
+      if (data instanceof Uint8Array) messages.push(decodeCallBatch(untyped(data)).length);
+    },
+    close() {},
+  });
+  const receive = async (frame: object) => {
+    const data = joinFrames([encodeReplyFrame(untyped(frame))]);
+    socket.dispatchEvent(new MessageEvent("message", { data }));
+    await vi.advanceTimersByTimeAsync(0);
+  };
+  const link = new LinkConnection(
+    untyped({ name: "a" }),
+    untyped(socket),
+    { role: "client", token: "" },
+    { now: Date.now },
+  );
+  vi.advanceTimersByTime(handshakeMilliseconds);
+  await receive(WELCOME);
+  const outcomes: Promise<string>[] = [];
+  const call = async (
+    count: number,
+    { request = DELETE, timeoutMilliseconds = 10_000, gap = 10 } = {},
+  ) => {
+    for (let sent = 0; sent < count; sent += 1) {
+      outcomes.push(outcomeOf(link.call(request, { timeoutMilliseconds, requireLeader: true })));
+      await vi.advanceTimersByTimeAsync(gap);
+    }
+  };
+  return { link, messages, outcomes, call, receive };
+}
+
+test("the writes of a pause share a message for each 300 ms", async () => {
+  const { messages, call } = await open();
+  await call(21 + 90);
+  expect(messages.slice(20)).toEqual([1, 30, 30, 30]);
+});
+
+test.for([
+  { name: "a far server's first round trip", handshake: 800, count: 90 },
+  { name: "a few slow calls", count: 4, gap: 250 },
+  { name: "a pause, if its timeout is short", count: 90, timeoutMilliseconds: 1000 },
+])("no write waits because of $name", async ({ handshake, count, ...how }) => {
+  const { messages, call } = await open(handshake);
+  await call(count, how);
+  expect(messages).toHaveLength(count);
+});
+
+test("another call takes the held writes with it", async () => {
+  const { messages, call } = await open();
+  await call(25);
+  await call(1, { request: { method: "status" } });
+  expect(messages.slice(21)).toEqual([5]);
+});
+
+test("a message from the server ends the hold and the silence", async () => {
+  const { messages, call, receive } = await open();
+  await call(25);
+  await receive(WELCOME);
+  await call(2);
+  expect(messages.slice(21)).toEqual([4, 1, 1]);
+});
+
+test("held writes had no effect if their link closes, and leave no timer", async () => {
+  const { link, messages, outcomes, call } = await open();
+  await call(23);
+  link.close();
+  expect(await Promise.all(outcomes.slice(20))).toEqual(["unknown", "refused", "refused"]);
+  expect([messages.length, vi.getTimerCount()]).toEqual([21, 0]);
+});
