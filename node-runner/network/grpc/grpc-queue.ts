@@ -10,7 +10,6 @@
  * surplus out of this queue.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
-import { DrainRate } from "./drain-rate.ts";
 
 /** It is half of the apply loop's time, so that an iteration starts no more writes than it can finish. */
 const WINDOW_MILLISECONDS = 10;
@@ -23,10 +22,6 @@ const CALL_BYTES = 512;
 const PERIOD_MILLISECONDS = 1000;
 /** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
 const ITERATIONS_PER_CALL = 4;
-/** A connection has a backlog while at least this many of its calls wait. */
-const BACKLOG_CALLS_MIN = 32;
-/** A few costly calls say nothing about those behind them. And beside such calls, queueing costs little. */
-const SAMPLE_CALLS_MIN = 1024;
 
 /**
  * A waiting call must hold no object or array literal of its own. If most objects of a literal survive a scavenge, V8
@@ -48,9 +43,6 @@ export class GrpcQueue {
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
   #period = { since: 0, iterations: 0 };
-  #total = new DrainRate(0);
-  /** The connections that have a backlog. */
-  readonly #drains = new Map<Queued["flow"], DrainRate>();
 
   get size(): number {
     return this.#queue.size;
@@ -59,18 +51,6 @@ export class GrpcQueue {
   /** How long the last call to leave the queue has waited; 0 while the queue is empty. */
   get delayMilliseconds(): number {
     return this.size > 0 ? this.#waitedMilliseconds : 0;
-  }
-
-  /**
-   * Whether a connection's new call would not have its turn before its timeout. Queueing such calls can take so
-   * much time that even their refusals come too late, so they are refused unread.
-   */
-  isTooLongFor(flow: object, timeoutMilliseconds: number): boolean {
-    if (this.size === 0 || this.#total.started < SAMPLE_CALLS_MIN) return false;
-    // A connection's rate rises when the others' backlogs end.
-    if (this.#total.fits(this.size, timeoutMilliseconds)) return false;
-    const size = this.#queue.sizeOf(flow);
-    return this.#drains.get(flow)?.isTooLong(size, timeoutMilliseconds, performance.now()) === true;
   }
 
   /** Returns true if a new call may start at once. Otherwise it must be added. */
@@ -83,13 +63,10 @@ export class GrpcQueue {
   add(call: QueuedCall): void {
     if (this.size === 0) {
       this.#beginPeriod(call.queuedAt);
-      this.#total = new DrainRate(call.queuedAt);
       this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
     this.#queue.add(call);
-    if (this.#queue.sizeOf(call.flow) === BACKLOG_CALLS_MIN)
-      this.#drains.set(call.flow, new DrainRate(call.queuedAt));
     this.#bytes += CALL_BYTES + call.requestBytes;
     while (this.#bytes > BYTES_MAX) this.#startNext(call.queuedAt);
   }
@@ -97,13 +74,8 @@ export class GrpcQueue {
   /** Drops a call that has ended while it waited. */
   delete(call: QueuedCall): void {
     if (!this.#queue.delete(call)) return;
-    this.#removed(call);
+    this.#bytes -= CALL_BYTES + call.requestBytes;
     if (this.#queue.expires(call, performance.now())) this.refusedCount += 1;
-  }
-
-  #removed({ flow, requestBytes }: QueuedCall): void {
-    this.#bytes -= CALL_BYTES + requestBytes;
-    if (this.#queue.sizeOf(flow) < BACKLOG_CALLS_MIN) this.#drains.delete(flow);
   }
 
   #hasTime(): boolean {
@@ -123,8 +95,6 @@ export class GrpcQueue {
     if (this.size === 0) return;
     const now = performance.now();
     this.#measure(now);
-    this.#total.iterationEnded(now);
-    for (const drain of this.#drains.values()) drain.iterationEnded(now);
     this.#openWindow(now);
     do this.#startNext(now);
     while (this.size > 0 && this.#hasTime());
@@ -146,13 +116,10 @@ export class GrpcQueue {
   /** Starts the next call that can still finish, and refuses those before it. */
   #startNext(now: number): void {
     for (let call = this.#queue.shift(); call !== undefined; call = this.#queue.shift()) {
-      this.#removed(call);
+      this.#bytes -= CALL_BYTES + call.requestBytes;
       this.#waitedMilliseconds = now - call.queuedAt;
       if (!this.#queue.expires(call, now)) {
         this.#startedCount += 1;
-        this.#total.started += 1;
-        const drain = this.#drains.get(call.flow);
-        if (drain) drain.started += 1;
         return call.start();
       }
       this.refusedCount += 1;

@@ -115,11 +115,11 @@ export class GrpcServer {
       return IGNORED;
     }
     const surplus = route.throttle?.surplusOf(connection);
-    const call = { route, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" };
-    if (route.queue && isShed(call, route.queue, connection)) {
+    if (route.queue && surplus?.refuses(timeoutMilliseconds, performance.now())) {
       route.queue.refusedCount += 1;
       return new ShedCall(stream);
     }
+    const call = { route, surplus, timeoutMilliseconds, isGzip: encoding === "gzip" };
     return this.#begin(call, stream, connection);
   }
 
@@ -157,15 +157,6 @@ class ShedCall implements StreamListener {
   onData(): void {}
   onWritable(): void {}
   onReset(): void {}
-}
-
-/** Whether a call is refused unread. A refusal by the queue is reported to the throttle. */
-function isShed(call: CallHead, queue: GrpcQueue, connection: Http2Connection): boolean {
-  const { route, surplus, timeoutMilliseconds } = call;
-  if (surplus?.refuses(timeoutMilliseconds, performance.now())) return true;
-  if (!queue.isTooLongFor(connection, timeoutMilliseconds)) return false;
-  route.throttle?.queueRefused(connection, timeoutMilliseconds);
-  return true;
 }
 
 /** "application/grpc", alone or with a subtype or parameters. */
