@@ -12,27 +12,21 @@
  * If that keeps failing, the load is known to exceed the capacity. A long queue then adds only latency, and would
  * outlast the peak. So a shedding queue keeps work for a third of its timeout, as CoDel shortens a standing queue.
  */
+import {
+  EXCESS_MILLISECONDS,
+  EXCESS_SHARE,
+  FINISH_MILLISECONDS,
+  REST_MILLISECONDS,
+  SETBACK_TIMEOUTS,
+  SHEDDING_MILLISECONDS,
+  SHEDDING_SHARE,
+  STEADY_GROWTH_MAX,
+  STEADY_GROWTH_MIN,
+  TAIL_SHARE,
+  TIMEOUT_TOLERANCE,
+  WAIT_SHARE_MIN,
+} from "./admission-tuning.ts";
 import { assert } from "./assert.ts";
-
-/** Work needs this time to finish once it has left the queue, or a quarter of a shorter timeout. */
-const FINISH_MILLISECONDS = 1000;
-/** Where that time is measured, work is allowed this multiple of it, because latency swings under load. */
-export const FINISH_FACTOR = 1.5;
-/** The end of a burst keeps only this share of that time, which a refusal needs to reach its caller. */
-const TAIL_SHARE = 1 / 4;
-/** However slow work is, it may wait for this share of its timeout. */
-const WAIT_SHARE_MIN = 0.1;
-/** Shedding begins if this share of the work expires for this long. The tail of a burst expires all at once. */
-const EXCESS_SHARE = 0.1;
-const EXCESS_MILLISECONDS = 1000;
-/** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
-export const SHEDDING_SHARE = 1 / 3;
-/** Callers that come back after each refusal would keep a queue shedding, although waiting would serve them all. */
-export const SHEDDING_MILLISECONDS = 60_000;
-/** Refusals may empty the queue in the middle of a peak. So a peak is over only if the queue stays empty this long. */
-const REST_MILLISECONDS = 1000;
-/** Equal timeouts differ by up to this factor, because hops subtract the time that they have taken. */
-export const TIMEOUT_TOLERANCE = 1.25;
 
 /**
  * A place in a flow's circular list. Only the queue sets it. A `Set` would drag all work that passes through it into
@@ -51,11 +45,16 @@ export interface Queued extends QueueLink {
   readonly queuedAt: number;
   /** When its caller stops waiting for the result. */
   readonly expiresAt: number;
+  /** The work that was queued or in flight when it arrived. Only the queue sets it. */
+  load?: number;
 }
 
-/** The sentinel of a list that is never empty. Its `next` is the oldest work. */
-interface Flow extends QueueLink {
-  size: number;
+/** The work since the queue's last rest. */
+interface Burst {
+  readonly since: number;
+  served: number;
+  /** When work last began to expire although the load was steady, as after a pause of the store. */
+  setbackAt: number;
 }
 
 function marginOf(timeoutMilliseconds: number): number {
@@ -63,10 +62,10 @@ function marginOf(timeoutMilliseconds: number): number {
 }
 
 export class AdmissionQueue<Work extends Queued> {
-  /** The time that work now needs after the queue, if the owner can tell that this is longer than usual. */
+  /** The time to allow for work after the queue; 0 if the owner has not measured it. */
   finishMilliseconds = 0;
-  /** The flow whose turn is next comes first. */
-  readonly #flows = new Map<Queued["flow"], Flow>();
+  /** The sentinels of lists that are never empty, in the order of their turns. `next` is the oldest work. */
+  readonly #flows = new Map<Queued["flow"], QueueLink>();
   #size = 0;
   /** When the owner last asked whether some work expires, as it does for all work that leaves. */
   #checkedAt = -Infinity;
@@ -74,20 +73,21 @@ export class AdmissionQueue<Work extends Queued> {
   #shedding: { readonly timeoutMax: number; readonly until: number } | undefined;
   /** The work that has expired or left since an expiry that was not due to shedding. `timeouts` is a sum. */
   #excess: { readonly since: number; expired: number; timeouts: number; left: number } | undefined;
-  /** The work that has had its turn since the queue's last rest. Undefined once any has expired. */
-  #burst: { readonly since: number; served: number } | undefined;
+  /** Undefined once the load is known to exceed the capacity. */
+  #burst: Burst | undefined;
+  readonly #inFlight: { readonly size: number };
+
+  /** Where a window is large beside its queue, resizing it would look like a change of the load without `inFlight`. */
+  constructor(inFlight: { readonly size: number } = { size: 0 }) {
+    this.#inFlight = inFlight;
+  }
 
   get size(): number {
     return this.#size;
   }
 
-  /** Whether all work since the queue's last rest has had its turn in time. */
-  get isBurst(): boolean {
-    return !!this.#burst;
-  }
-
-  sizeOf(flow: Queued["flow"]): number {
-    return this.#flows.get(flow)?.size ?? 0;
+  get load(): number {
+    return this.#size + this.#inFlight.size;
   }
 
   has(work: Work): boolean {
@@ -100,12 +100,12 @@ export class AdmissionQueue<Work extends Queued> {
     if (hasRested) {
       this.#shedding = undefined;
       this.#excess = undefined;
-      this.#burst = { since: work.queuedAt, served: 0 };
+      this.#burst = { since: work.queuedAt, served: 0, setbackAt: -Infinity };
     }
     this.#size += 1;
-    const flow = this.#flows.get(work.flow) ?? { size: 0 };
+    work.load = this.load;
+    const flow = this.#flows.get(work.flow) ?? {};
     this.#flows.set(work.flow, flow);
-    flow.size += 1;
     work.previous = flow.previous ?? flow;
     work.next = flow;
     work.previous.next = work;
@@ -115,13 +115,12 @@ export class AdmissionQueue<Work extends Queued> {
   /** Returns false if the work is not in the queue. */
   delete(work: Work): boolean {
     if (!work.previous || !work.next) return false;
+    const isLast = work.previous === work.next;
     work.previous.next = work.next;
     work.next.previous = work.previous;
     work.previous = undefined;
     work.next = undefined;
-    const flow = this.#flows.get(work.flow) as Flow;
-    flow.size -= 1;
-    if (flow.size === 0) this.#flows.delete(work.flow);
+    if (isLast) this.#flows.delete(work.flow);
     this.#size -= 1;
     if (this.#excess) this.#excess.left += 1;
     return true;
@@ -148,7 +147,7 @@ export class AdmissionQueue<Work extends Queued> {
     return !!shedding && now < shedding.until && timeoutMilliseconds <= shedding.timeoutMax;
   }
 
-  /** Returns how long work with this timeout may wait, unless it is at the end of a burst. */
+  /** Returns how long work with this timeout may wait, unless a refusal would make room for nobody. */
   waitMax(timeoutMilliseconds: number, now: number): number {
     const wait =
       timeoutMilliseconds - Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds);
@@ -160,20 +159,30 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /** Returns whether the work has waited too long. The owner must then refuse it. */
-  expires({ queuedAt, expiresAt }: Work, now: number): boolean {
+  expires({ queuedAt, expiresAt, load }: Work, now: number): boolean {
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
-    if (this.#isBurstOverBy(expiresAt - marginOf(timeout) * TAIL_SHARE, now)) return false;
-    this.#burst = undefined;
+    const burst = this.#burst;
+    if (burst) {
+      const margin = marginOf(timeout);
+      const spare = expiresAt - now - margin * TAIL_SHARE;
+      const canFinish =
+        spare > 0 && expiresAt - now > Math.min(margin, this.finishMilliseconds || margin);
+      // New work will wait longer than this by the factor by which the load has grown.
+      const growth = this.load / (load as number);
+      const loadFits = (now - queuedAt) * growth < timeout;
+      const endsInTime = spare * burst.served > (now - burst.since) * this.#size;
+      // In both cases a refusal would make room for nobody, unless earlier work has already proved them wrong.
+      if (((canFinish && loadFits) || endsInTime) && queuedAt >= burst.setbackAt) return false;
+      // A pause delays the work before it, and the work that replaces its failures. Only later expiries show overload.
+      if (growth > STEADY_GROWTH_MIN && now - burst.setbackAt > SETBACK_TIMEOUTS * timeout)
+        burst.setbackAt = now;
+      if (growth < STEADY_GROWTH_MAX && queuedAt < burst.setbackAt + timeout) return true;
+      this.#burst = undefined;
+    }
     if (!this.#isShedding(timeout, now)) this.#countExcess(timeout, now);
     return true;
-  }
-
-  /** If the whole queue has its turn in time at its pace so far, a refusal would make room for nobody. */
-  #isBurstOverBy(time: number, now: number): boolean {
-    const burst = this.#burst;
-    return !!burst && (time - now) * burst.served > (now - burst.since) * this.#size;
   }
 
   #countExcess(timeout: number, now: number): void {

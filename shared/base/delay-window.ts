@@ -17,7 +17,7 @@
  * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
  * targets they would outbid each other without end.
  */
-import { FINISH_FACTOR } from "./admission-queue.ts";
+import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
   GROW_MAX,
   GROW_MIN,
@@ -148,7 +148,9 @@ export class DelayWindow {
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
     if (state.kind === "open" && state.level <= target) return;
     this.#state = { kind: "limited", target, provenAt: now, trial: undefined };
-    this.#resize((Math.min(this.#size, inFlight) * target) / (now - startedAt), now);
+    // A call that had little of its timeout left fails long before it would have been served.
+    const factor = Math.min(SHRINK_MIN, target / (now - startedAt));
+    this.#resize(Math.min(this.#size, inFlight) * factor, now);
   }
 
   /**

@@ -18,32 +18,22 @@ import { linkCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
 import { isRelease } from "../wire/is-release.ts";
 import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
+import {
+  CHECK_MILLISECONDS,
+  GROUP_FACTOR,
+  IDLE_MILLISECONDS,
+  LINK_RESERVE,
+  OVERTAKEN_MILLISECONDS,
+  PRUNE_MILLISECONDS,
+  REPORT_MILLISECONDS,
+  RESERVED_CALLS,
+  TAIL_CHECK_MILLISECONDS,
+} from "./call-tuning.ts";
 import { cancelledError } from "./caller.ts";
 import { WindowHealth } from "./endpoint-health.ts";
 import type { ClientPlatform, Endpoint } from "./platform.ts";
 import { isOutage } from "./signals.ts";
 import type { Lanes } from "./write-lanes.ts";
-
-/** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
-const LINK_RESERVE = 512;
-/** Each kind may have this many calls in flight, even while the others fill the link. */
-const RESERVED_CALLS = 8;
-/** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
-const OVERTAKEN_MILLISECONDS = 1000;
-/** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
-const IDLE_MILLISECONDS = 5000;
-/**
- * Waiting calls fill their window to this multiple, so that they leave in groups and share a POST or a frame. If each
- * took the place of one that has ended, batches could only split, as in TCP's silly window syndrome.
- */
-const GROUP_FACTOR = 1.2;
-/** A timeout is reported within this time. If its place were free sooner, a whole new window would be sent first. */
-const REPORT_MILLISECONDS = 1000;
-const PRUNE_MILLISECONDS = 100;
-/** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
-const CHECK_MILLISECONDS = 3000;
-/** The same at the end of a burst, where the queue keeps a call beyond its longest wait. */
-const TAIL_CHECK_MILLISECONDS = 100;
 
 /** A read is local if a follower or a replica may serve it without the leader. */
 type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
@@ -61,16 +51,14 @@ export interface Ticket {
 }
 
 interface WaitingCall extends Queued {
-  /** The window's load when the call began to wait. */
-  readonly load: number;
   settle(result: Ticket | RpcError): void;
 }
 
 /** The calls of one kind. */
 class CallWindow {
   readonly limit = new DelayWindow();
-  readonly queue = new AdmissionQueue<WaitingCall>();
   readonly tickets = new Set<Ticket>();
+  readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly kind: CallKind;
   /** The start of the newest call that has had a response. */
   servedUpTo = -Infinity;
@@ -85,10 +73,6 @@ class CallWindow {
   constructor(kind: CallKind, now: () => number) {
     this.kind = kind;
     this.#now = now;
-  }
-
-  get load(): number {
-    return this.tickets.size + this.queue.size;
   }
 
   /** Returns nothing while there is no sign of a queue. */
@@ -113,20 +97,10 @@ class CallWindow {
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
     }
-    if (this.load > 0) this.#usedAt = now;
+    if (queue.load > 0) this.#usedAt = now;
     else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
       this.limit.open();
-  }
-
-  /**
-   * Returns whether the call has waited too long. A new call will wait longer than this one by the factor by which
-   * the load has grown. While even that fits the timeout, as for callers in a loop, the usual margin is enough.
-   */
-  expires(call: WaitingCall, now: number): boolean {
-    const { queuedAt, expiresAt, load } = call;
-    const fits = (now - queuedAt) * this.load < (expiresAt - queuedAt) * load;
-    this.queue.finishMilliseconds = fits && this.queue.isBurst ? 0 : this.limit.finishMilliseconds;
-    return this.queue.expires(call, now);
+    queue.finishMilliseconds = this.limit.finishMilliseconds;
   }
 
   refusal(): RpcError {
@@ -240,7 +214,7 @@ export class CallAdmission {
     if (!this.#hasRoom(window)) return;
     while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
-      const isLate = window.expires(call, now);
+      const isLate = window.queue.expires(call, now);
       call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
     }
   }
@@ -254,7 +228,7 @@ export class CallAdmission {
     const { queuedAt, expiresAt } = queued;
     let cancelTimer = (): void => undefined;
     const result = await new Promise<Ticket | RpcError>((settle) => {
-      const call = { ...queued, settle, load: window.load };
+      const call = { ...queued, settle };
       const fail = (error: RpcError): void => {
         if (queue.delete(call)) settle(error);
       };
@@ -263,7 +237,7 @@ export class CallAdmission {
         const now = this.#now();
         this.#admit(window, now);
         if (!queue.has(call)) return;
-        if (window.expires(call, now)) return fail(window.refusal());
+        if (queue.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
         const milliseconds =
           left > 0 ? Math.min(Math.ceil(left), CHECK_MILLISECONDS) : TAIL_CHECK_MILLISECONDS;

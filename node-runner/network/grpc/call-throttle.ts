@@ -10,7 +10,7 @@ import {
   SHEDDING_MILLISECONDS,
   SHEDDING_SHARE,
   TIMEOUT_TOLERANCE,
-} from "../../../shared/base/admission-queue.ts";
+} from "../../../shared/base/admission-tuning.ts";
 
 const PERIOD_MILLISECONDS = 1000;
 /** Responses come in convoys, so the rate is averaged over about this many periods. */

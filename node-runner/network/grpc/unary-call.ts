@@ -12,6 +12,7 @@ import { OVERLOAD, type Failure } from "./status.ts";
 export class UnaryCall extends ServedCall implements QueuedCall {
   previous: QueueLink | undefined;
   next: QueueLink | undefined;
+  load = 0;
   queuedAt = Number.NaN;
   #request: Buffer | undefined;
   /** The size of the request, once it is complete or refused. */

@@ -247,6 +247,7 @@ export class Proposals {
       owner,
       connection,
       flow: options.caller,
+      load: 0,
       previous: undefined,
       next: undefined,
       queuedAt: options.now,

@@ -5,7 +5,8 @@
  * Releases and an operator's commands wait only for the writes of their own connection. The member's own proposals
  * never wait, and renewals, reads and Raft's messages are no proposals.
  */
-import { AdmissionQueue, FINISH_FACTOR, type Queued } from "../../base/admission-queue.ts";
+import { AdmissionQueue, type Queued } from "../../base/admission-queue.ts";
+import { FINISH_FACTOR } from "../../base/admission-tuning.ts";
 import { isWithinShare, Tally } from "../../base/fair-share.ts";
 import type { Command } from "../../wire/command.ts";
 import { isRelease } from "../../wire/is-release.ts";
@@ -37,6 +38,7 @@ export type WriteQueueCounts = Pick<
 export class WriteQueue<Write extends QueuedWrite> {
   readonly #queue = new AdmissionQueue<Write>();
   readonly #byConnection = new Tally<QueuedWrite["connection"]>();
+  readonly #byFlow = new Tally<Queued["flow"]>();
   readonly #passed = new Set<Write>();
   #waitedMilliseconds = 0;
   #refusedCount = 0;
@@ -77,8 +79,7 @@ export class WriteQueue<Write extends QueuedWrite> {
 
   /** Returns true, and counts a refusal, if a new write of this flow is not worth queueing. */
   refuses(flow: Queued["flow"]): boolean {
-    if (isWithinShare(this.#queue.sizeOf(flow), { total: this.size, max: WRITES_MAX }))
-      return false;
+    if (isWithinShare(this.#byFlow.of(flow), { total: this.size, max: WRITES_MAX })) return false;
     this.#refusedCount += 1;
     return true;
   }
@@ -97,20 +98,20 @@ export class WriteQueue<Write extends QueuedWrite> {
       if (this.#timed?.hasEnded !== false) this.#forgetTimes();
     }
     this.#queue.add(write);
-    this.#byConnection.add(write.connection, 1);
+    this.#count(write, 1);
   }
 
   /** Forgets a write that has ended. */
   delete(write: Write): void {
     if (this.#timed?.write === write) this.#timed.hasEnded = true;
     if (this.#passed.size > 0) this.#passed.delete(write);
-    if (this.#queue.delete(write)) this.#byConnection.add(write.connection, -1);
+    if (this.#queue.delete(write)) this.#count(write, -1);
   }
 
   shift(now: number): Write | undefined {
     const write = this.#queue.shift();
     if (write === undefined) return undefined;
-    this.#byConnection.add(write.connection, -1);
+    this.#count(write, -1);
     this.#waitedMilliseconds = now - write.queuedAt;
     return write;
   }
@@ -128,6 +129,11 @@ export class WriteQueue<Write extends QueuedWrite> {
     this.#waitedMilliseconds = now - write.queuedAt;
     this.#refusedCount += 1;
     return true;
+  }
+
+  #count({ connection, flow }: Write, change: number): void {
+    this.#byConnection.add(connection, change);
+    this.#byFlow.add(flow, change);
   }
 
   #updateMargin({ since, size, refusedCount }: TimedWrite, now: number): void {

@@ -50,6 +50,45 @@ test.for([
   expect(late).toHaveLength(expired);
 });
 
+/** Callers in a loop, of whom one is served every 10 ms. Returns the times of the refusals. */
+function refusalsInLoop(callers: number, { pausesAt = [] as number[] } = {}) {
+  const queue = new AdmissionQueue();
+  queue.finishMilliseconds = 40;
+  const refusals = [];
+  for (let now = 0; now < 60_000; now += pausesAt.includes(now) ? 2000 : 10) {
+    while (queue.size < callers) queue.add(work(now, 5000));
+    while (queue.size > 0 && queue.expires(queue.shift() as Queued, now)) refusals.push(now);
+  }
+  return { refusals, waitMax: queue.waitMax(5000, 60_000) };
+}
+
+test("a lasting load that waits for 94 % of its timeout is served, if its work is quick", () => {
+  expect(refusalsInLoop(470).refusals).toEqual([]);
+});
+
+test("callers in a loop recover from each pause", () => {
+  const { refusals, waitMax } = refusalsInLoop(380, { pausesAt: [10_000, 40_000] });
+  expect(refusals.filter((time) => time % 30_000 > 15_000)).toEqual([]);
+  expect(refusals.length).toBeLessThan(380);
+  expect(waitMax).toBe(4000);
+});
+
+test("once work has expired, the work behind it gets its full time to finish", () => {
+  const queue = new AdmissionQueue();
+  queue.finishMilliseconds = 2500;
+  const [first, second] = [work(0), work(1000)];
+  for (const each of [...Array.from({ length: 50 }, () => work(0)), first, second]) queue.add(each);
+  expect([second, first, second].map((each) => queue.expires(each, 8100))).toEqual([
+    false,
+    true,
+    true,
+  ]);
+});
+
+test("more callers in a loop than fit a timeout make the queue shed", () => {
+  expect(refusalsInLoop(700).waitMax).toBeCloseTo(5000 / 3);
+});
+
 test("once work keeps expiring, it waits for a third of its timeout", () => {
   expect(afterExpiries([7000, 8000], { served: 5 }).waitMax(9000, 8000)).toBe(3000);
 });

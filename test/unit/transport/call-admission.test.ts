@@ -170,6 +170,12 @@ test.for([
   expect(window.size).toBe(size);
 });
 
+test("a timeout just past the target still shrinks a window", () => {
+  const { window } = limitedWindow();
+  window.failed(Date.now(), 20, Date.now() + 1010);
+  expect(window.size).toBe(14);
+});
+
 test("a call's margin covers a recent slow interval, and returns to the usual latency", () => {
   const { window, respond } = limitedWindow();
   respond(6000);

@@ -19,8 +19,8 @@ export interface LongRead extends Queued {
 
 export class ReadWindow {
   readonly #limit = new DelayWindow();
-  readonly #queue = new AdmissionQueue<LongRead>();
   readonly #running = new Map<LongRead, { readonly startedAt: number; steps: number }>();
+  readonly #queue = new AdmissionQueue<LongRead>(this.#running);
   #started = 0;
 
   add(read: LongRead): void {
@@ -56,10 +56,10 @@ export class ReadWindow {
   #admit(now: number): void {
     const queue = this.#queue;
     if (this.#limit.isDue(now)) {
-      const hasQueue = queue.size + this.#running.size > this.#limit.size;
+      const hasQueue = queue.load > this.#limit.size;
       this.#limit.adjust({ inFlight: this.#running.size, hasQueue, started: this.#started }, now);
     }
-    queue.finishMilliseconds = queue.isBurst ? 0 : this.#limit.finishMilliseconds;
+    queue.finishMilliseconds = this.#limit.finishMilliseconds;
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
