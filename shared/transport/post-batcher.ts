@@ -14,7 +14,10 @@ import { exchangeFrames, type BatchOptions, type CallFrame } from "./unary-call.
 const BATCH_MAX = { count: 128, bytes: 256 * 1024 };
 /** What an operation or a comparison takes beside its keys and value. */
 const ITEM_BYTES = 64;
-/** Attempts share the first one's timer if their timeouts differ by no more than this part. */
+/**
+ * Attempts share a timer if theirs differ by no more than this part of their calls' whole timeouts. If it were a part
+ * of the time that is left, calls that have queued for long would each take a POST, just when the store is overloaded.
+ */
 const TIMEOUT_TOLERANCE = 0.02;
 /** A get that is refused like this may only have lacked the room that the others took. */
 const CROWDED: readonly string[] = [
@@ -93,15 +96,17 @@ function isAlike(a: Waiting, b: Waiting): boolean {
     a.calls.length === b.calls.length &&
     a.options.write === b.options.write &&
     a.options.greeting.token === b.options.greeting.token &&
-    Math.abs(a.options.timeoutMilliseconds / b.options.timeoutMilliseconds - 1) <= TIMEOUT_TOLERANCE
+    Math.abs(a.options.timeoutMilliseconds - b.options.timeoutMilliseconds) <=
+      TIMEOUT_TOLERANCE * Math.min(a.options.callMilliseconds ?? 0, b.options.callMilliseconds ?? 0)
   );
 }
 
 /** Settles each attempt of the group. It never rejects. */
 async function send(group: Group, now: () => number): Promise<void> {
-  const [first] = group;
-  const { endpoint, options } = first;
-  if (group.length === 1) return first.resolve(exchangeFrames(endpoint, first.calls, options));
+  // Of calls that have queued, the last has the most time left. A shorter timer would make each retry alone.
+  const last = group.at(-1) as Waiting;
+  const { endpoint, options } = last;
+  if (group.length === 1) return last.resolve(exchangeFrames(endpoint, last.calls, options));
   const deadline = now() + options.timeoutMilliseconds;
   const calls = group.flatMap((each, at) => each.calls.map((call) => ({ ...call, id: at + 1 })));
   const { signal, off } = followCancellations(group);

@@ -37,6 +37,8 @@ export interface SendOptions extends CallOptions {
 export interface Bounds extends Pick<CallOptions, "signal" | "traceparent"> {
   /** The call's deadline, on the platform's clock. */
   readonly deadline: number;
+  /** The call's whole timeout. */
+  readonly callMilliseconds?: number;
   /** Makes a member without a leader reject the call, so that the next endpoint is tried. */
   readonly requireLeader: boolean;
 }
@@ -96,7 +98,14 @@ export async function callWithRetries(
       try {
         // A serializable read prefers a member with a leader, and takes any member after one round.
         const requireLeader = attempt <= round || !serializable;
-        return await once(attempts, { deadline, signal, traceparent, requireLeader }, attempt);
+        const bounds = {
+          deadline,
+          callMilliseconds: timeoutMilliseconds,
+          signal,
+          traceparent,
+          requireLeader,
+        };
+        return await once(attempts, bounds, attempt);
       } catch (error) {
         const failure = attempts.failed(error);
         if (last?.outcome !== failure.outcome || !(error instanceof ConnectTimeoutError))
@@ -107,9 +116,13 @@ export async function callWithRetries(
         let latest = deadline;
         if (isBackpressure(failure)) {
           admission?.refused(attempts.ticket);
-          delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
           latest -= timeoutMilliseconds / 4;
+          // A queue that has kept each attempt for seconds in vain would refuse a prompt retry too.
+          const now = platform.now();
+          const queued = (now - (attempts.ticket?.startedAt ?? now)) / attempt;
+          const usual = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
+          delay = Math.max(usual, Math.min(queued, latest - now - usual));
         }
         if (platform.now() + delay >= latest) {
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;

@@ -40,6 +40,8 @@ export type CallFrame = LinkCallFrame & { readonly kind: "call" };
 export interface BatchOptions {
   readonly greeting: Greeting;
   readonly timeoutMilliseconds: number;
+  /** The timeout of the whole call, of which this attempt has a part. */
+  readonly callMilliseconds?: number;
   readonly signal?: AbortSignal | undefined;
   /** For a caller that runs its own timer: then only this aborts the POST. */
   readonly aborter?: Aborter;
