@@ -1,11 +1,12 @@
 /**
  * The Worker of `npm run bench -- --against`. `/uses/NAME/NUMBER/MILLISECONDS` runs one caller through `openStore`,
  * and returns its steps. The bundler takes the client and the edge from the commit that is measured.
+ * `/compare` makes one call for `--overload`, and responds with the outcome of a failure.
  */
 import * as client from "../../shared/sdk/client/index.ts";
 import * as edge from "../../worker/edge.ts";
 import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { functionsFor, USES, type Use } from "../bench/against/uses.ts";
+import { compareAll, functionsFor, USES, type Use } from "../bench/against/uses.ts";
 
 export { LeaseHub } from "../../worker/edge.ts";
 
@@ -20,6 +21,14 @@ export default {
     env: EdgeEnv & edge.StoreEnv,
     context: ExecutionContext,
   ): Promise<Response> {
+    if (request.url.endsWith("/compare")) {
+      // The benchmarks' Worker has a longer timeout than the default.
+      const store = edge.openStore(env, { timeoutMilliseconds: 10_000 });
+      return compareAll(store, client).then(
+        () => new Response(),
+        ({ outcome }: { outcome?: string }) => new Response(outcome, { status: 503 }),
+      );
+    }
     const [, use, number, milliseconds] = /\/uses\/(\w+)\/(\d+)\/(\d+)$/.exec(request.url) ?? [];
     if (use === undefined) return app.fetch(request, env, context);
     const caller = { client, number: Number(number), milliseconds: Number(milliseconds) };

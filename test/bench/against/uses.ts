@@ -34,6 +34,11 @@ export async function prepare(store: Store): Promise<void> {
   for (let number = 0; number < KEYS; number += 1) await store.put(`read/${number}`, VALUE);
 }
 
+/** A transaction that is cheap to read and to refuse, and costly to apply. */
+export function compareAll(store: Store, { key, put }: Client): Promise<unknown> {
+  return store.txn({ if: [key({ prefix: "k/" }).version.greaterThan(0)], do: [put("t", "v")] });
+}
+
 function check(isRight: boolean, use: string): void {
   if (!isRight) throw new Error(`a ${use} has returned a wrong result`);
 }

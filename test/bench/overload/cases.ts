@@ -5,6 +5,7 @@ import { outcomeOf, termOf, type CallOutcome, type StartCall } from "../../suppo
 import { EtcdClient } from "../../support/clients/etcd-client.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
 import type { Checkout } from "../against/checkout.ts";
+import { compareAll } from "../against/uses.ts";
 import { GrpcConnection } from "../load/grpc-connection.ts";
 import {
   grantRequest,
@@ -27,6 +28,8 @@ const PUT_CALLERS = 500;
 const VALUE = "v".repeat(VALUE_BYTES);
 /** The usual timeout of etcd's clients. */
 const GRPC_TIMEOUT_MILLISECONDS = 5000;
+/** The default timeout of `openStore`, and a second for the request around it. */
+const WORKER_TIMEOUT_MILLISECONDS = 11_000;
 
 export interface Subject {
   readonly pids: readonly number[];
@@ -44,7 +47,13 @@ export interface Setup {
   readonly stack: AsyncDisposableStack;
 }
 
-type SdkCall = (store: Store<string>, index: number, checkout: Checkout) => Promise<unknown>;
+type Target = { readonly edge: string } | { readonly endpoints: string[] };
+type SdkCall = (
+  store: Store<string>,
+  index: number,
+  checkout: Checkout,
+  target: Target,
+) => Promise<unknown>;
 
 interface Calls {
   readonly call: SdkCall;
@@ -53,17 +62,25 @@ interface Calls {
 
 const put: SdkCall = (store, index) => store.put(`k/${index % KEYS}`, VALUE);
 const list: SdkCall = (store) => store.list({ prefix: "k/" });
-/** It is cheap to read and to refuse, and costly to apply. */
-const compareAll: SdkCall = (store, _, { client }) =>
-  store.txn({
-    if: [client.key({ prefix: "k/" }).version.greaterThan(0)],
-    do: [client.put("t", "v")],
+const transact: SdkCall = (store, _, { client }) => compareAll(store, client);
+/** Like a process of its own, it shares no window with the other clients. */
+const transactAsNewClient: SdkCall = async (_store, _index, { client }, target) => {
+  await using store = client.connect({ ...target, transport: "post", share: false });
+  return await compareAll(store, client);
+};
+const transactInWorker: SdkCall = async (_store, _index, _checkout, target) => {
+  if (!("edge" in target)) throw new Error("openStore needs a Worker");
+  const response = await fetch(`${target.edge}/compare`, {
+    signal: AbortSignal.timeout(WORKER_TIMEOUT_MILLISECONDS),
   });
+  const outcome = await response.text();
+  if (!response.ok) throw Object.assign(new Error("the transaction has failed"), { outcome });
+};
 
 async function bySdk(
   { checkout, stack }: Setup,
   pids: readonly number[],
-  target: { readonly edge: string } | { readonly endpoints: string[] },
+  target: Target,
   { call, transport }: Calls,
 ): Promise<Subject> {
   const connect = () => stack.use(checkout.client.connect(target));
@@ -71,12 +88,16 @@ async function bySdk(
   const clients = Array.from({ length: CLIENTS }, () =>
     stack.use(checkout.client.connect({ ...target, ...(transport && { transport }) })),
   );
-  await Promise.all(Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout)));
+  await Promise.all(
+    Array.from({ length: KEYS }, (_, index) => put(observer, index, checkout, target)),
+  );
   return {
     pids,
     callers: call === put ? PUT_CALLERS : CLIENTS,
     start: (index, ended) =>
-      void outcomeOf(call(clients[index % CLIENTS] as Store<string>, index, checkout)).then(ended),
+      void outcomeOf(call(clients[index % CLIENTS] as Store<string>, index, checkout, target)).then(
+        ended,
+      ),
     async holdLeases() {
       const grants = Array.from({ length: BYSTANDERS }, () => connect().lease(LEASE_SECONDS));
       const leases = await Promise.all(grants);
@@ -183,11 +204,13 @@ async function atEtcd(setup: Setup): Promise<Subject> {
 export const CASES: Readonly<Record<string, (setup: Setup) => Promise<Subject>>> = {
   "1 voter, socket puts": atVoters(1, { call: put }),
   "1 voter, POST puts": atVoters(1, { call: put, transport: "post" }),
+  "1 voter, openStore transactions": atVoters(1, { call: transactInWorker }),
   "3 voters, socket puts": atVoters(3, { call: put }),
   "1 member, socket puts": atMembers(1, { call: put }),
   "1 member, POST puts": atMembers(1, { call: put, transport: "post" }),
   "1 member, socket listings": atMembers(1, { call: list }),
-  "1 member, socket transactions": atMembers(1, { call: compareAll }),
+  "1 member, socket transactions": atMembers(1, { call: transact }),
+  "1 member, one-call clients": atMembers(1, { call: transactAsNewClient }),
   "1 member, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 1)),
   "3 members, gRPC puts": async (setup) => byGrpc(setup, await startMembers(setup, 3)),
   "etcd, gRPC puts": atEtcd,

@@ -34,7 +34,7 @@ export function rowOf({
   return `| ${cells.join(" | ")} |`;
 }
 
-/** Paul Tol's muted palette and black, which colour-blind readers can tell apart. */
+/** Paul Tol's muted palette, two greys and black, which colour-blind readers can tell apart. */
 const COLOURS = [
   "#332288",
   "#88ccee",
@@ -45,6 +45,8 @@ const COLOURS = [
   "#cc6677",
   "#882255",
   "#aa4499",
+  "#999999",
+  "#555555",
   "#000000",
 ];
 const FRAME = { left: 60, top: 20, width: 400, height: 240 };
