@@ -12,7 +12,7 @@ export function setNewest<Key, Value>(
 ): void {
   map.delete(key);
   map.set(key, value);
-  if (map.size > sizeMax) evictOldest(map, sizeMax);
+  evictOldest(map, sizeMax);
 }
 
 /** Deletes the oldest entries until at most `sizeMax` remain. */

@@ -3,6 +3,7 @@
  * connect in each request, so the process keeps them under the keys that `sharing.ts` gives. They are plain data,
  * which any Worker request may use.
  */
+import { setNewest } from "../../../base/bounded-map.ts";
 import { isWorkerd } from "../../../base/is-workerd.ts";
 import { defaultPlatform, type ClientPlatform } from "../../../transport/platform.ts";
 import { RingMemory } from "../../../transport/ring-memory.ts";
@@ -53,8 +54,6 @@ function sharedNow(): number {
 
 function kept<Value>(all: Map<string, Value>, key: string, create: () => Value): Value {
   const value = all.get(key) ?? create();
-  all.delete(key);
-  all.set(key, value);
-  if (all.size > KEPT_MAX) all.delete(all.keys().next().value as string);
+  setNewest(all, key, value, KEPT_MAX);
   return value;
 }

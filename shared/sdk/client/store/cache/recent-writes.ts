@@ -2,6 +2,7 @@
  * The revisions of a process's latest writes. A replica may lag behind them, and the cache must not keep
  * such a response. Every write passes here, so recording one is cheap, and the search is left to cache misses.
  */
+import { evictOldest } from "../../../../base/bounded-map.ts";
 import { compareBytes } from "../../../../base/bytes.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
 import { KEY_BYTES_MAX, SCOPES_MAX, WRITES_MAX } from "./cache-tuning.ts";
@@ -34,7 +35,7 @@ export function recordWrite(scope: string, { key, rangeEnd }: Keys, revision: nu
 
 function forgetKeys({ scope, revision }: Write): void {
   older.set(scope, Math.max(older.get(scope) ?? 0, revision));
-  if (older.size > SCOPES_MAX) older.delete(older.keys().next().value as string);
+  evictOldest(older, SCOPES_MAX);
 }
 
 /** Returns a revision that includes all of the scope's writes of these keys. */
