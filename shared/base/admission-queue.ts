@@ -64,6 +64,8 @@ function marginOf(timeoutMilliseconds: number): number {
 export class AdmissionQueue<Work extends Queued> {
   /** The time to allow for work after the queue; 0 if the owner has not measured it. */
   finishMilliseconds = 0;
+  /** An estimate of that time which errs on the long side. It counts only if some work must be refused anyway. */
+  reserveMilliseconds = 0;
   /** The sentinels of lists that are never empty, in the order of their turns. `next` is the oldest work. */
   readonly #flows = new Map<Queued["flow"], QueueLink>();
   #size = 0;
@@ -150,7 +152,8 @@ export class AdmissionQueue<Work extends Queued> {
   /** Returns how long work with this timeout may wait, unless a refusal would make room for nobody. */
   waitMax(timeoutMilliseconds: number, now: number): number {
     const wait =
-      timeoutMilliseconds - Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds);
+      timeoutMilliseconds -
+      Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds, this.reserveMilliseconds);
     const share = this.#isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,
@@ -167,8 +170,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (burst) {
       const margin = marginOf(timeout);
       const spare = expiresAt - now - margin * TAIL_SHARE;
-      const canFinish =
-        spare > 0 && expiresAt - now > Math.min(margin, this.finishMilliseconds || margin);
+      const canFinish = spare > 0 && expiresAt - now > (this.finishMilliseconds || margin);
       // New work will wait longer than this by the factor by which the load has grown.
       const growth = this.load / (load as number);
       const loadFits = (now - queuedAt) * growth < timeout;

@@ -100,7 +100,7 @@ class CallWindow {
     if (queue.load > 0) this.#usedAt = now;
     else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
       this.limit.open();
-    queue.finishMilliseconds = this.limit.finishMilliseconds;
+    queue.reserveMilliseconds = this.limit.finishMilliseconds;
   }
 
   refusal(): RpcError {

@@ -59,7 +59,7 @@ export class ReadWindow {
       const hasQueue = queue.load > this.#limit.size;
       this.#limit.adjust({ inFlight: this.#running.size, hasQueue, started: this.#started }, now);
     }
-    queue.finishMilliseconds = this.#limit.finishMilliseconds;
+    queue.reserveMilliseconds = this.#limit.finishMilliseconds;
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
