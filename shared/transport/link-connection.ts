@@ -260,6 +260,7 @@ export class LinkConnection {
   }
 
   close(): void {
+    this.#outbox.release();
     this.#fail(closedError());
   }
 

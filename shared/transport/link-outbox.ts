@@ -5,8 +5,11 @@
  * A message costs a voter several times as much as a further write in it. If a client kept sending single writes while
  * its server pauses, the server would need a multiple of that pause to read them, and renewals would wait behind them.
  * No window prevents that, because a window closes only once responses have got slower.
+ *
+ * A page that is closing runs no more timers, so in a browser nothing is held.
  */
 import type { Bytes } from "../base/bytes.ts";
+import { isBrowser } from "../base/is-browser.ts";
 import { frameBytesMax } from "../base/link-limits.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import {
@@ -42,10 +45,10 @@ export class LinkOutbox {
     // A message has the same size limit as a frame.
     if (this.#bytes + frame.length + BATCH_HEAD_BYTES_MAX > frameBytesMax) this.#flush();
     this.#bytes += frame.length;
-    if (!mayWait) this.release();
-    if (this.#frames.push(frame) > 1) return;
-    if (mayWait && this.#countUnanswered()) {
-      this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.release());
+    if (this.#frames.push(frame) > 1) {
+      if (!mayWait) this.release();
+    } else if (mayWait && this.#countUnanswered() && !isBrowser()) {
+      this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.#flush());
     } else {
       queueMicrotask(() => this.#flush());
     }
@@ -57,16 +60,14 @@ export class LinkOutbox {
     this.release();
   }
 
-  /** Ends a hold. The other frames of this microtask still join its message. */
+  /** Sends the frames that are held, if any. */
   release(): void {
-    if (!this.#cancelHold) return;
-    this.#cancelHold();
-    this.#cancelHold = undefined;
-    queueMicrotask(() => this.#flush());
+    if (this.#cancelHold) this.#flush();
   }
 
   #flush(): void {
-    this.release();
+    this.#cancelHold?.();
+    this.#cancelHold = undefined;
     this.#bytes = 0;
     if (this.#frames.length > 0) this.#send(this.#frames.splice(0));
   }

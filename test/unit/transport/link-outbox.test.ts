@@ -8,7 +8,7 @@ import { outcomeOf } from "../../support/open-loop.ts";
 import { untyped } from "../../support/untyped.ts";
 
 beforeEach(() => void vi.useFakeTimers());
-afterEach(() => void vi.useRealTimers());
+afterEach(() => void vi.useRealTimers().unstubAllGlobals());
 
 const DELETE: LinkRequest = {
   method: "deleteRange",
@@ -56,7 +56,7 @@ async function open(handshakeMilliseconds = 0) {
       await vi.advanceTimersByTimeAsync(gap);
     }
   };
-  return { link, messages, outcomes, call, receive };
+  return { link, socket, messages, outcomes, call, receive };
 }
 
 test("the writes of a pause share a message for each 300 ms", async () => {
@@ -75,6 +75,13 @@ test.for([
   expect(messages).toHaveLength(count);
 });
 
+test("no write waits in a page, which might be closing", async () => {
+  const { messages, call } = await open();
+  vi.stubGlobal("document", {});
+  await call(30);
+  expect(messages).toHaveLength(30);
+});
+
 test("another call takes the held writes with it", async () => {
   const { messages, call } = await open();
   await call(25);
@@ -90,10 +97,17 @@ test("a message from the server ends the hold and the silence", async () => {
   expect(messages.slice(21)).toEqual([4, 1, 1]);
 });
 
-test("held writes had no effect if their link closes, and leave no timer", async () => {
-  const { link, messages, outcomes, call } = await open();
+test("closing a link sends its held writes", async () => {
+  const { link, messages, call } = await open();
   await call(23);
   link.close();
+  expect(messages.slice(21)).toEqual([2]);
+});
+
+test("held writes had no effect if their socket breaks, and leave no timer", async () => {
+  const { socket, messages, outcomes, call } = await open();
+  await call(23);
+  socket.dispatchEvent(new Event("close"));
   expect(await Promise.all(outcomes.slice(20))).toEqual(["unknown", "refused", "refused"]);
   expect([messages.length, vi.getTimerCount()]).toEqual([21, 0]);
 });
