@@ -4,6 +4,7 @@
  * Other gets go alone, because an edge may have a replica for each.
  */
 import { RpcError } from "../api/errors.ts";
+import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import type { Op } from "../wire/command.ts";
 import type { LinkReplyFrame, LinkRequest } from "../wire/link.ts";
 import { cancelledError, withOutcome } from "./caller.ts";
@@ -15,8 +16,9 @@ const BATCH_MAX = { count: 128, bytes: 256 * 1024 };
 /** What an operation or a comparison takes beside its keys and value. */
 const ITEM_BYTES = 64;
 /**
- * Attempts share a timer if theirs differ by no more than this part of their calls' whole timeouts. If it were a part
- * of the time that is left, calls that have queued for long would each take a POST, just when the store is overloaded.
+ * Attempts share a timer if theirs differ by no more than this part of their calls' whole timeouts, or of the default
+ * one. If it were a part of the time that is left, calls that have queued for long would each take a POST, just when
+ * the store is overloaded.
  */
 const TIMEOUT_TOLERANCE = 0.02;
 /** A get that is refused like this may only have lacked the room that the others took. */
@@ -97,16 +99,23 @@ function isAlike(a: Waiting, b: Waiting): boolean {
     a.options.write === b.options.write &&
     a.options.greeting.token === b.options.greeting.token &&
     Math.abs(a.options.timeoutMilliseconds - b.options.timeoutMilliseconds) <=
-      TIMEOUT_TOLERANCE * Math.min(a.options.callMilliseconds ?? 0, b.options.callMilliseconds ?? 0)
+      TIMEOUT_TOLERANCE *
+        Math.min(
+          clientTimeoutMilliseconds,
+          a.options.callMilliseconds ?? 0,
+          b.options.callMilliseconds ?? 0,
+        )
   );
 }
 
 /** Settles each attempt of the group. It never rejects. */
 async function send(group: Group, now: () => number): Promise<void> {
-  // Of calls that have queued, the last has the most time left. A shorter timer would make each retry alone.
-  const last = group.at(-1) as Waiting;
-  const { endpoint, options } = last;
-  if (group.length === 1) return last.resolve(exchangeFrames(endpoint, last.calls, options));
+  // After a shorter timer, each call with time left would be retried alone.
+  const longest = group.reduce((a, b) =>
+    b.options.timeoutMilliseconds > a.options.timeoutMilliseconds ? b : a,
+  );
+  const { endpoint, options } = longest;
+  if (group.length === 1) return longest.resolve(exchangeFrames(endpoint, longest.calls, options));
   const deadline = now() + options.timeoutMilliseconds;
   const calls = group.flatMap((each, at) => each.calls.map((call) => ({ ...call, id: at + 1 })));
   const { signal, off } = followCancellations(group);

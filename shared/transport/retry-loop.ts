@@ -116,13 +116,9 @@ export async function callWithRetries(
         let latest = deadline;
         if (isBackpressure(failure)) {
           admission?.refused(attempts.ticket);
+          delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
           latest -= timeoutMilliseconds / 4;
-          // A queue that has kept each attempt for seconds in vain would refuse a prompt retry too.
-          const now = platform.now();
-          const queued = (now - (attempts.ticket?.startedAt ?? now)) / attempt;
-          const usual = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
-          delay = Math.max(usual, Math.min(queued, latest - now - usual));
         }
         if (platform.now() + delay >= latest) {
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;

@@ -1,8 +1,6 @@
 /** Calls that have waited in a queue must not cost an overloaded store more requests than others do. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { rpcError } from "../../../shared/api/errors.ts";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
-import { CallAdmission } from "../../../shared/transport/call-admission.ts";
 import { batchedExchange } from "../../../shared/transport/post-batcher.ts";
 import { callWithRetries, type Attempt } from "../../../shared/transport/retry-loop.ts";
 import { unaryCall } from "../../../shared/transport/unary-call.ts";
@@ -21,14 +19,13 @@ const PARTS = {
   timeoutMilliseconds: 10_000,
 };
 
-const call = (once: Attempt) =>
-  outcomeOf(callWithRetries(request, {}, untyped(PARTS), 1, once, new CallAdmission(Date.now)));
+const call = (once: Attempt) => outcomeOf(callWithRetries(request, {}, untyped(PARTS), 1, once));
 
 test("calls with little of their timeout left still share a POST, and none ends early", async () => {
   const endpoint = { name: "a", link: vi.fn(() => new Promise(() => {})) };
   const exchange = batchedExchange(Date.now);
   const how = { greeting: { role: "client", token: "" }, write: true, heard() {} } as const;
-  const ends = [1000, 1050, 1100, 1150].map(async (timeoutMilliseconds) => {
+  const ends = [1000, 1150, 1100, 1050].map(async (timeoutMilliseconds) => {
     await call((_, bounds) =>
       unaryCall(
         untyped(endpoint),
@@ -42,25 +39,4 @@ test("calls with little of their timeout left still share a POST, and none ends 
   await vi.advanceTimersByTimeAsync(2000);
   expect(endpoint.link).toHaveBeenCalledTimes(1);
   expect(Math.min(...(await Promise.all(ends)))).toBe(1150);
-});
-
-test("a call that a shedding queue refuses after seconds is sent only once more", async () => {
-  const once = vi.fn<Attempt>(async (_, { deadline }) => {
-    await new Promise((resolve) => setTimeout(resolve, (deadline - Date.now()) / 3));
-    throw rpcError("requestTooManyRequests");
-  });
-  const outcome = call(once);
-  await vi.advanceTimersByTimeAsync(10_000);
-  expect(await outcome).toBe("refused");
-  expect(once).toHaveBeenCalledTimes(2);
-});
-
-test("a call that is refused after a slow connect is still retried", async () => {
-  const once = vi.fn<Attempt>().mockImplementationOnce(async () => {
-    await new Promise((resolve) => setTimeout(resolve, 6000));
-    throw rpcError("requestTooManyRequests");
-  });
-  const outcome = call(once);
-  await vi.advanceTimersByTimeAsync(10_000);
-  expect(await outcome).toBe("succeeded");
 });
