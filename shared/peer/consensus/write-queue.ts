@@ -141,13 +141,15 @@ export class WriteQueue<Write extends QueuedWrite> {
     const milliseconds = Math.min(this.#tookMilliseconds, now - since);
     // A queue that shrinks without refusals holds a burst. A reserve would refuse its end, and make room for nobody.
     const isDraining = this.size < size && this.#refusedCount === refusedCount;
-    this.#queue.finishMilliseconds = isDraining ? milliseconds : FINISH_FACTOR * milliseconds;
+    this.#queue.finishMilliseconds = milliseconds;
+    this.#queue.reserveMilliseconds = isDraining ? 0 : FINISH_FACTOR * milliseconds;
     this.#tookMilliseconds = now - since;
     this.#timed = undefined;
   }
 
   #forgetTimes(): void {
     this.#queue.finishMilliseconds = 0;
+    this.#queue.reserveMilliseconds = 0;
     this.#tookMilliseconds = 0;
     this.#timed = undefined;
   }

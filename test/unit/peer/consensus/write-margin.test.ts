@@ -35,3 +35,21 @@ test("slow commits lengthen the margin, and one pause doesn't", () => {
   expect(isRefusedAfter([50, 4000])).toBe(false);
   expect(isRefusedAfter([4000, 50])).toBe(false);
 });
+
+test("callers in a loop are all served if three slow commits fit their timeout", () => {
+  const queue = new WriteQueue();
+  const add = (queuedAt: number) =>
+    queue.add({ flow: undefined, connection: undefined, queuedAt, expiresAt: queuedAt + 10_000 });
+  for (let caller = 0; caller < 250; caller += 1) add(0);
+  for (let now = 0; now < 58_000; now += 2900) {
+    const batch = Array.from({ length: 100 }, () => queue.shift(now) ?? expect.unreachable());
+    expect(
+      batch.filter((write) => queue.expires(write, now)),
+      `at ${now} ms`,
+    ).toHaveLength(0);
+    for (const write of batch) {
+      queue.delete(write);
+      add(now + 2900);
+    }
+  }
+});
