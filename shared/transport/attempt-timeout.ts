@@ -6,16 +6,11 @@
 import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule, WaitBounds } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
+import { PROBE_DELAY_DECAY, PROBE_DELAY_FACTOR, TURN_MILLISECONDS_MIN } from "./call-tuning.ts";
 import { isEndpointFailure, type EndpointHealth } from "./endpoint-health.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
 import { endpointsOf, type Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";
-
-/** A healthy store responds within this time anywhere on earth. Without a probe, no attempt is dropped sooner. */
-const TURN_MILLISECONDS_MIN = 1500;
-/** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
-const PROBE_DELAY_FACTOR = 1.5;
-const PROBE_DELAY_DECAY = 0.9;
 
 export interface AttemptPlan<Each extends Endpoint> {
   readonly ring: Ring<Each>;
@@ -35,7 +30,7 @@ export interface AttemptPlan<Each extends Endpoint> {
   /** Sends only a hello. If there is an aborter, that replaces the timeout. */
   probe(
     endpoint: Each,
-    bounds: { timeoutMilliseconds: number; aborter?: Aborter },
+    bounds: { timeoutMilliseconds: number; aborter?: Aborter; signal?: undefined },
   ): Promise<unknown>;
   now(): number;
 }
@@ -104,7 +99,8 @@ function keepaliveTimer<Each extends Endpoint>(
       if (!health.isSilent) return checkLater();
       try {
         const timeoutMilliseconds = Math.max(1, Math.min(turn.milliseconds, end - plan.now()));
-        await plan.probe(plan.endpoint, { timeoutMilliseconds });
+        // Other calls may share this timer, so one caller's signal must not fail the probe.
+        await plan.probe(plan.endpoint, { timeoutMilliseconds, signal: undefined });
         health.heard();
         if (!isOver) checkLater();
       } catch {

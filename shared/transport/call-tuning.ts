@@ -1,4 +1,4 @@
-/** The parameters of `call-admission.ts`. This file imports nothing, so that bundlers inline them. */
+/** The parameters of `call-admission.ts` and `attempt-timeout.ts`. This file imports nothing, so that bundlers inline them. */
 
 /** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
 export const LINK_RESERVE = 512;
@@ -20,3 +20,9 @@ export const PRUNE_MILLISECONDS = 100;
 export const CHECK_MILLISECONDS = 3000;
 /** The same at the end of a burst, where the queue keeps a call beyond its longest wait. */
 export const TAIL_CHECK_MILLISECONDS = 100;
+
+/** A healthy store responds within this time anywhere on earth. Without a probe, no attempt is dropped sooner. */
+export const TURN_MILLISECONDS_MIN = 1500;
+/** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
+export const PROBE_DELAY_FACTOR = 1.5;
+export const PROBE_DELAY_DECAY = 0.9;

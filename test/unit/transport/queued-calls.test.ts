@@ -1,6 +1,9 @@
 /** Calls that have waited in a queue must not cost an overloaded store more requests than others do. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
+import { DelayWindow } from "../../../shared/base/delay-window.ts";
+import { connect } from "../../../shared/sdk/client/index.ts";
+import { WindowHealth } from "../../../shared/transport/endpoint-health.ts";
 import { batchedExchange } from "../../../shared/transport/post-batcher.ts";
 import { callWithRetries, type Attempt } from "../../../shared/transport/retry-loop.ts";
 import { unaryCall } from "../../../shared/transport/unary-call.ts";
@@ -39,4 +42,20 @@ test("calls with little of their timeout left still share a POST, and none ends 
   await vi.advanceTimersByTimeAsync(2000);
   expect(endpoint.link).toHaveBeenCalledTimes(1);
   expect(Math.min(...(await Promise.all(ends)))).toBe(1150);
+});
+
+test("a call that is cancelled during a probe leaves its shared POST at the busy member", async () => {
+  using _queue = vi.spyOn(DelayWindow.prototype, "suspectsQueue", "get").mockReturnValue(true);
+  using _busy = vi.spyOn(WindowHealth.prototype, "isBusy", "get").mockReturnValue(true);
+  using fetch = vi.spyOn(globalThis, "fetch").mockImplementation(() => new Promise(() => {}));
+  const endpoints = ["a", "b", "c"].map((name) => `http://${name}.invalid`);
+  await using store = connect({ endpoints, transport: "post" });
+  const first = new AbortController();
+  void outcomeOf(store.get("a", { signal: first.signal }));
+  void outcomeOf(store.get("b"));
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(fetch, "the calls and a probe").toHaveBeenCalledTimes(2);
+  first.abort();
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(fetch).toHaveBeenCalledTimes(2);
 });
