@@ -6,10 +6,11 @@
  * its server pauses, the server would need a multiple of that pause to read them, and renewals would wait behind them.
  * No window prevents that, because a window closes only once responses have got slower.
  *
- * A page that is closing runs no more timers, so in a browser nothing is held.
+ * A page that is closing runs no more timers, and neither does a Worker's request that has ended. So they hold nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { isBrowser } from "../base/is-browser.ts";
+import { isWorkerd } from "../base/is-workerd.ts";
 import { frameBytesMax } from "../base/link-limits.ts";
 import type { Schedule } from "../base/time/timers.ts";
 import {
@@ -47,7 +48,7 @@ export class LinkOutbox {
     this.#bytes += frame.length;
     if (this.#frames.push(frame) > 1) {
       if (!mayWait) this.release();
-    } else if (mayWait && this.#countUnanswered() && !isBrowser()) {
+    } else if (mayWait && this.#countUnanswered() && !isBrowser() && !isWorkerd()) {
       this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.#flush());
     } else {
       queueMicrotask(() => this.#flush());

@@ -75,9 +75,12 @@ test.for([
   expect(messages).toHaveLength(count);
 });
 
-test("no write waits in a page, which might be closing", async () => {
+test.for([
+  { name: "a page, which might be closing", global: "document" },
+  { name: "a Worker, whose request might end", global: "navigator" },
+])("no write waits in $name", async ({ global }) => {
   const { messages, call } = await open();
-  vi.stubGlobal("document", {});
+  vi.stubGlobal(global, { userAgent: "Cloudflare-Workers" });
   await call(30);
   expect(messages).toHaveLength(30);
 });
