@@ -12,7 +12,7 @@ export const PROGRAMS: Readonly<Record<string, string>> = {
   "members/save": "what a snapshot for a client costs",
   "members/stalls": "how long one large request stalls a member",
   "members/storage": "the write-ahead log and LMDB alone",
-  "members/tenants": "a tenant's latency beside a careless one: two minutes",
+  "members/tenants": "a tenant's latency beside a careless one: a quarter of an hour",
   "edge/idle-leases": "idle leases beside others, in virtual time",
   "edge/leases": "renewals through lease hubs",
   "edge/watchers": "the memory of thousands of watchers on one replica",

@@ -98,7 +98,7 @@ interface Habit {
 const MIB = 1024 * 1024;
 /** The member commits a habit's keys to its database in this time, which isn't the habit's cost. */
 const SETTLE_MILLISECONDS = 1500;
-const EXPIRING_MILLISECONDS = 10_000;
+const EXPIRING_MILLISECONDS = 20_000;
 const LISTED = { key: utf8("a/list/"), rangeEnd: utf8("a/list0") };
 
 const times = <Each>(count: number, make: (at: number) => Each): Each[] =>
