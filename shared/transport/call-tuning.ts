@@ -1,4 +1,4 @@
-/** The parameters of `call-admission.ts` and `attempt-timeout.ts`. This file imports nothing, so that bundlers inline them. */
+/** The parameters of `call-admission.ts` and `attempt-timeout.ts`. Bundlers inline them, as nothing is imported. */
 
 /** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
 export const LINK_RESERVE = 512;
