@@ -1,4 +1,4 @@
-/** The parameters of `call-admission.ts` and `attempt-timeout.ts`. Bundlers inline them, as nothing is imported. */
+/** The parameters of a call's admission, attempts and retries. This file imports nothing, so that bundlers inline them. */
 
 /** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
 export const LINK_RESERVE = 512;
@@ -26,3 +26,30 @@ export const TURN_MILLISECONDS_MIN = 1500;
 /** A probe waits for this multiple of a recent attempt's time, which counts less with each later attempt. */
 export const PROBE_DELAY_FACTOR = 1.5;
 export const PROBE_DELAY_DECAY = 0.9;
+
+/** The first backoff before a retry. */
+export const BACKOFF_MILLISECONDS = 25;
+/** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
+export const BACKPRESSURE_DOUBLINGS = 3;
+
+/** An endpoint counts as silent after this time, which is less than any socket waits before it starts a race. */
+export const SILENCE_MILLISECONDS = 900;
+/** A saturated server responds in convoys, which are up to this far apart. */
+export const CONVOY_MILLISECONDS = 2500;
+/** A member that has completed a write this recently has a quorum and a working disk. */
+export const COMMITTING_MILLISECONDS = 2000;
+
+/** What an operation or a comparison takes beside its keys and value. */
+export const BATCH_ITEM_BYTES = 64;
+/**
+ * Attempts share a timer if theirs differ by no more than this part of their calls' whole timeouts, or of the default
+ * one. If it were a part of the time that is left, calls that have queued for long would each take a POST, just when
+ * the store is overloaded.
+ */
+export const SHARED_TIMER_TOLERANCE = 0.02;
+/** A batch leaves after this many microtasks without a new call. Methods differ in their number of `await`s. */
+export const QUIET_MICROTASKS = 12;
+/** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
+export const LANES_MAX = 1024;
+/** After a failover, one new client in this time starts at the first endpoint, which is the preferred one. */
+export const FAILBACK_MILLISECONDS = 60_000;

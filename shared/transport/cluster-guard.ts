@@ -9,9 +9,7 @@ import type { RpcError } from "../api/errors.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import { runtimeTimer } from "../base/time/timers.ts";
 import { VOTE_MILLISECONDS, type Standing } from "./census.ts";
-
-/** A count costs subrequests, of which a Worker's socket has a fixed number. So the pauses grow there. */
-const WORKER_PAUSE_GROWTH = 1.5;
+import { WORKER_PAUSE_GROWTH } from "./link-tuning.ts";
 
 export class ClusterGuard {
   readonly #standing: Standing;

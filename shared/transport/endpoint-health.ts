@@ -6,15 +6,9 @@
 import type { RpcError } from "../api/errors.ts";
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import type { DelayWindow } from "../base/delay-window.ts";
+import { CONVOY_MILLISECONDS, SILENCE_MILLISECONDS } from "./call-tuning.ts";
 import type { Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";
-
-/** An endpoint counts as silent after this time, which is less than any socket waits before it starts a race. */
-export const SILENCE_MILLISECONDS = 900;
-/** A saturated server responds in convoys, which are up to this far apart. */
-const CONVOY_MILLISECONDS = 2500;
-/** A member that has completed a write this recently has a quorum and a working disk. */
-export const COMMITTING_MILLISECONDS = 2000;
 
 export type FailureKind =
   /** A request or handshake has failed, with a timeout that the transport has chosen. */

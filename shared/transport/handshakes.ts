@@ -14,11 +14,10 @@ import { within } from "../base/time/timers.ts";
 import type { LinkConnection } from "./link-connection.ts";
 import { onWake, type Endpoint } from "./platform.ts";
 import { unreachableError } from "./unreachable.ts";
+import { PROGRESS_FACTOR } from "./link-tuning.ts";
 
 /** The time between two sockets, once two have been silent. gRPC gives each connect 20 seconds. */
 const BACKOFF_MILLISECONDS = { first: 12_000, max: 20_000 };
-/** A handshake that makes progress at some age may reach this multiple of that age. An edge reports more often. */
-const PROGRESS_FACTOR = 4;
 
 interface Redial {
   /** The app's least time between two sockets to one endpoint. */

@@ -48,6 +48,7 @@ import type { Lanes } from "./write-lanes.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { brokenError } from "./unary-call.ts";
 import { unreachableText, unreachableError } from "./unreachable.ts";
+import { WATCH_DIALS_MAX } from "./link-tuning.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly token: Token | PresentedToken;
@@ -103,9 +104,6 @@ interface Placed {
   readonly sender: WriteSender;
   readonly write: Write;
 }
-
-/** The dials that fit into a default timeout. */
-const WATCH_DIALS_MAX = 5;
 
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
 const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };

@@ -43,9 +43,9 @@ import {
   withOutcome,
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
+import { COMMITTING_MILLISECONDS } from "./call-tuning.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
-import { COMMITTING_MILLISECONDS } from "./endpoint-health.ts";
 import { FailureDetector } from "./failure-detector.ts";
 import { LinkOutbox } from "./link-outbox.ts";
 import {

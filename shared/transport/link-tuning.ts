@@ -36,3 +36,10 @@ export const HELD_TIMEOUT_MILLISECONDS_MIN = 4000;
 export const BULK_REQUEST_BYTES = 16_384;
 /** After a handshake that has queued, the rest of its crowd may keep the server busy for this multiple of its time. */
 export const BUSY_FACTOR = 4;
+
+/** The dials of a watch that fit into a default timeout. */
+export const WATCH_DIALS_MAX = 5;
+/** A handshake that makes progress at some age may reach this multiple of that age. An edge reports more often. */
+export const PROGRESS_FACTOR = 4;
+/** A census of the members costs subrequests, of which a Worker's socket has a fixed number. So its pauses grow there. */
+export const WORKER_PAUSE_GROWTH = 1.5;

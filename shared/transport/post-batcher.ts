@@ -11,16 +11,9 @@ import { cancelledError, withOutcome } from "./caller.ts";
 import type { Endpoint } from "./platform.ts";
 import { RequestBatcher } from "./request-batcher.ts";
 import { exchangeFrames, type BatchOptions, type CallFrame } from "./unary-call.ts";
+import { BATCH_ITEM_BYTES, SHARED_TIMER_TOLERANCE } from "./call-tuning.ts";
 
 const BATCH_MAX = { count: 128, bytes: 256 * 1024 };
-/** What an operation or a comparison takes beside its keys and value. */
-const ITEM_BYTES = 64;
-/**
- * Attempts share a timer if theirs differ by no more than this part of their calls' whole timeouts, or of the default
- * one. If it were a part of the time that is left, calls that have queued for long would each take a POST, just when
- * the store is overloaded.
- */
-const TIMEOUT_TOLERANCE = 0.02;
 /** A get that is refused like this may only have lacked the room that the others took. */
 const CROWDED: readonly string[] = [
   "outOfRange",
@@ -58,7 +51,9 @@ export function batchedExchange(now: () => number): typeof exchangeFrames {
 function sharedBytes(request: LinkRequest): number {
   if (request.method !== "range") return "op" in request ? plainBytes(request.op) : Infinity;
   const { op, serializable, fresh } = request;
-  return serializable || fresh || op.rangeEnd.length > 0 ? Infinity : ITEM_BYTES + op.key.length;
+  return serializable || fresh || op.rangeEnd.length > 0
+    ? Infinity
+    : BATCH_ITEM_BYTES + op.key.length;
 }
 
 /** A write that returns values could outgrow a shared response after it was applied. */
@@ -66,13 +61,13 @@ function plainBytes(op: Op): number {
   if (op.kind === "range") return Infinity;
   if (op.kind !== "txn") {
     const rest = op.kind === "put" ? op.value : op.rangeEnd;
-    return op.previousKv ? Infinity : ITEM_BYTES + op.key.length + rest.length;
+    return op.previousKv ? Infinity : BATCH_ITEM_BYTES + op.key.length + rest.length;
   }
-  let bytes = ITEM_BYTES;
+  let bytes = BATCH_ITEM_BYTES;
   for (const each of [...op.success, ...op.failure]) bytes += plainBytes(each);
   for (const { key, rangeEnd, operand } of op.compares) {
     bytes +=
-      ITEM_BYTES +
+      BATCH_ITEM_BYTES +
       key.length +
       rangeEnd.length +
       (typeof operand === "bigint" ? 0 : operand.length);
@@ -99,7 +94,7 @@ function isAlike(a: Waiting, b: Waiting): boolean {
     a.options.write === b.options.write &&
     a.options.greeting.token === b.options.greeting.token &&
     Math.abs(a.options.timeoutMilliseconds - b.options.timeoutMilliseconds) <=
-      TIMEOUT_TOLERANCE *
+      SHARED_TIMER_TOLERANCE *
         Math.min(
           clientTimeoutMilliseconds,
           a.options.callMilliseconds ?? 0,

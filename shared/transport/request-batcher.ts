@@ -15,9 +15,7 @@
  * then. One that has not is dropped, and its calls are never sent.
  */
 import { assert } from "../base/assert.ts";
-
-/** A batch leaves after this many microtasks without a new call. Methods differ in their number of `await`s. */
-const QUIET_MICROTASKS = 12;
+import { QUIET_MICROTASKS } from "./call-tuning.ts";
 
 export interface BatchSize {
   readonly count: number;

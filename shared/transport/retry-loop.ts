@@ -12,13 +12,13 @@ import type { WriteIdentity } from "../wire/command.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../wire/link.ts";
 import type { CallAdmission, Ticket } from "./call-admission.ts";
+import { BACKOFF_MILLISECONDS, BACKPRESSURE_DOUBLINGS } from "./call-tuning.ts";
 import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
 import type { ClientPlatform } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 
-/** The client's first and longest backoff before it retries a call. */
-const BACKOFF_MILLISECONDS = 25;
+/** The client's longest backoff before it retries a call. */
 export const BACKOFF_MILLISECONDS_MAX = 2000;
 
 /** The options of a call that only transports and proxies set. */
@@ -56,9 +56,6 @@ export class ConnectTimeoutError extends RpcError {
     super("unavailable", "timed out while connecting to an endpoint", { code: "unreachable" });
   }
 }
-
-/** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
-const BACKPRESSURE_DOUBLINGS = 3;
 
 /** Whether the store has refused the call, without effect, because it has too much to do. */
 export function isBackpressure({ code }: RpcError): boolean {

@@ -4,9 +4,7 @@
  * It is plain data, which any Worker request may use.
  */
 import { Census } from "./census.ts";
-
-/** After a failover, one new client in this time starts at the first endpoint, which is the preferred one. */
-const FAILBACK_MILLISECONDS = 60_000;
+import { FAILBACK_MILLISECONDS } from "./call-tuning.ts";
 
 export class RingMemory {
   readonly census: Census;

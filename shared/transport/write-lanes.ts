@@ -8,9 +8,7 @@ import type { Bytes } from "../base/bytes.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import type { WriteIdentity } from "../wire/command.ts";
 import { defaultPlatform } from "./platform.ts";
-
-/** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
-const LANES_MAX = 1024;
+import { LANES_MAX } from "./call-tuning.ts";
 
 export interface Lanes extends Pick<WriteLanes, "heard" | "begin" | "end"> {
   /**

@@ -14,8 +14,8 @@
 import {
   COMMITTING_MILLISECONDS,
   SILENCE_MILLISECONDS,
-  type EndpointHealth,
-} from "../../../shared/transport/endpoint-health.ts";
+} from "../../../shared/transport/call-tuning.ts";
+import type { EndpointHealth } from "../../../shared/transport/endpoint-health.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import { DialWindow } from "./dial-window.ts";
 import { isRecent } from "./is-recent.ts";
