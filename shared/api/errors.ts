@@ -205,6 +205,11 @@ export class RpcError extends Error {
   /** What went wrong. It can be missing in an app's own error, and in one from a release before 0.5.0. */
   readonly code: ErrorCode | undefined;
   readonly outcome: Outcome;
+  /**
+   * The pushback of a queue that sheds load: it gives only a short wait to calls with up to this much time left.
+   * @internal
+   */
+  declare pushbackMilliseconds?: number;
 
   constructor(
     status: StatusName,
@@ -213,6 +218,8 @@ export class RpcError extends Error {
       code?: ErrorCode | undefined;
       outcome?: Outcome;
       cause?: unknown;
+      /** @internal */
+      pushbackMilliseconds?: number | undefined;
     } = {},
   ) {
     // Connection errors name members' URLs, which may contain passwords.
@@ -220,6 +227,7 @@ export class RpcError extends Error {
     this.status = status;
     this.code = options.code;
     this.outcome = options.outcome ?? "none";
+    if (options.pushbackMilliseconds) this.pushbackMilliseconds = options.pushbackMilliseconds;
   }
 
   /** True if a retry is safe and may succeed. */

@@ -10,8 +10,21 @@ export const LIMIT_TRAILER = "quorate-limit";
 
 export class LimitError extends AdvisedError {}
 
-/** The refusal of a call that can't finish in time. It is built once, since a peak has thousands a second. */
-export const OVERLOADED = /* @__PURE__ */ new LimitError(
-  "requestTooManyRequests",
-  "the store is overloaded: retry later",
-);
+/** The refusal of a call that can't finish in time. */
+export class OverloadError extends LimitError {
+  constructor(pushbackMilliseconds?: number) {
+    super("requestTooManyRequests", "the store is overloaded: retry later");
+    if (pushbackMilliseconds) this.pushbackMilliseconds = pushbackMilliseconds;
+  }
+}
+
+export const OVERLOADED = /* @__PURE__ */ new OverloadError();
+let latest = OVERLOADED;
+
+/** Reuses the last error if it can, because a peak has thousands of refusals a second, and a stack trace is costly. */
+export function overloadError(pushbackMilliseconds: number): OverloadError {
+  if (pushbackMilliseconds === 0) return OVERLOADED;
+  if (latest.pushbackMilliseconds !== pushbackMilliseconds)
+    latest = new OverloadError(pushbackMilliseconds);
+  return latest;
+}

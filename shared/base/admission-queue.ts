@@ -71,8 +71,10 @@ export class AdmissionQueue<Work extends Queued> {
   #size = 0;
   /** When the owner last asked whether some work expires, as it does for all work that leaves. */
   #checkedAt = -Infinity;
-  /** Undefined while absorbing. An impatient caller's failure says nothing about work with a longer timeout. */
-  #shedding: { readonly timeoutMax: number; readonly until: number } | undefined;
+  /** The queue absorbs from this time on. */
+  #shedsUntil = -Infinity;
+  /** It sheds only work up to this timeout, because an impatient caller's failure says nothing about a patient one. */
+  #shedTimeoutMax = 0;
   /** The work that has expired or left since an expiry that was not due to shedding. `timeouts` is a sum. */
   #excess: { readonly since: number; expired: number; timeouts: number; left: number } | undefined;
   /** Undefined once the load is known to exceed the capacity. */
@@ -100,7 +102,7 @@ export class AdmissionQueue<Work extends Queued> {
     assert(!this.has(work), "work is queued once");
     const hasRested = this.#size === 0 && work.queuedAt - this.#checkedAt > REST_MILLISECONDS;
     if (hasRested) {
-      this.#shedding = undefined;
+      this.#shedsUntil = -Infinity;
       this.#excess = undefined;
       this.#burst = { since: work.queuedAt, served: 0, setbackAt: -Infinity };
     }
@@ -143,10 +145,12 @@ export class AdmissionQueue<Work extends Queued> {
     return undefined;
   }
 
-  /** Whether work with this timeout gets only a short wait. */
-  #isShedding(timeoutMilliseconds: number, now: number): boolean {
-    const shedding = this.#shedding;
-    return !!shedding && now < shedding.until && timeoutMilliseconds <= shedding.timeoutMax;
+  /**
+   * Returns the longest timeout with which work gets only a short wait; 0 while absorbing. A refusal tells this to its
+   * caller, because a retry has less time than the new work beside it, and so would only be refused again.
+   */
+  pushback(now: number): number {
+    return now < this.#shedsUntil ? this.#shedTimeoutMax : 0;
   }
 
   /** Returns how long work with this timeout may wait, unless a refusal would make room for nobody. */
@@ -154,7 +158,7 @@ export class AdmissionQueue<Work extends Queued> {
     const wait =
       timeoutMilliseconds -
       Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds, this.reserveMilliseconds);
-    const share = this.#isShedding(timeoutMilliseconds, now) ? SHEDDING_SHARE : 1;
+    const share = timeoutMilliseconds > this.pushback(now) ? 1 : SHEDDING_SHARE;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,
       Math.min(wait, timeoutMilliseconds * share),
@@ -183,7 +187,7 @@ export class AdmissionQueue<Work extends Queued> {
       if (growth < STEADY_GROWTH_MAX && queuedAt < burst.setbackAt + timeout) return true;
       this.#burst = undefined;
     }
-    if (!this.#isShedding(timeout, now)) this.#countExcess(timeout, now);
+    if (timeout > this.pushback(now)) this.#countExcess(timeout, now);
     return true;
   }
 
@@ -194,7 +198,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (now - excess.since < EXCESS_MILLISECONDS) return;
     this.#excess = undefined;
     if (excess.expired < excess.left * EXCESS_SHARE) return;
-    const timeoutMax = (excess.timeouts / excess.expired) * TIMEOUT_TOLERANCE;
-    this.#shedding = { timeoutMax, until: now + SHEDDING_MILLISECONDS };
+    this.#shedTimeoutMax = (excess.timeouts / excess.expired) * TIMEOUT_TOLERANCE;
+    this.#shedsUntil = now + SHEDDING_MILLISECONDS;
   }
 }

@@ -109,7 +109,10 @@ class CallWindow {
       return new RpcError("unavailable", text, { code: "unreachable" });
     }
     const text = "the store is overloaded, so the call was not sent: retry later";
-    return new RpcError("resourceExhausted", text, { code: "requestTooManyRequests" });
+    return new RpcError("resourceExhausted", text, {
+      code: "requestTooManyRequests",
+      pushbackMilliseconds: this.queue.pushback(this.#now()),
+    });
   }
 }
 

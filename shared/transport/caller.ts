@@ -85,9 +85,12 @@ export interface Caller {
 
 /** Converts a failure frame to an `RpcError`. */
 export function errorOf(failure: LinkFailure): RpcError {
-  const { outcome, message, code } = failure;
   // A newer member may send names that this client doesn't know; they are passed through.
-  return new RpcError(failure.status as StatusName, message, { code: code as ErrorCode, outcome });
+  return new RpcError(
+    failure.status as StatusName,
+    failure.message,
+    failure as { code: ErrorCode },
+  );
 }
 
 interface Abandoned {

@@ -115,7 +115,8 @@ export async function callWithRetries(
           admission?.refused(attempts.ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
-          latest -= timeoutMilliseconds / 4;
+          // And a queue that sheds would refuse a retry too, after the store has paid for reading it.
+          latest -= Math.max(timeoutMilliseconds / 4, failure.pushbackMilliseconds ?? 0);
         }
         if (platform.now() + delay >= latest) {
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;

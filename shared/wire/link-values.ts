@@ -17,7 +17,7 @@
  *   results    range [0, revision, [kv...], count, more], put [1, revision, kv|null],
  *              delete [2, revision, deleted, [kv...]], txn [3, succeeded, [result...]]
  *   event      [isDelete, key-value, previous|null]
- *   failure    [status, message, code|null, outcomeIsUnknown, retryable]
+ *   failure    [status, message, code|null, outcomeIsUnknown, retryable, causeCode|null?, pushbackMilliseconds?]
  *              responseTooLarge is written as outOfRange without a code, by which clients up to 0.4.0 know it
  */
 import * as LIMITS from "../base/link-limits.ts";
@@ -291,10 +291,12 @@ export function eventOf(value: unknown): WatchedEvent {
 }
 
 export function encodeFailure(failure: LinkFailure): unknown[] {
-  const { status, message, code, outcome, retryable } = failure;
-  if (isCauseCode(code)) return [status, message, null, outcome === "unknown", retryable, code];
-  const sentCode = code === "responseTooLarge" ? undefined : code;
-  return [status, message, sentCode ?? null, outcome === "unknown", retryable];
+  const { status, message, code, outcome, retryable, pushbackMilliseconds } = failure;
+  const causeCode = isCauseCode(code) ? code : null;
+  const tableCode = causeCode !== null || code === "responseTooLarge" ? null : (code ?? null);
+  const fields = [status, message, tableCode, outcome === "unknown", retryable];
+  if (pushbackMilliseconds) return [...fields, causeCode, Math.ceil(pushbackMilliseconds)];
+  return causeCode === null ? fields : [...fields, causeCode];
 }
 
 export function failureOf(value: unknown): LinkFailure {
@@ -307,5 +309,6 @@ export function failureOf(value: unknown): LinkFailure {
     code: optional(textOfField)(fields[2] ?? fields[5]) ?? impliedCode,
     outcome: fields[3] === true ? "unknown" : "none",
     retryable: fields[4] === true,
+    pushbackMilliseconds: optional(countOf)(fields[6]),
   };
 }

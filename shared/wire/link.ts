@@ -236,6 +236,8 @@ export interface LinkFailure {
   readonly outcome: "none" | "unknown";
   /** A retry is safe and may succeed. */
   readonly retryable: boolean;
+  /** A retry with at most this much time left would be refused too (`AdmissionQueue.pushback`). */
+  readonly pushbackMilliseconds?: number | undefined;
 }
 
 export interface WatchCreate {

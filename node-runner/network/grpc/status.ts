@@ -5,7 +5,12 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { ADVICE_TRAILER, AdvisedError } from "../../../shared/api/advised-error.ts";
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
-import { LIMIT_TRAILER, LimitError, OVERLOADED } from "../../../shared/api/limit-error.ts";
+import {
+  LIMIT_TRAILER,
+  LimitError,
+  OVERLOADED,
+  OverloadError,
+} from "../../../shared/api/limit-error.ts";
 import { prepareHeaders, type PreparedHeaders } from "../http2/hpack-encoder.ts";
 
 /** Every response repeats these fields, so they are sent as HPACK indexes after the first. */
@@ -54,7 +59,7 @@ const FREQUENT_REPLIES: ReadonlyMap<Failure, PreparedHeaders> = new Map(
 
 /** Converts a handler's error to a status. A failed assertion is rethrown, and stops the member. */
 export function failureOf(error: unknown): Failure {
-  if (error === OVERLOADED) return OVERLOAD;
+  if (error instanceof OverloadError) return OVERLOAD;
   if (error instanceof AdvisedError) {
     const detail = error instanceof LimitError ? { limit: error.detail } : { advice: error.detail };
     return { code: STATUS[error.status], message: error.message, ...detail };

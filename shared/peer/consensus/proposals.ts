@@ -26,7 +26,7 @@
  */
 import { RpcError, rpcError } from "../../api/errors.ts";
 import type { TableCode } from "../../api/errors.ts";
-import { OVERLOADED } from "../../api/limit-error.ts";
+import { OVERLOADED, overloadError } from "../../api/limit-error.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
@@ -46,7 +46,7 @@ import type { ApplyResult, Outcome } from "../state/state-machine.ts";
 import { ProposalWindow } from "./proposal-window.ts";
 import { successionOf, WriteOrder } from "./write-order.ts";
 import type { OrderState, ProposalMessage, Succession } from "./write-order.ts";
-import { WriteQueue } from "./write-queue.ts";
+import { mayReleaseLock, WriteQueue } from "./write-queue.ts";
 import type { QueuedWrite, WriteQueueCounts } from "./write-queue.ts";
 
 /** Receives a command's result, exactly once. */
@@ -76,6 +76,8 @@ interface Proposal extends QueuedWrite {
   patienceMilliseconds: number;
   /** True once it has been retransmitted. */
   copied: boolean;
+  /** It is a release that had to wait. Its retry may pass the queue, so its refusal has no pushback. */
+  isQueuedRelease: boolean;
   /** It may be among the entries that a snapshot brought. */
   mayBeApplied: boolean;
 }
@@ -213,6 +215,7 @@ export class Proposals {
       owner.failed(OVERLOADED);
     } else {
       const proposal = this.#add(command, owner, options, succession, call.connection);
+      proposal.isQueuedRelease = mayReleaseLock(command);
       waiting.add(proposal);
       call.onCancel(this.#cancel.bind(this, proposal.sequence));
     }
@@ -260,6 +263,7 @@ export class Proposals {
       forwardAt: 0,
       patienceMilliseconds: 0,
       copied: false,
+      isQueuedRelease: false,
       mayBeApplied: false,
     };
     this.#pending.add(sequence, proposal);
@@ -349,8 +353,10 @@ export class Proposals {
     const isLate = this.#isBehindLargeWrite
       ? proposal.callerDeadline <= now
       : this.#waiting.expires(proposal, now);
-    if (isLate) this.#fail(proposal, OVERLOADED);
-    return isLate;
+    if (!isLate) return false;
+    const pushback = proposal.isQueuedRelease ? 0 : this.#waiting.pushback(now);
+    this.#fail(proposal, overloadError(pushback));
+    return true;
   }
 
   /**

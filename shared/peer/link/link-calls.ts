@@ -163,7 +163,7 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
  */
 export function linkFailure(error: unknown, write: boolean): LinkFailure {
   if (error instanceof RpcError) {
-    const { code, outcome } = error;
+    const { code, outcome, pushbackMilliseconds } = error;
     // Users or roles changed while the call was in flight; a retry is authorized again.
     const isStale = code === "authOldRevision";
     // etcd's status for this error, Unknown, would say that a retry is not safe.
@@ -175,7 +175,7 @@ export function linkFailure(error: unknown, write: boolean): LinkFailure {
     const message = [shortened(error.message), detail ?? advice]
       .filter((each) => each !== undefined)
       .join(": ");
-    return { status, message, code, outcome, retryable };
+    return { status, message, code, outcome, retryable, pushbackMilliseconds };
   }
   const message = shortened(messageOf(error));
   return {

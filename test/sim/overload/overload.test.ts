@@ -4,6 +4,7 @@ import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
+import { Attempts } from "../../../shared/transport/retry-loop.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
@@ -11,7 +12,7 @@ import { BYSTANDERS, onCostlyStore, simulatePeak, type Setting } from "./peak.ts
 
 /**
  * A window at the client or the edge spares the server the whole call. Where only the member can refuse, it pays
- * for each refusal and for each retry, so those cases have calls that are mostly work for the apply loop.
+ * for each refusal, so those cases have calls that are mostly work for the apply loop.
  */
 const PEAKS: readonly Setting[] = [
   { servers: "members", count: 1, callers: "socket", readShare: 0.5 },
@@ -49,10 +50,7 @@ test.for(RUNS)(
     expect(twice?.goodput).toBeGreaterThan(0.8);
     expect(fourTimes?.goodput).toBeGreaterThan(0.5);
     expect(after?.goodput).toBeGreaterThan(0.45);
-    // Callers that retry on their own are a queue that no hop can shorten.
-    expect(after?.medianMilliseconds).toBeLessThan(
-      setting.callers === "one post each" ? 2500 : 500,
-    );
+    expect(after?.medianMilliseconds).toBeLessThan(500);
     expect(unknown / calls).toBeLessThan(0.02);
   },
 );
@@ -70,6 +68,21 @@ test("seven of ten POST clients send less to their member once it refuses all th
   const { phases } = await simulatePeak(setting, 5_310_146);
   expect(phases[1]?.goodput).toBeGreaterThan(0.8);
 });
+
+test.for([
+  { servers: "members", count: 1, readShare: 0.1, refusalsMax: 1.1 },
+  { servers: "members", count: 3, readShare: 0.1, refusalsMax: 2 },
+  { servers: "voters", count: 1, readShare: 0.5, refusalsMax: 1.1 },
+] as const)(
+  "clients with one call each don't retry while their store sheds ($count $servers)",
+  async ({ refusalsMax, ...setting }) => {
+    using failed = vi.spyOn(Attempts.prototype, "failed");
+    const peak = await simulatePeak({ ...setting, callers: "one post each" }, 9_200_051);
+    expect(failed.mock.calls.length / peak.refused).toBeLessThan(refusalsMax);
+    expect(peak.phases[1]?.goodput).toBeGreaterThan(0.8);
+    expect(peak.phases[2]?.goodput).toBeGreaterThan(0.5);
+  },
+);
 
 test.for([
   { name: "member's", window: ProposalWindow, callers: "gRPC", readShare: 0.1 },
@@ -99,6 +112,23 @@ test.for([
       expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
     }),
 );
+
+test("callers in a loop by POST are all served at three members, although each waits for 6 s", () =>
+  onCostlyStore(
+    { servers: "members", count: 3, readShare: 0.02, putMilliseconds: 8 },
+    1,
+    async (deployment) => {
+      await using store = deployment.connect("post");
+      await store.get("k");
+      const outcomes = new Set();
+      const end = Date.now() + 20_000;
+      const loop = async (_: unknown, key: number) => {
+        while (Date.now() < end) outcomes.add(await outcomeOf(store.put(`${key}`, "v")));
+      };
+      await Promise.all(Array.from({ length: 750 }, loop));
+      expect(outcomes).toEqual(new Set(["succeeded"]));
+    },
+  ));
 
 test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retries", () =>
   onCostlyStore(

@@ -28,6 +28,12 @@ function afterExpiries(times: readonly number[], { timeout = 9000, served = 0 } 
   return queue;
 }
 
+test("only a shedding queue pushes back, and only on timeouts like those that have expired", () => {
+  expect(afterExpiries([9000, 9500]).pushback(9500)).toBe(0);
+  const shedding = afterExpiries([9000, 10_000], { timeout: 4000 });
+  expect([10_000, 70_000].map((now) => shedding.pushback(now))).toEqual([5000, 0]);
+});
+
 test("work waits for as long as it can finish", () => {
   const queue = new AdmissionQueue();
   expect([9000, 400, Infinity].map((timeout) => queue.waitMax(timeout, 0))).toEqual([

@@ -202,6 +202,8 @@ const replyFrames: readonly LinkReplyFrame[] = [
   },
   ...responses.map((response, id) => ({ kind: "result" as const, id, response })),
   { kind: "error", id: 3, failure: { ...failure, code: undefined } },
+  { kind: "error", id: 4, failure: { ...failure, pushbackMilliseconds: 12_500 } },
+  { kind: "error", id: 5, failure: { ...failure, code: "closed", pushbackMilliseconds: 1 } },
   {
     kind: "watchResponse",
     stream: 1,

@@ -3,7 +3,7 @@
  * use a cursor at a pinned revision, and the host serves other input between its steps.
  */
 import { rpcError } from "../../../api/errors.ts";
-import { OVERLOADED } from "../../../api/limit-error.ts";
+import { overloadError } from "../../../api/limit-error.ts";
 import { LIMITS } from "../../../base/limits.ts";
 import { isPlainGet, resultOfGet } from "../../../mvcc/plain-get.ts";
 import type { Cursor, KeyValueTaker, MvccStore, StepBudget } from "../../../mvcc/store.ts";
@@ -184,7 +184,8 @@ function runSteps<Result>(
       queuedAt,
       expiresAt: queuedAt + (caller?.call.timeoutMilliseconds ?? Infinity),
       admitted: () => turns.deferRead(step, cursor.heldBytes ?? 0, read),
-      refused: () => fail(caller?.hasLeft === true ? rpcError("canceled") : OVERLOADED),
+      refused: (pushback) =>
+        fail(caller?.hasLeft === true ? rpcError("canceled") : overloadError(pushback)),
     };
     caller?.paused.add(wake);
     if (caller === undefined) read.admitted();

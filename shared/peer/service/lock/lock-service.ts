@@ -12,7 +12,7 @@
  * position, and resumes it by calling another member with the same lease.
  */
 import { rpcError, type RpcError } from "../../../api/errors.ts";
-import { OVERLOADED } from "../../../api/limit-error.ts";
+import { OverloadError } from "../../../api/limit-error.ts";
 import { EMPTY, concatBytes, hexOf, prefixEnd, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { ownKeyValue } from "../../../base/key-value.ts";
@@ -216,7 +216,7 @@ export class LockService {
         await this.#ifIn({ key, revision }, removalOf(key), call);
         return;
       } catch (error) {
-        if (error !== OVERLOADED || attempt === WITHDRAWALS_MAX) throw error;
+        if (!(error instanceof OverloadError) || attempt === WITHDRAWALS_MAX) throw error;
       }
     }
   }

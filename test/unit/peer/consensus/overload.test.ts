@@ -97,6 +97,26 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
     expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
   });
 
+  test("once the queue sheds, refusals push back, except that of a release", async () => {
+    const { clock, kv, flooder } = await backlog();
+    const call = { ...flooder, timeoutMilliseconds: 4000 };
+    const pushbackOf = (write: Promise<unknown>) =>
+      write.then(
+        () => "applied",
+        (error: RpcError) => error.pushbackMilliseconds,
+      );
+    await clock.advance(9000);
+    const puts = [];
+    for (let tenth = 0; tenth < 60; tenth += 1) {
+      puts.push(pushbackOf(kv.put(putOp("k", ""), call)));
+      await clock.advance(100);
+    }
+    const release = pushbackOf(kv.deleteRange(deleteOp("lock"), call));
+    const last = pushbackOf(kv.put(putOp("k", ""), call));
+    await clock.advance(4000);
+    expect(await Promise.all([puts[0], release, last])).toEqual([undefined, undefined, 5000]);
+  });
+
   test("the metrics count them, and then their refusals", async () => {
     const { peer, clock } = await backlog();
     const metric = (name: string) =>
