@@ -1,4 +1,4 @@
-/** The parameters of a call's admission, attempts and retries. This file imports nothing, so that bundlers inline them. */
+/** The parameters of a call's path. This file imports nothing, so that bundlers inline them. */
 
 /** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
 export const LINK_RESERVE = 512;

@@ -41,5 +41,5 @@ export const BUSY_FACTOR = 4;
 export const WATCH_DIALS_MAX = 5;
 /** A handshake that makes progress at some age may reach this multiple of that age. An edge reports more often. */
 export const PROGRESS_FACTOR = 4;
-/** A census of the members costs subrequests, of which a Worker's socket has a fixed number. So its pauses grow there. */
+/** A census costs subrequests, of which a Worker's socket has a fixed number. So its pauses grow there. */
 export const WORKER_PAUSE_GROWTH = 1.5;

@@ -152,7 +152,7 @@ export class SendOrder {
   }
 
   next(write: Place, line: Line): Step {
-    assert(write.phase === "idle", "only an idle write takes a step");
+    assertIdle(write);
     const unfenced = this.#toFenceFirst(write, line);
     if (unfenced.length > 0) return { kind: "fence", writes: unfenced.slice(0, FENCES_MAX) };
     if (!this.#mayFollow(write, line)) return { kind: "wait" };
@@ -166,7 +166,7 @@ export class SendOrder {
 
   /** Must directly follow the step `send`. A POST may not have its key yet. */
   send(write: Place, line: Line, key: WriteIdentity | undefined): Departure {
-    assert(write.phase === "idle", "a write has one attempt at a time");
+    assertIdle(write);
     assert(this.#mayFollow(write, line) && !this.#isLate(write), "a write leaves in its turn");
     assert(write.state !== "sealing" && write.state !== "sealed", "a sealed key is not used");
     const previous: Place | undefined = neighbourOf(write, "previous");
@@ -242,7 +242,7 @@ export class SendOrder {
 
   /** Ends a write that may still be applied under this key. */
   abandon(write: Place, key: WriteIdentity): void {
-    assert(write.phase === "idle", "only an idle write is abandoned");
+    assertIdle(write);
     this.#abandonments += 1;
     write.abandonment = this.#abandonments;
     write.phase = "abandoned";
@@ -251,7 +251,7 @@ export class SendOrder {
   }
 
   end(write: Place, hasSucceeded: boolean): void {
-    assert(write.phase === "idle", "only an idle write ends");
+    assertIdle(write);
     this.#remove(write, hasSucceeded);
   }
 
@@ -328,4 +328,8 @@ export class SendOrder {
     if (previous) previous.next = next;
     if (next) next.previous = previous;
   }
+}
+
+function assertIdle({ phase }: Write): void {
+  assert(phase === "idle", "a write has one attempt at a time");
 }

@@ -13,20 +13,10 @@ import type { WaitOptions } from "../../../transport/signals.ts";
 import type { RunHost, RunQueues } from "./run-host.ts";
 import type { Snapshot } from "./stm-snapshot.ts";
 import { RunState } from "./stm-state.ts";
+import { IMMEDIATE_RETRIES, STM_TURN_MILLISECONDS } from "./stm-tuning.ts";
 
 /** Attempts of one `atomically` that may conflict before it gives up. */
 export const STM_ATTEMPTS_MAX = 100;
-/**
- * How long an `atomically` that had a conflict waits for those queued before it, which take a few
- * calls each.
- */
-const STM_TURN_MILLISECONDS = 30_000;
-
-/**
- * Retries that follow a conflict at once, with the values that the commit has returned. Later ones
- * back off, and then read again, since those values have aged meanwhile.
- */
-const IMMEDIATE_RETRIES = 2;
 
 export function runUntilCommitted<Result>(
   store: BasicStore<unknown>,

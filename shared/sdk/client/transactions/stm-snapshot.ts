@@ -10,6 +10,7 @@ import type { CallOptions } from "../../../transport/caller.ts";
 import type { GetOperation } from "../data/operations.ts";
 import { ONE_RESPONSE, fitting } from "../../../transport/shrink-page.ts";
 import type { RunHost } from "./run-host.ts";
+import { OVERHEAD_BYTES, REREAD_BYTES_MAX } from "./stm-tuning.ts";
 
 export type Found = Pick<Listing<Bytes>, "entries" | "more" | "count">;
 
@@ -19,13 +20,6 @@ interface Waiting {
   readonly resolve: (found: Found) => void;
   readonly reject: (error: unknown) => void;
 }
-
-/**
- * The most that a failed commit reads. Members before 0.2.0 can replay only 4 KB of a lost response,
- * and the values may have grown. They count up to 48 bytes more for each entry, and 32 for each read.
- */
-const REREAD_BYTES_MAX = 3072;
-const OVERHEAD_BYTES = 48;
 
 export class Snapshot {
   /** The revision of the first request, which all later ones use. */

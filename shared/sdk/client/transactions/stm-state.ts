@@ -29,9 +29,7 @@ import { bytes, encodeValue, keyValueOf } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import type { RunHost } from "./run-host.ts";
 import { Snapshot } from "./stm-snapshot.ts";
-
-/** A range's work for each key that it visits, as the bytes that could be decoded in that time. */
-const VISIT_BYTES = 64;
+import { VISIT_BYTES } from "./stm-tuning.ts";
 
 export type Write = BoundPut<unknown> | BoundRemove<unknown>;
 
