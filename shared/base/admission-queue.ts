@@ -51,7 +51,6 @@ export interface Queued extends QueueLink {
 
 /** The work since the queue's last rest. */
 interface Burst {
-  readonly since: number;
   served: number;
   /** When work last began to expire although the load was steady, as after a pause of the store. */
   setbackAt: number;
@@ -71,6 +70,9 @@ export class AdmissionQueue<Work extends Queued> {
   #size = 0;
   /** When the owner last asked whether some work expires, as it does for all work that leaves. */
   #checkedAt = -Infinity;
+  #expiredAt = -Infinity;
+  /** When the first work after the last rest arrived. */
+  #restedAt = -Infinity;
   /** The queue absorbs from this time on. */
   #shedsUntil = -Infinity;
   /** It sheds only work up to this timeout, because an impatient caller's failure says nothing about a patient one. */
@@ -104,7 +106,8 @@ export class AdmissionQueue<Work extends Queued> {
     if (hasRested) {
       this.#shedsUntil = -Infinity;
       this.#excess = undefined;
-      this.#burst = { since: work.queuedAt, served: 0, setbackAt: -Infinity };
+      this.#restedAt = work.queuedAt;
+      this.#burst = { served: 0, setbackAt: -Infinity };
     }
     this.#size += 1;
     work.load = this.load;
@@ -178,7 +181,7 @@ export class AdmissionQueue<Work extends Queued> {
       // New work will wait longer than this by the factor by which the load has grown.
       const growth = this.load / (load as number);
       const loadFits = (now - queuedAt) * growth < timeout;
-      const endsInTime = spare * burst.served > (now - burst.since) * this.#size;
+      const endsInTime = spare * burst.served > (now - this.#restedAt) * this.#size;
       // In both cases a refusal would make room for nobody, unless earlier work has already proved them wrong.
       if (((canFinish && loadFits) || endsInTime) && queuedAt >= burst.setbackAt) return false;
       // A pause delays the work before it, and the work that replaces its failures. Only later expiries show overload.
@@ -187,6 +190,10 @@ export class AdmissionQueue<Work extends Queued> {
       if (growth < STEADY_GROWTH_MAX && queuedAt < burst.setbackAt + timeout) return true;
       this.#burst = undefined;
     }
+    // Early in a burst, work that arrived after the last expiry may be its retry. That shows no lasting load.
+    if (queuedAt > this.#expiredAt && now - this.#restedAt < SETBACK_TIMEOUTS * timeout)
+      this.#excess = undefined;
+    this.#expiredAt = now;
     if (timeout > this.pushback(now)) this.#countExcess(timeout, now);
     return true;
   }

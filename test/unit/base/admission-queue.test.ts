@@ -34,6 +34,21 @@ test("only a shedding queue pushes back, and only on timeouts like those that ha
   expect([10_000, 70_000].map((now) => shedding.pushback(now))).toEqual([5000, 0]);
 });
 
+test.for([
+  {
+    expiries: "come in two rounds, as a burst's retries do",
+    times: [3000, 3100, 6500, 6600],
+    sheds: false,
+  },
+  { expiries: "overlap", times: [3000, 3100, 5500], sheds: true },
+  { expiries: "keep coming in rounds", times: [3000, 6500, 10_000], sheds: true },
+])("a young queue whose expiries $expiries sheds: $sheds", ({ times, sheds }) => {
+  const queue = new AdmissionQueue();
+  queue.add(work(0));
+  for (const now of times) expect(queue.expires(work(now - 3000, 3000), now)).toBe(true);
+  expect(queue.pushback(times.at(-1) as number) > 0).toBe(sheds);
+});
+
 test("work waits for as long as it can finish", () => {
   const queue = new AdmissionQueue();
   expect([9000, 400, Infinity].map((timeout) => queue.waitMax(timeout, 0))).toEqual([
