@@ -24,7 +24,9 @@ let latest = OVERLOADED;
 /** Reuses the last error if it can, because a peak has thousands of refusals a second, and a stack trace is costly. */
 export function overloadError(pushbackMilliseconds: number): OverloadError {
   if (pushbackMilliseconds === 0) return OVERLOADED;
-  if (latest.pushbackMilliseconds !== pushbackMilliseconds)
-    latest = new OverloadError(pushbackMilliseconds);
+  if (latest.pushbackMilliseconds === pushbackMilliseconds) return latest;
+  latest = new OverloadError(pushbackMilliseconds);
+  // Until an error's stack is read, V8 keeps its frames' objects alive, which would include an evicted member.
+  void latest.stack;
   return latest;
 }

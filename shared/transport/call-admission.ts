@@ -33,6 +33,7 @@ import { cancelledError } from "./caller.ts";
 import { WindowHealth } from "./endpoint-health.ts";
 import type { ClientPlatform, Endpoint } from "./platform.ts";
 import { isOutage } from "./signals.ts";
+import { unreachableError } from "./unreachable.ts";
 import type { Lanes } from "./write-lanes.ts";
 
 /** A read is local if a follower or a replica may serve it without the leader. */
@@ -106,7 +107,7 @@ class CallWindow {
   refusal(): RpcError {
     if (this.isUnanswered) {
       const text = "the store has not responded to earlier calls, so this one was not sent";
-      return new RpcError("unavailable", text, { code: "unreachable" });
+      return unreachableError(text);
     }
     const text = "the store is overloaded, so the call was not sent: retry later";
     return new RpcError("resourceExhausted", text, {

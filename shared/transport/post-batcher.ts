@@ -6,7 +6,7 @@
 import { RpcError } from "../api/errors.ts";
 import { clientTimeoutMilliseconds } from "../base/link-limits.ts";
 import type { Op } from "../wire/command.ts";
-import type { LinkReplyFrame, LinkRequest } from "../wire/link.ts";
+import type { LinkFailure, LinkReplyFrame, LinkRequest } from "../wire/link.ts";
 import { cancelledError, withOutcome } from "./caller.ts";
 import type { Endpoint } from "./platform.ts";
 import { RequestBatcher } from "./request-batcher.ts";
@@ -14,11 +14,6 @@ import { exchangeFrames, type BatchOptions, type CallFrame } from "./unary-call.
 import { BATCH_ITEM_BYTES, SHARED_TIMER_TOLERANCE } from "./call-tuning.ts";
 
 const BATCH_MAX = { count: 128, bytes: 256 * 1024 };
-/** A get that is refused like this may only have lacked the room that the others took. */
-const CROWDED: readonly string[] = [
-  "outOfRange",
-  "resourceExhausted",
-] satisfies RpcError["status"][];
 
 type Replies = readonly LinkReplyFrame[];
 
@@ -120,7 +115,7 @@ async function send(group: Group, now: () => number): Promise<void> {
       if (each.options.signal?.aborted) continue;
       const own = replies.filter((reply) => "id" in reply && reply.id === at + 1);
       const isCrowdedOut =
-        !options.write && own[0]?.kind === "error" && CROWDED.includes(own[0].failure.status);
+        !options.write && own[0]?.kind === "error" && mayLackRoom(own[0].failure);
       const alone = { ...each.options, timeoutMilliseconds: Math.max(1, deadline - now()) };
       each.resolve(isCrowdedOut ? exchangeFrames(endpoint, each.calls, alone) : own);
     }
@@ -131,6 +126,14 @@ async function send(group: Group, now: () => number): Promise<void> {
   } finally {
     off();
   }
+}
+
+/**
+ * Whether a refused get may only have lacked the room that the others took. A store that pushes back would refuse each
+ * of them alone too, and then pay for as many requests.
+ */
+function mayLackRoom({ status, pushbackMilliseconds }: LinkFailure): boolean {
+  return status === "outOfRange" || (status === "resourceExhausted" && !pushbackMilliseconds);
 }
 
 /** Fails each attempt when its own signal aborts. The returned signal aborts once all have. */

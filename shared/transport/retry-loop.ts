@@ -9,6 +9,7 @@ import type { ErrorCode } from "../api/errors.ts";
 import { doubledDelay, withJitter } from "../base/time/backoff.ts";
 import { pause } from "../base/time/timers.ts";
 import type { WriteIdentity } from "../wire/command.ts";
+import { isRelease } from "../wire/is-release.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../wire/link.ts";
 import type { CallAdmission, Ticket } from "./call-admission.ts";
@@ -60,6 +61,15 @@ export class ConnectTimeoutError extends RpcError {
 /** Whether the store has refused the call, without effect, because it has too much to do. */
 export function isBackpressure({ code }: RpcError): boolean {
   return code === "requestTooManyRequests";
+}
+
+/**
+ * Returns the time left with which a retry would be shed too, after the store has paid for reading it.
+ * The retry of a lock's release may pass the queue, so it ignores that.
+ */
+function pushbackFor(request: LinkRequest, { pushbackMilliseconds = 0 }: RpcError): number {
+  const releases = "op" in request ? isRelease(request.op) : request.method === "leaseRevoke";
+  return releases ? 0 : pushbackMilliseconds;
 }
 
 /**
@@ -115,8 +125,9 @@ export async function callWithRetries(
           admission?.refused(attempts.ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
           // A write that a busy store accepts at the last moment would end with an unknown outcome.
-          // And a queue that sheds would refuse a retry too, after the store has paid for reading it.
-          latest -= Math.max(timeoutMilliseconds / 4, failure.pushbackMilliseconds ?? 0);
+          // But if its outcome is unknown already, only a retry can tell it.
+          if (!attempts.uncertain)
+            latest -= Math.max(timeoutMilliseconds / 4, pushbackFor(request, failure));
         }
         if (platform.now() + delay >= latest) {
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;

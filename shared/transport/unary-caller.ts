@@ -15,7 +15,7 @@ import type {
   LinkWelcome,
   WatchCreate,
 } from "../wire/link.ts";
-import { callWithRetries, isBackpressure } from "./retry-loop.ts";
+import { callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
 import { closedError, isReportedByMember } from "./caller.ts";
 import { isEndpointFailure, reportFailure } from "./endpoint-health.ts";
@@ -72,14 +72,12 @@ export class UnaryCaller implements Caller {
   attempter(): Attempt {
     const { endpoints, platform, role, token } = this.#options;
     let reasons: string[] = [];
-    let busy: Endpoint | undefined;
     return async (attempts, bounds, attempt) => {
       if (this.closed) throw closedError();
       const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
       if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;
-      // A member that has refused the call is alive. With only a share of the time, the retry would lose its place too.
-      const turns = endpoint === busy ? 1 : count - ((attempt - 1) % count);
+      const turns = count - ((attempt - 1) % count);
       const window = attempts.ticket?.window;
       try {
         const milliseconds = Math.max(1, bounds.deadline - platform.now());
@@ -89,7 +87,6 @@ export class UnaryCaller implements Caller {
         window?.healthOf(endpoint)?.served();
         return response;
       } catch (error) {
-        busy = error instanceof RpcError && isBackpressure(error) ? endpoint : undefined;
         // A proxy in front of one member may refuse what the others serve.
         const isBlocked =
           error instanceof ResponseError &&

@@ -46,7 +46,7 @@ import type { ApplyResult, Outcome } from "../state/state-machine.ts";
 import { ProposalWindow } from "./proposal-window.ts";
 import { successionOf, WriteOrder } from "./write-order.ts";
 import type { OrderState, ProposalMessage, Succession } from "./write-order.ts";
-import { mayReleaseLock, WriteQueue } from "./write-queue.ts";
+import { WriteQueue } from "./write-queue.ts";
 import type { QueuedWrite, WriteQueueCounts } from "./write-queue.ts";
 
 /** Receives a command's result, exactly once. */
@@ -76,8 +76,6 @@ interface Proposal extends QueuedWrite {
   patienceMilliseconds: number;
   /** True once it has been retransmitted. */
   copied: boolean;
-  /** It is a release that had to wait. Its retry may pass the queue, so its refusal has no pushback. */
-  isQueuedRelease: boolean;
   /** It may be among the entries that a snapshot brought. */
   mayBeApplied: boolean;
 }
@@ -215,7 +213,6 @@ export class Proposals {
       owner.failed(OVERLOADED);
     } else {
       const proposal = this.#add(command, owner, options, succession, call.connection);
-      proposal.isQueuedRelease = mayReleaseLock(command);
       waiting.add(proposal);
       call.onCancel(this.#cancel.bind(this, proposal.sequence));
     }
@@ -263,7 +260,6 @@ export class Proposals {
       forwardAt: 0,
       patienceMilliseconds: 0,
       copied: false,
-      isQueuedRelease: false,
       mayBeApplied: false,
     };
     this.#pending.add(sequence, proposal);
@@ -353,10 +349,8 @@ export class Proposals {
     const isLate = this.#isBehindLargeWrite
       ? proposal.callerDeadline <= now
       : this.#waiting.expires(proposal, now);
-    if (!isLate) return false;
-    const pushback = proposal.isQueuedRelease ? 0 : this.#waiting.pushback(now);
-    this.#fail(proposal, overloadError(pushback));
-    return true;
+    if (isLate) this.#fail(proposal, overloadError(this.#waiting.pushback(now)));
+    return isLate;
   }
 
   /**

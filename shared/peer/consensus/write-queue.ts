@@ -16,13 +16,6 @@ import type { PeerCounts } from "../peer.ts";
 const WRITES_MAX = 65_536;
 /** The releases in flight that have passed the queue. The bound keeps a flood of deletes out of the log. */
 const RELEASES_MAX = 64;
-/** All other commands are an operator's. */
-const ORDINARY_WRITES: readonly Command["kind"][] = ["put", "deleteRange", "txn", "leaseGrant"];
-
-export function mayReleaseLock(command: Command): boolean {
-  if (command.kind === "leaseRevoke") return true;
-  return (command.kind === "deleteRange" || command.kind === "txn") && isRelease(command);
-}
 
 export interface QueuedWrite extends Queued {
   readonly connection: object | undefined;
@@ -69,8 +62,19 @@ export class WriteQueue<Write extends QueuedWrite> {
   mayPass(command: Command, connection: QueuedWrite["connection"]): boolean {
     // A link's writes are proposed in the order of their frames.
     if (this.#byConnection.of(connection) > 0) return false;
-    if (mayReleaseLock(command)) return this.#passed.size < RELEASES_MAX;
-    return !ORDINARY_WRITES.includes(command.kind);
+    const hasRoomForRelease = this.#passed.size < RELEASES_MAX;
+    switch (command.kind) {
+      case "leaseRevoke":
+        return hasRoomForRelease;
+      case "deleteRange":
+      case "txn":
+        return hasRoomForRelease && isRelease(command);
+      case "put":
+      case "leaseGrant":
+        return false;
+      default:
+        return true;
+    }
   }
 
   /** Returns true, and counts a refusal, if a new write of this flow is not worth queueing. */

@@ -69,9 +69,10 @@ test("seven of ten POST clients send less to their member once it refuses all th
   expect(phases[1]?.goodput).toBeGreaterThan(0.8);
 });
 
+// With three members, the first attempts have only a share of the timeout, so each share still gets one.
 test.for([
   { servers: "members", count: 1, readShare: 0.1, refusalsMax: 1.1 },
-  { servers: "members", count: 3, readShare: 0.1, refusalsMax: 2 },
+  { servers: "members", count: 3, readShare: 0.1, refusalsMax: 3.2 },
   { servers: "voters", count: 1, readShare: 0.5, refusalsMax: 1.1 },
 ] as const)(
   "clients with one call each don't retry while their store sheds ($count $servers)",
@@ -113,20 +114,15 @@ test.for([
     }),
 );
 
-test("callers in a loop by POST are all served at three members, although each waits for 6 s", () =>
+test("a burst of POSTs that outlasts two attempts' shares of its timeout succeeds at three members", () =>
   onCostlyStore(
     { servers: "members", count: 3, readShare: 0.02, putMilliseconds: 8 },
     1,
     async (deployment) => {
       await using store = deployment.connect("post");
       await store.get("k");
-      const outcomes = new Set();
-      const end = Date.now() + 20_000;
-      const loop = async (_: unknown, key: number) => {
-        while (Date.now() < end) outcomes.add(await outcomeOf(store.put(`${key}`, "v")));
-      };
-      await Promise.all(Array.from({ length: 750 }, loop));
-      expect(outcomes).toEqual(new Set(["succeeded"]));
+      const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
     },
   ));
 

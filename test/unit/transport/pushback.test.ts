@@ -1,4 +1,4 @@
-/** A client retries a refusal only if the retry has a chance, and then gives it all the time that is left. */
+/** A client retries a refusal only if the retry has a chance. */
 import { expect, onTestFinished, test } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { overloadError } from "../../../shared/api/limit-error.ts";
@@ -23,7 +23,7 @@ function open(transport: "socket" | "post", steps: (() => unknown)[], members = 
     platform: memoryPlatform(byUrl),
   });
   onTestFinished(() => store.close());
-  return { store, first: byUrl["http://a"] as Endpoint };
+  return store;
 }
 
 const refuse = (pushback: number) => () => Promise.reject(overloadError(pushback));
@@ -31,7 +31,7 @@ const refuse = (pushback: number) => () => Promise.reject(overloadError(pushback
 test.for(["socket", "post"] as const)(
   "a refusal is final if the store sheds calls with the time that is left (%s)",
   async (transport) => {
-    const { store } = open(transport, [refuse(12_500.5)]);
+    const store = open(transport, [refuse(12_500.5)]);
     await expect(store.put("k", "v")).rejects.toMatchObject({
       code: "requestTooManyRequests",
       outcome: "none",
@@ -49,33 +49,41 @@ test.for([
 ] as const)(
   "a call with 10 s is retried after a pushback of $pushback ms ($transport)",
   async ({ transport, pushback }) => {
-    const { store } = open(transport, [refuse(pushback), refuse(pushback)]);
+    const store = open(transport, [refuse(pushback), refuse(pushback)]);
     await store.put("k", "v");
     expect(await store.get("k")).toMatchObject({ version: 1 });
   },
 );
 
-test("a write that may have been applied is retried despite a pushback, to learn its outcome", async () => {
-  const timeOut = () => Promise.reject(rpcError("timeout", { outcome: "unknown" }));
-  const { store } = open("post", [timeOut, refuse(12_500)]);
+test("a write that may have been applied is retried late and despite a pushback, to learn its outcome", async () => {
+  const timeOut = () =>
+    pause(8000).then(() => Promise.reject(rpcError("timeout", { outcome: "unknown" })));
+  const store = open("post", [timeOut, refuse(12_500)]);
   await store.put("k", "v");
   expect(await store.get("k")).toMatchObject({ version: 1 });
 });
 
-test("after a refusal, a POST waits at that member for longer than its share", async () => {
-  const steps = [refuse(0), () => pause(8000), refuse(0)];
-  const { store } = open("post", steps, ["a", "b", "c"]);
-  await store.put("k", "v");
-  expect(steps, "no third attempt").toHaveLength(1);
+test("gets that share a POST are not sent again one by one after a pushback", async () => {
+  const steps = Array.from({ length: 40 }, () => refuse(12_500));
+  const store = open("post", steps);
+  await Promise.allSettled(Array.from({ length: 20 }, (_, key) => store.get(`${key}`)));
+  expect(steps).toHaveLength(20);
 });
 
-test("a POST still leaves a member that goes silent after its refusal", async () => {
-  const die = () => {
-    first.state = "silent";
-    return refuse(0)();
-  };
-  const { store, first } = open("post", [die], ["a", "b", "c"]);
-  const start = Date.now();
+test.for(["socket", "post"] as const)(
+  "a lock's release is retried despite a pushback (%s)",
+  async (transport) => {
+    const steps: (() => unknown)[] = [];
+    const store = open(transport, steps);
+    await store.put("lock", "mine");
+    steps.push(refuse(12_500));
+    await store.delete("lock");
+    expect(await store.get("lock")).toBeUndefined();
+  },
+);
+
+test("a POST leaves a member that refuses it, and then can't commit its retry", async () => {
+  const store = open("post", [refuse(0), () => pause(60_000)], ["a", "b", "c"]);
   await store.put("k", "v");
-  expect(Date.now() - start).toBeLessThan(6000);
+  expect(await store.get("k")).toMatchObject({ version: 1 });
 });

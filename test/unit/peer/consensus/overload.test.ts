@@ -97,7 +97,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
     expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
   });
 
-  test("once the queue sheds, refusals push back, except that of a release", async () => {
+  test("once the queue sheds, its refusals push back", async () => {
     const { clock, kv, flooder } = await backlog();
     const call = { ...flooder, timeoutMilliseconds: 4000 };
     const pushbackOf = (write: Promise<unknown>) =>
@@ -111,10 +111,8 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
       puts.push(pushbackOf(kv.put(putOp("k", ""), call)));
       await clock.advance(100);
     }
-    const release = pushbackOf(kv.deleteRange(deleteOp("lock"), call));
-    const last = pushbackOf(kv.put(putOp("k", ""), call));
     await clock.advance(4000);
-    expect(await Promise.all([puts[0], release, last])).toEqual([undefined, undefined, 5000]);
+    expect(await Promise.all([puts[0], puts.at(-1)])).toEqual([undefined, 5000]);
   });
 
   test("the metrics count them, and then their refusals", async () => {

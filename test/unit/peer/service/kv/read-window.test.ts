@@ -4,6 +4,7 @@ import type { RpcError } from "../../../../../shared/api/errors.ts";
 import { DelayWindow } from "../../../../../shared/base/delay-window.ts";
 import { RangeCaller, runCursor } from "../../../../../shared/peer/service/kv/range-reader.ts";
 import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
+import { ReadWindow } from "../../../../../shared/peer/service/kv/read-window.ts";
 import { untyped } from "../../../../support/untyped.ts";
 
 const TIMEOUT_MILLISECONDS = 5000;
@@ -71,3 +72,20 @@ test.for([100, 1000])(
     expect(readsIn((await offer(perSecond, 240)).outcomes)).toBe(240);
   },
 );
+
+test("once reads keep waiting in vain, their refusals push back", () => {
+  using _ = vi.spyOn(DelayWindow.prototype, "size", "get").mockReturnValue(0);
+  const window = new ReadWindow();
+  const refused = vi.fn();
+  const reads = Array.from({ length: 10 }, (_read, turn) => ({
+    flow: undefined,
+    queuedAt: turn * 300,
+    expiresAt: turn * 300 + 4000,
+    admitted: () => expect.unreachable(),
+    refused,
+  }));
+  for (const read of reads) window.add(read);
+  for (const read of reads) window.cancelled(read, read.expiresAt);
+  expect(refused.mock.calls.at(0)).toEqual([0]);
+  expect(refused.mock.calls.at(-1)).toEqual([5000]);
+});
