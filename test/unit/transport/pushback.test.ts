@@ -20,6 +20,8 @@ function open(transport: "socket" | "post", steps: (() => unknown)[], members = 
   const store = connect({
     endpoints: Object.keys(byUrl),
     transport,
+    // With a fetch of its own, a client shares no POST by default.
+    share: true,
     platform: memoryPlatform(byUrl),
   });
   onTestFinished(() => store.close());
