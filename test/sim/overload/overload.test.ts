@@ -114,17 +114,20 @@ test.for([
     }),
 );
 
-test("a burst of POSTs that outlasts two attempts' shares of its timeout succeeds at three members", () =>
-  onCostlyStore(
-    { servers: "members", count: 3, readShare: 0.02, putMilliseconds: 8 },
-    1,
-    async (deployment) => {
-      await using store = deployment.connect("post");
-      await store.get("k");
-      const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
-      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
-    },
-  ));
+test.for(["members", "voters"] as const)(
+  "a burst of POSTs that outlasts two attempts' shares of its timeout succeeds at three %s",
+  (servers) =>
+    onCostlyStore(
+      { servers, count: 3, readShare: 0.02, putMilliseconds: 8 },
+      1,
+      async (deployment) => {
+        await using store = deployment.connect("post");
+        await store.get("k");
+        const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+        expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+      },
+    ),
+);
 
 test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retries", () =>
   onCostlyStore(

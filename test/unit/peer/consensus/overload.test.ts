@@ -97,7 +97,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
     expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
   });
 
-  test("once the queue sheds, its refusals push back", async () => {
+  test("a refusal pushes back by a write's margin, and by its whole timeout once the queue sheds", async () => {
     const { clock, kv, flooder } = await backlog();
     const call = { ...flooder, timeoutMilliseconds: 4000 };
     const pushbackOf = (write: Promise<unknown>) =>
@@ -105,6 +105,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
         () => "applied",
         (error: RpcError) => error.pushbackMilliseconds,
       );
+    const early = pushbackOf(kv.put(putOp("k", ""), call));
     await clock.advance(9000);
     const puts = [];
     for (let tenth = 0; tenth < 60; tenth += 1) {
@@ -112,7 +113,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
       await clock.advance(100);
     }
     await clock.advance(4000);
-    expect(await Promise.all([puts[0], puts.at(-1)])).toEqual([undefined, 5000]);
+    expect(await Promise.all([early, puts.at(-1)])).toEqual([1000, 5000]);
   });
 
   test("the metrics count them, and then their refusals", async () => {
