@@ -9,8 +9,8 @@ export interface CaseResult extends PeakFigures {
   readonly elections: number;
 }
 
-export const TABLE_HEAD = `| Case | Capacity, calls/s | Goodput at 0.5 | at 2 | at 4 | at 0.5 again | Median then, ms | Unknown outcomes | Leases lost of ${BYSTANDERS} | Elections |
-|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|`;
+export const TABLE_HEAD = `| Case | Capacity, calls/s | Goodput at 0.5 | at 2 | at 4 | at 0.5 again | Median before, ms | Median after, ms | Unknown outcomes | Leases lost of ${BYSTANDERS} | Elections |
+|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|`;
 
 export function rowOf({
   name,
@@ -21,12 +21,12 @@ export function rowOf({
   leasesLost,
   elections,
 }: CaseResult): string {
-  const median = phases.at(-1)?.medianMilliseconds ?? Infinity;
+  const medians = [phases[0], phases.at(-1)].map((phase) => phase?.medianMilliseconds ?? Infinity);
   const cells = [
     name,
     Math.round(capacity),
     ...phases.map(({ goodput }) => goodput.toFixed(2)),
-    median < Infinity ? Math.round(median) : "",
+    ...medians.map((median) => (median < Infinity ? Math.round(median) : "")),
     `${((100 * unknown) / calls).toFixed(1)} %`,
     leasesLost,
     elections,
