@@ -30,6 +30,7 @@ export interface Identity {
 
 /** It begins the identity of a function without a version. */
 export const UNVERSIONED = "version:none:";
+const FIELDS = "fields:";
 
 /** Every write reads the catalog, so it lists only the latest identities. */
 const LISTED_IDENTITIES_MAX = 8;
@@ -69,9 +70,24 @@ export function unmanagedAgreementOf(
   { identity = "", accepted, refused }: CatalogIndex,
 ): "different" | "doubtful" | "uncompared" {
   if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
-  const areFields = [text, identity].every((each) => each.startsWith("fields:"));
-  if (areFields || refused?.includes(text)) return "different";
+  if (areFields(text, identity) || refused?.includes(text)) return "different";
   return accepted?.includes(text) ? "uncompared" : "doubtful";
+}
+
+/**
+ * Returns the fields of the store's index, if this code has others that no build has replaced yet. Such code is
+ * usually a new release whose `build()` is still to come.
+ */
+export function fieldsBeforeBuild(
+  { text }: Identity,
+  { identity = "", refused }: CatalogIndex,
+): readonly string[] | undefined {
+  if (identity === text || !areFields(text, identity) || refused?.includes(text)) return undefined;
+  return JSON.parse(identity.slice(FIELDS.length)) as string[];
+}
+
+function areFields(...identities: readonly string[]): boolean {
+  return identities.every((each) => each.startsWith(FIELDS));
 }
 
 /** Returns the index after a write of presumed code; undefined if the catalog needs no change. */

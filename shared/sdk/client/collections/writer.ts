@@ -142,18 +142,18 @@ export class CollectionWriter<Value> {
     const run = this.#run;
     const catalog = await run.get(CATALOG);
     if (catalog === undefined) await checkMayCreate(this.#declared, run);
-    const listed = this.#indexesIn(catalog);
+    const listed = decodeCatalog(catalog);
+    const declared = this.#declared.forPutInto(listed, run.store.view);
+    declared.checkKnows(listed, run.store.view);
     // A build corrects the entries that this write gives a doubtful index, but can't undo a duplicate.
     for (const index of listed.filter(({ unique }) => unique)) {
-      await checkSample(this.#declared, index, run.store.view, (range, first) =>
-        run.list(range, first),
-      );
+      await checkSample(declared, index, run.store.view, (range, first) => run.list(range, first));
     }
     const added = await this.#indexesToRegister(listed);
     const kept = listed.filter(({ name }) => !added.some((index) => index.name === name));
     const indexes = [...kept, ...added].filter(isMaintained);
     const before = await this.#manifestOf(id);
-    const entries = this.#entriesOf(id, stored, indexes, before);
+    const entries = this.#entriesOf(id, stored, indexes, before, declared);
     const building = indexes.filter(({ state }) => state === "building");
     await this.#checkUnique(id, entries);
     await this.#checkUnbuilt(id, entries, building, { isRestarted: added.length > 0 });
@@ -314,8 +314,9 @@ export class CollectionWriter<Value> {
     stored: Bytes,
     indexes: readonly Omit<CatalogIndex, "state">[],
     manifest?: Manifest,
+    declared: Declaration<Value> = this.#declared,
   ): IndexEntry[] {
-    const entries = this.#declared.entriesOf(id, stored, indexes, manifest?.entries);
+    const entries = declared.entriesOf(id, stored, indexes, manifest?.entries);
     const copies = entries.filter(({ index }) => !isIdsOnly(index)).length;
     if (copies * stored.length > LIMITS.frameBytesMax) {
       const fault = `has ${copies} index keys, and without idsOnly their copies take over ${LIMITS.frameBytesMax} bytes`;
@@ -340,13 +341,9 @@ export class CollectionWriter<Value> {
     return decodeManifest(await this.#run.get(MANIFESTS + id));
   }
 
-  async #catalog(): Promise<readonly CatalogIndex[]> {
-    return this.#indexesIn(await this.#run.get(CATALOG));
-  }
-
   /** Throws unless this release can maintain all indexes. */
-  #indexesIn(catalog: Bytes | undefined): readonly CatalogIndex[] {
-    const listed = decodeCatalog(catalog);
+  async #catalog(): Promise<readonly CatalogIndex[]> {
+    const listed = decodeCatalog(await this.#run.get(CATALOG));
     this.#declared.checkKnows(listed, this.#run.store.view);
     return listed;
   }

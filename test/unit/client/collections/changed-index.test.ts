@@ -47,6 +47,7 @@ async function startWith(index: Index, mail = "Ada"): Promise<[Store<string>, St
 describe("outside defineFunctions", () => {
   test.for<[string, Index, Index]>([
     ["another field", BY_MAIL, { fields: ["team"] }],
+    ["another field that is unique", { fields: ["team"] }, BY_MAIL],
     ["one more field", BY_MAIL, { fields: ["mail", "team"] }],
     ["a version with other keys", exact(1), lower(2)],
     ["a function with other keys", BY_MAIL, lower(1)],
@@ -65,6 +66,27 @@ describe("outside defineFunctions", () => {
       expect(await users.check()).toMatchObject({ problems: [] });
     }
   });
+
+  test.for([false, true])(
+    "other fields of a plain index fail no put before the build, and old code finds those records (idsOnly: %s)",
+    async (idsOnly) => {
+      const [store] = await startWith({ fields: ["team"], idsOnly });
+      const old = usersBy({ fields: ["team"], idsOnly }).in(store);
+      const users = usersBy({ fields: ["mail"], idsOnly }).in(store);
+      const found = async (among: typeof users, equals: string) =>
+        (await among.query("index", { equals }).list()).entries.map(({ key }) => key);
+      await users.put("bob", { mail: "red", team: "blue" });
+      await users.put("ada", { mail: "Ada", team: "green" });
+      await expect(found(users, "red")).rejects.toMatchObject(MISMATCH);
+      expect([await found(old, "red"), await found(old, "blue")]).toEqual([[], ["bob"]]);
+      expect(await old.check()).toMatchObject({ entries: 2, problems: [] });
+
+      await users.build();
+      expect([await found(users, "red"), await found(users, "blue")]).toEqual([["bob"], []]);
+      await expect(old.put("eve", { mail: "eve" })).rejects.toMatchObject(MISMATCH);
+      expect(await users.check()).toMatchObject({ entries: 2, problems: [] });
+    },
+  );
 
   test.for<[string, Index, Index]>([
     ["a raised version", exact(1), exact(2)],
