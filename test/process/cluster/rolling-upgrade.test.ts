@@ -1,6 +1,6 @@
 /**
  * Tests a rolling upgrade of three members under load. No acknowledged write is lost. The cluster
- * version is raised only after the last member, and then a downgrade is refused. What the cluster
+ * version rises only after the last member, and never beyond the last release's. What the cluster
  * version holds back is in `unit/peer/consensus/version.test.ts`.
  */
 import { expect, test } from "vitest";
