@@ -206,7 +206,7 @@ export class RpcError extends Error {
   readonly code: ErrorCode | undefined;
   readonly outcome: Outcome;
   /**
-   * A queue's refusal has this. A retry with no more than this time left would be refused too.
+   * The pushback of a queue that sheds load: it gives only a short wait to calls with up to this much time left.
    * @internal
    */
   declare pushbackMilliseconds?: number;

@@ -19,13 +19,15 @@ export class OverloadError extends LimitError {
   }
 }
 
-/** A peak has thousands of refusals a second, so they have no stack trace, which is most of an error's cost. */
-export function overloadError(pushbackMilliseconds?: number): OverloadError {
-  const framesMax: unknown = Reflect.get(Error, "stackTraceLimit");
-  Reflect.set(Error, "stackTraceLimit", 0);
-  try {
-    return new OverloadError(pushbackMilliseconds);
-  } finally {
-    Reflect.set(Error, "stackTraceLimit", framesMax);
-  }
+export const OVERLOADED = /* @__PURE__ */ new OverloadError();
+let latest = OVERLOADED;
+
+/** Reuses the last error if it can, because a peak has thousands of refusals a second, and a stack trace is costly. */
+export function overloadError(pushbackMilliseconds: number): OverloadError {
+  if (pushbackMilliseconds === 0) return OVERLOADED;
+  if (latest.pushbackMilliseconds === pushbackMilliseconds) return latest;
+  latest = new OverloadError(pushbackMilliseconds);
+  // Until an error's stack is read, V8 keeps its frames' objects alive, which would include an evicted member.
+  void latest.stack;
+  return latest;
 }

@@ -149,15 +149,10 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /**
-   * Returns the time left with which a retry of refused work would be in vain. The refusal tells this to its caller.
-   * While the queue sheds, a retry has less time than the new work beside it, and so would only be refused again.
+   * Returns the longest timeout with which work gets only a short wait; 0 while absorbing. A refusal tells this to its
+   * caller, because a retry has less time than the new work beside it, and so would only be refused again.
    */
-  pushback({ queuedAt, expiresAt }: Queued, now: number): number {
-    return Math.max(marginOf(expiresAt - queuedAt), this.#shedTimeout(now));
-  }
-
-  /** Returns the longest timeout with which work gets only a short wait; 0 while absorbing. */
-  #shedTimeout(now: number): number {
+  pushback(now: number): number {
     return now < this.#shedsUntil ? this.#shedTimeoutMax : 0;
   }
 
@@ -166,7 +161,7 @@ export class AdmissionQueue<Work extends Queued> {
     const wait =
       timeoutMilliseconds -
       Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds, this.reserveMilliseconds);
-    const share = timeoutMilliseconds > this.#shedTimeout(now) ? 1 : SHEDDING_SHARE;
+    const share = timeoutMilliseconds > this.pushback(now) ? 1 : SHEDDING_SHARE;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,
       Math.min(wait, timeoutMilliseconds * share),
@@ -199,7 +194,7 @@ export class AdmissionQueue<Work extends Queued> {
     if (queuedAt > this.#expiredAt && now - this.#restedAt < SETBACK_TIMEOUTS * timeout)
       this.#excess = undefined;
     this.#expiredAt = now;
-    if (timeout > this.#shedTimeout(now)) this.#countExcess(timeout, now);
+    if (timeout > this.pushback(now)) this.#countExcess(timeout, now);
     return true;
   }
 

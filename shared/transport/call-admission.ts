@@ -104,7 +104,7 @@ class CallWindow {
     queue.reserveMilliseconds = this.limit.finishMilliseconds;
   }
 
-  refusal(call: Queued): RpcError {
+  refusal(): RpcError {
     if (this.isUnanswered) {
       const text = "the store has not responded to earlier calls, so this one was not sent";
       return unreachableError(text);
@@ -112,7 +112,7 @@ class CallWindow {
     const text = "the store is overloaded, so the call was not sent: retry later";
     return new RpcError("resourceExhausted", text, {
       code: "requestTooManyRequests",
-      pushbackMilliseconds: this.queue.pushback(call, this.#now()),
+      pushbackMilliseconds: this.queue.pushback(this.#now()),
     });
   }
 }
@@ -219,7 +219,7 @@ export class CallAdmission {
     while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
       const isLate = window.queue.expires(call, now);
-      call.settle(isLate ? window.refusal(call) : this.#issue(window, call.expiresAt, now));
+      call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
     }
   }
 
@@ -241,7 +241,7 @@ export class CallAdmission {
         const now = this.#now();
         this.#admit(window, now);
         if (!queue.has(call)) return;
-        if (queue.expires(call, now)) return fail(window.refusal(call));
+        if (queue.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
         const milliseconds =
           left > 0 ? Math.min(Math.ceil(left), CHECK_MILLISECONDS) : TAIL_CHECK_MILLISECONDS;

@@ -129,8 +129,8 @@ async function send(group: Group, now: () => number): Promise<void> {
 }
 
 /**
- * Whether a refused get may only have lacked the room that the others took. A queue, which pushes back, would refuse
- * each of them alone too, and then pay for as many requests.
+ * Whether a refused get may only have lacked the room that the others took. A store that pushes back would refuse each
+ * of them alone too, and then pay for as many requests.
  */
 function mayLackRoom({ status, pushbackMilliseconds }: LinkFailure): boolean {
   return status === "outOfRange" || (status === "resourceExhausted" && !pushbackMilliseconds);

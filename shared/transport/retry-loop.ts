@@ -63,10 +63,13 @@ export function isBackpressure({ code }: RpcError): boolean {
   return code === "requestTooManyRequests";
 }
 
-/** The retry of a lock's release may pass the queue, so a pushback doesn't apply to it. */
-function pushbackFor(request: LinkRequest, refusal: RpcError): number | undefined {
+/**
+ * Returns the time left with which a retry would be shed too, after the store has paid for reading it.
+ * The retry of a lock's release may pass the queue, so it ignores that.
+ */
+function pushbackFor(request: LinkRequest, { pushbackMilliseconds = 0 }: RpcError): number {
   const releases = "op" in request ? isRelease(request.op) : request.method === "leaseRevoke";
-  return releases ? undefined : refusal.pushbackMilliseconds;
+  return releases ? 0 : pushbackMilliseconds;
 }
 
 /**
@@ -121,10 +124,10 @@ export async function callWithRetries(
         if (isBackpressure(failure)) {
           admission?.refused(attempts.ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
-          // A write that a busy store accepts at the last moment would end with an unknown outcome. A queue says how
-          // late is too late. But if the outcome is unknown already, only a retry can tell it.
+          // A write that a busy store accepts at the last moment would end with an unknown outcome, and
+          // an emptied queue accepts it at once. But if its outcome is unknown already, only a retry can tell it.
           if (!attempts.uncertain)
-            latest -= pushbackFor(request, failure) ?? timeoutMilliseconds / 4;
+            latest -= Math.max(timeoutMilliseconds / 4, pushbackFor(request, failure));
         }
         if (platform.now() + delay >= latest) {
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;

@@ -5,7 +5,12 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { shortened } from "../../../shared/base/shortened.ts";
 import { ADVICE_TRAILER, AdvisedError } from "../../../shared/api/advised-error.ts";
 import { RpcError, STATUS } from "../../../shared/api/errors.ts";
-import { LIMIT_TRAILER, LimitError, OverloadError } from "../../../shared/api/limit-error.ts";
+import {
+  LIMIT_TRAILER,
+  LimitError,
+  OVERLOADED,
+  OverloadError,
+} from "../../../shared/api/limit-error.ts";
 import { prepareHeaders, type PreparedHeaders } from "../http2/hpack-encoder.ts";
 
 /** Every response repeats these fields, so they are sent as HPACK indexes after the first. */
@@ -33,7 +38,6 @@ export interface Failure {
   readonly advice?: string;
 }
 
-const OVERLOADED = new OverloadError();
 export const OVERLOAD: Failure = {
   code: STATUS[OVERLOADED.status],
   message: OVERLOADED.message,

@@ -26,7 +26,7 @@
  */
 import { RpcError, rpcError } from "../../api/errors.ts";
 import type { TableCode } from "../../api/errors.ts";
-import { overloadError } from "../../api/limit-error.ts";
+import { OVERLOADED, overloadError } from "../../api/limit-error.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { RisingMap } from "../../base/rising-map.ts";
@@ -210,7 +210,7 @@ export class Proposals {
       this.#queue.push(proposal);
       this.#due = true;
     } else if (waiting.refuses(options.caller)) {
-      owner.failed(overloadError());
+      owner.failed(OVERLOADED);
     } else {
       const proposal = this.#add(command, owner, options, succession, call.connection);
       waiting.add(proposal);
@@ -349,7 +349,7 @@ export class Proposals {
     const isLate = this.#isBehindLargeWrite
       ? proposal.callerDeadline <= now
       : this.#waiting.expires(proposal, now);
-    if (isLate) this.#fail(proposal, overloadError(this.#waiting.pushback(proposal, now)));
+    if (isLate) this.#fail(proposal, overloadError(this.#waiting.pushback(now)));
     return isLate;
   }
 

@@ -131,8 +131,8 @@ export class WriteQueue<Write extends QueuedWrite> {
     return true;
   }
 
-  pushback(write: Write, now: number): number {
-    return this.#queue.pushback(write, now);
+  pushback(now: number): number {
+    return this.#queue.pushback(now);
   }
 
   #count({ connection, flow }: Write, change: number): void {

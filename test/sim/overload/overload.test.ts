@@ -114,19 +114,34 @@ test.for([
     }),
 );
 
-test.for(["members", "voters"] as const)(
-  "a burst of POSTs that outlasts two attempts' shares of its timeout succeeds at three %s",
-  (servers) =>
-    onCostlyStore(
-      { servers, count: 3, readShare: 0.02, putMilliseconds: 8 },
-      1,
-      async (deployment) => {
-        await using store = deployment.connect("post");
-        await store.get("k");
-        const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
-        expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
-      },
-    ),
+test("a burst of POSTs that outlasts two attempts' shares of its timeout succeeds at three members", () =>
+  onCostlyStore(
+    { servers: "members", count: 3, readShare: 0.02, putMilliseconds: 8 },
+    1,
+    async (deployment) => {
+      await using store = deployment.connect("post");
+      await store.get("k");
+      const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+    },
+  ));
+
+// Retries in the timeout's last quarter would leave a sixth of the larger burst unknown.
+test.for([
+  { puts: 900, outcomes: ["succeeded"] },
+  { puts: 1200, outcomes: ["succeeded", "refused"] },
+])("at three voters, a burst of $puts POSTs has no unknown outcome", ({ puts, outcomes }) =>
+  onCostlyStore(
+    { servers: "voters", count: 3, readShare: 0.02, putMilliseconds: 8 },
+    1,
+    async (deployment) => {
+      await using store = deployment.connect("post");
+      await store.get("k");
+      await sleep(20_000);
+      const ends = Array.from({ length: puts }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+      expect(new Set(await Promise.all(ends))).toEqual(new Set(outcomes));
+    },
+  ),
 );
 
 test("a burst that needs 98 % of its timeout succeeds by gRPC, where nobody retries", () =>

@@ -28,15 +28,10 @@ function afterExpiries(times: readonly number[], { timeout = 9000, served = 0 } 
   return queue;
 }
 
-test("an absorbing queue's pushback is the margin that work needs to finish", () => {
-  const queue = afterExpiries([9000, 9500]);
-  const pushbacks = [9000, 2000].map((timeout) => queue.pushback(work(0, timeout), 9500));
-  expect(pushbacks).toEqual([1000, 500]);
-});
-
-test("a shedding queue's pushback covers timeouts like those that have expired", () => {
-  const queue = afterExpiries([9000, 10_000], { timeout: 4000 });
-  expect([10_000, 70_000].map((now) => queue.pushback(work(0), now))).toEqual([5000, 1000]);
+test("only a shedding queue pushes back, and only on timeouts like those that have expired", () => {
+  expect(afterExpiries([9000, 9500]).pushback(9500)).toBe(0);
+  const shedding = afterExpiries([9000, 10_000], { timeout: 4000 });
+  expect([10_000, 70_000].map((now) => shedding.pushback(now))).toEqual([5000, 0]);
 });
 
 test.for([
@@ -51,7 +46,7 @@ test.for([
   const queue = new AdmissionQueue();
   queue.add(work(0));
   for (const now of times) expect(queue.expires(work(now - 3000, 3000), now)).toBe(true);
-  expect(queue.pushback(work(0, 3000), times.at(-1) as number) >= 3000).toBe(sheds);
+  expect(queue.pushback(times.at(-1) as number) > 0).toBe(sheds);
 });
 
 test("work waits for as long as it can finish", () => {

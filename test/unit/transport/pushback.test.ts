@@ -4,7 +4,6 @@ import { rpcError } from "../../../shared/api/errors.ts";
 import { overloadError } from "../../../shared/api/limit-error.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
-import { outcomeOf } from "../../support/open-loop.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 import { useVirtualTime } from "../../support/virtual-time.ts";
@@ -29,7 +28,7 @@ function open(transport: "socket" | "post", steps: (() => unknown)[], members = 
   return store;
 }
 
-const refuse = (pushback?: number) => () => Promise.reject(overloadError(pushback));
+const refuse = (pushback: number) => () => Promise.reject(overloadError(pushback));
 
 test.for(["socket", "post"] as const)(
   "a refusal is final if the store sheds calls with the time that is left (%s)",
@@ -45,9 +44,9 @@ test.for(["socket", "post"] as const)(
 );
 
 test.for([
-  { transport: "socket", pushback: undefined },
+  { transport: "socket", pushback: 0 },
   { transport: "socket", pushback: 4000 },
-  { transport: "post", pushback: undefined },
+  { transport: "post", pushback: 0 },
   { transport: "post", pushback: 4000 },
 ] as const)(
   "a call with 10 s is retried after a pushback of $pushback ms ($transport)",
@@ -55,18 +54,6 @@ test.for([
     const store = open(transport, [refuse(pushback), refuse(pushback)]);
     await store.put("k", "v");
     expect(await store.get("k")).toMatchObject({ version: 1 });
-  },
-);
-
-test.for([
-  { pushback: 1000, outcome: "succeeded" },
-  { pushback: 2000, outcome: "refused" },
-  { pushback: undefined, outcome: "refused" },
-])(
-  "a write that is refused with 2 s of 10 left has $outcome after a pushback of $pushback",
-  async ({ pushback, outcome }) => {
-    const store = open("post", [() => pause(8000).then(refuse(pushback))]);
-    expect(await outcomeOf(store.put("k", "v"))).toBe(outcome);
   },
 );
 
@@ -97,8 +84,19 @@ test.for(["socket", "post"] as const)(
   },
 );
 
+test("a lease's revocation is retried despite a pushback", async () => {
+  const steps: (() => unknown)[] = [];
+  const store = open("post", steps);
+  const lease = await store.lease(60);
+  await store.put("lock", "mine", { lease });
+  steps.push(refuse(12_500));
+  await lease.revoke();
+  expect(steps).toEqual([]);
+  expect(await store.get("lock")).toBeUndefined();
+});
+
 test("a POST leaves a member that refuses it, and then can't commit its retry", async () => {
-  const store = open("post", [refuse(), () => pause(60_000)], ["a", "b", "c"]);
+  const store = open("post", [refuse(0), () => pause(60_000)], ["a", "b", "c"]);
   await store.put("k", "v");
   expect(await store.get("k")).toMatchObject({ version: 1 });
 });

@@ -40,7 +40,7 @@ export class ReadWindow {
     if (!this.#queue.delete(read)) return;
     // A caller that has waited for its whole timeout makes the queue shed.
     this.#queue.expires(read, now);
-    read.refused(this.#queue.pushback(read, now));
+    read.refused(this.#queue.pushback(now));
   }
 
   ended(read: LongRead, hasSucceeded: boolean, now: number): void {
@@ -63,7 +63,7 @@ export class ReadWindow {
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
-        read.refused(queue.pushback(read, now));
+        read.refused(queue.pushback(now));
       } else {
         this.#running.set(read, { startedAt: now, steps: 0 });
         this.#started += 1;

@@ -97,13 +97,14 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
     expect(peer.counts()).toMatchObject({ keys: 257, writesQueued: 0, writesRefused: 0 });
   });
 
-  test("a refusal pushes back by a write's margin, and by its whole timeout once the queue sheds", async () => {
+  test("once the queue sheds, its refusals push back", async () => {
     const { clock, kv, flooder } = await backlog();
     const call = { ...flooder, timeoutMilliseconds: 4000 };
     const pushbackOf = (write: Promise<unknown>) =>
       write.then(
         () => "applied",
-        (error: RpcError) => error.pushbackMilliseconds,
+        ({ code, pushbackMilliseconds = 0 }: RpcError) =>
+          code === "requestTooManyRequests" ? pushbackMilliseconds : code,
       );
     const early = pushbackOf(kv.put(putOp("k", ""), call));
     await clock.advance(9000);
@@ -113,7 +114,7 @@ describe("while a thousand writes wait for a member that doesn't apply", () => {
       await clock.advance(100);
     }
     await clock.advance(4000);
-    expect(await Promise.all([early, puts.at(-1)])).toEqual([1000, 5000]);
+    expect(await Promise.all([early, puts.at(-1)])).toEqual([0, 5000]);
   });
 
   test("the metrics count them, and then their refusals", async () => {

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { GrpcQueue } from "../../../../../node-runner/network/grpc/grpc-queue.ts";
 import { GrpcServer } from "../../../../../node-runner/network/grpc/server.ts";
-import { overloadError } from "../../../../../shared/api/limit-error.ts";
+import { OVERLOADED } from "../../../../../shared/api/limit-error.ts";
 import { untyped } from "../../../../support/untyped.ts";
 
 beforeEach(() => void vi.useFakeTimers());
@@ -51,7 +51,7 @@ function start() {
     for (let elapsed = 0; elapsed < milliseconds; elapsed += STEP_MILLISECONDS) {
       send(load * SERVED_PER_STEP, { path });
       const late = waiting.filter(({ at }) => Date.now() - at >= WAIT_MILLISECONDS_MAX).length;
-      for (const call of waiting.splice(0, late)) call.reject(overloadError());
+      for (const call of waiting.splice(0, late)) call.reject(OVERLOADED);
       const served = waiting.splice(0, SERVED_PER_STEP);
       for (const call of served) call.resolve(EMPTY_MESSAGE);
       counts.refusedLate += late;

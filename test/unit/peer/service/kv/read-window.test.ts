@@ -73,7 +73,7 @@ test.for([100, 1000])(
   },
 );
 
-test("once reads keep waiting in vain, their pushback grows to the whole timeout", () => {
+test("once reads keep waiting in vain, their refusals push back", () => {
   using _ = vi.spyOn(DelayWindow.prototype, "size", "get").mockReturnValue(0);
   const window = new ReadWindow();
   const refused = vi.fn();
@@ -86,6 +86,6 @@ test("once reads keep waiting in vain, their pushback grows to the whole timeout
   }));
   for (const read of reads) window.add(read);
   for (const read of reads) window.cancelled(read, read.expiresAt);
-  expect(refused.mock.calls.at(0)).toEqual([1000]);
+  expect(refused.mock.calls.at(0)).toEqual([0]);
   expect(refused.mock.calls.at(-1)).toEqual([5000]);
 });
