@@ -16,7 +16,7 @@ import { ValueError, json } from "../data/values.ts";
 import type { Codec } from "../data/values.ts";
 import { ProbedIdentity } from "./compat/probed-identity.ts";
 import { fingerprintOf } from "./fingerprint.ts";
-import { agreementOf, fieldsBeforeBuild, unmanagedAgreementOf } from "./identity.ts";
+import { agreementOf, unmanagedAgreementOf } from "./identity.ts";
 import type { Agreement, Identity } from "./identity.ts";
 import { declaredIndex } from "./index-definition.ts";
 import type { DeclaredIndex, IndexDefinition } from "./index-definition.ts";
@@ -65,7 +65,6 @@ export class Declaration<Value> {
   readonly managedPlaces = new Map<string, Places>();
   /** The places of all collections that are declared together with this one, by pattern. */
   readonly neighbors = new Map<string, Places>();
-  readonly #definitions: Readonly<Record<string, IndexDefinition<Value>>>;
   #fingerprint: string | undefined;
   readonly #probed = new Map<string, Identity>();
 
@@ -84,7 +83,6 @@ export class Declaration<Value> {
     }
     const indexes = options.indexes ?? {};
     if (kindOf(indexes) !== "Object") refuse("indexes", "an object of functions", indexes);
-    this.#definitions = { ...indexes };
     this.indexes = Object.entries(indexes).map(([name, index]) => declaredIndex(name, index));
   }
 
@@ -131,25 +129,6 @@ export class Declaration<Value> {
 
   conflictsWith(index: CatalogIndex, view: View<Bytes>): boolean {
     return this.agreementWith(index, view) === "different";
-  }
-
-  /**
-   * Returns the declaration by which a put keeps these indexes. Where this release has changed an index's fields, that
-   * has the store's fields until `build()`. So a deploy can write at once, and older code still finds those records.
-   * A unique index is left to fail, because it would admit duplicates of one release's keys.
-   * @internal
-   */
-  forPutInto(catalog: readonly CatalogIndex[], view: View<Bytes>): Declaration<Value> {
-    const standIns = catalog.flatMap((index) => {
-      const { name, unique, isManaged } = index;
-      if (unique || isManaged || !this.conflictsWith(index, view)) return [];
-      if (this.index(name).unique || this.isManagedIn(view)) return [];
-      const fields = fieldsBeforeBuild(this.identityOf(name), index);
-      return fields ? [[declaredName(name), { fields, idsOnly: isIdsOnly(name) }]] : [];
-    });
-    if (standIns.length === 0) return this;
-    const indexes = { ...this.#definitions, ...Object.fromEntries(standIns) };
-    return new Declaration(this.prefix, { codec: this.codec, version: this.version, indexes });
   }
 
   /** Throws if this release would write or look for other keys than the store's index has. */

@@ -30,7 +30,8 @@ export interface Identity {
 
 /** It begins the identity of a function without a version. */
 export const UNVERSIONED = "version:none:";
-const FIELDS = "fields:";
+/** It begins the identity of an index of fields, and their list in JSON follows. */
+export const FIELDS = "fields:";
 
 /** Every write reads the catalog, so it lists only the latest identities. */
 const LISTED_IDENTITIES_MAX = 8;
@@ -70,24 +71,9 @@ export function unmanagedAgreementOf(
   { identity = "", accepted, refused }: CatalogIndex,
 ): "different" | "doubtful" | "uncompared" {
   if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
-  if (areFields(text, identity) || refused?.includes(text)) return "different";
+  const areFields = [text, identity].every((each) => each.startsWith(FIELDS));
+  if (areFields || refused?.includes(text)) return "different";
   return accepted?.includes(text) ? "uncompared" : "doubtful";
-}
-
-/**
- * Returns the fields of the store's index, if this code has others that no build has replaced yet. Such code is
- * usually a new release whose `build()` is still to come.
- */
-export function fieldsBeforeBuild(
-  { text }: Identity,
-  { identity = "", refused }: CatalogIndex,
-): readonly string[] | undefined {
-  if (identity === text || !areFields(text, identity) || refused?.includes(text)) return undefined;
-  return JSON.parse(identity.slice(FIELDS.length)) as string[];
-}
-
-function areFields(...identities: readonly string[]): boolean {
-  return identities.every((each) => each.startsWith(FIELDS));
 }
 
 /** Returns the index after a write of presumed code; undefined if the catalog needs no change. */

@@ -4,9 +4,11 @@
  * @module-tag slow
  */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { applyEdits } from "../../../../shared/sdk/client/collections/edits.ts";
 import { queueIn } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
 import {
   atomically,
+  bytes,
   collection,
   defineFunctions,
   json,
@@ -88,6 +90,31 @@ describe("outside defineFunctions", () => {
     },
   );
 
+  test("old code finds the records that new code writes with a renamed field", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const codec = {
+      encode: ({ group }: { group: string }) => json().encode({ group, team: group }),
+      decode: (stored: Uint8Array) => ({ group: json<User>().decode(stored).team as string }),
+    };
+    const users = collection("users/", { codec, indexes: { index: { fields: ["group"] } } });
+    await users.in(store).put("bob", { group: "red" });
+    const old = usersBy({ fields: ["team"] }).in(store);
+    expect(await old.query("index", { equals: "red" }).count()).toBe(2);
+  });
+
+  test("before the build, an old field may lose its type, and an import may be repeated", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const users = collection("users/", { indexes: { index: { fields: ["mail"] } } });
+    const value = { mail: "bob", team: { name: "red" } };
+    await users.in(store).put("bob", value);
+    const { result } = await atomically(store.namespace("users/").as(bytes), (run) =>
+      applyEdits(users.inEach("").declared, run, { edits: [{ id: "bob", value }] }),
+    );
+    expect(result.written).toBe(0);
+    await users.in(store).build();
+    expect(await users.in(store).check()).toMatchObject({ entries: 2, problems: [] });
+  });
+
   test.for<[string, Index, Index]>([
     ["a raised version", exact(1), exact(2)],
     ["a move from a version to fields", exact(1), BY_MAIL],
@@ -112,6 +139,15 @@ describe("outside defineFunctions", () => {
     await usersBy(lower(2)).in(store).build();
     await expect(old.put("twin", { mail: "Ada" })).rejects.toMatchObject(MISMATCH);
   });
+});
+
+test("a page with other fields than a declared collection's can't put", async () => {
+  const [store] = await startWith({ fields: ["team"] });
+  const functions = defineFunctions({ users: usersBy({ fields: ["team"] }) });
+  const jobs = await runJobs(store, functions, { ...QUIET, untilEmpty: true });
+  await jobs.done;
+  const page = usersBy({ fields: ["mail"] }).in(store);
+  await expect(page.put("bob", { mail: "bob" })).rejects.toMatchObject({ code: "indexMismatch" });
 });
 
 test("a duplicate from an old page is reported until it is corrected, and lookups work", async () => {
