@@ -45,6 +45,8 @@ function copyApp(app: App, project: UserProject): void {
   for (const part of ["common", ...(app.isReact ? ["react"] : []), app.name]) {
     cpSync(join(import.meta.dirname, "apps", part), project.folder, { recursive: true });
   }
+  // The limiter gives the store one second, and then counts in the process. A busy dev server can take longer.
+  replaceIn(project, "lib/visit.ts", /onOutage: "local",/, "$& timeoutMilliseconds: 10_000,");
   if (!app.hasOwnWorker) return;
   replaceIn(project, "lib/visit.ts", /connect\(.*\)/, "openStore(env)");
   replaceIn(project, "lib/visit.ts", /^/, 'import { openStore } from "quorate/edge";\n');
