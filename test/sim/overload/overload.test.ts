@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
+import type { Store } from "../../../shared/sdk/client/index.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import { Attempts } from "../../../shared/transport/retry-loop.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
@@ -98,6 +99,11 @@ test.for([
   },
 );
 
+async function outcomesOfBurst(store: Store<string>, length: number) {
+  const puts = Array.from({ length }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
+  return new Set(await Promise.all(puts));
+}
+
 test.for([
   { servers: "members", count: 1, transport: "socket" },
   { servers: "members", count: 3, transport: "socket" },
@@ -109,8 +115,7 @@ test.for([
     onCostlyStore({ ...servers, readShare: 0.02 }, 1, async (deployment) => {
       await using store = deployment.connect(transport);
       await store.get("k");
-      const puts = Array.from({ length: 450 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
-      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+      expect(await outcomesOfBurst(store, 450)).toEqual(new Set(["succeeded"]));
     }),
 );
 
@@ -121,12 +126,11 @@ test("a burst of POSTs that outlasts two attempts' shares of its timeout succeed
     async (deployment) => {
       await using store = deployment.connect("post");
       await store.get("k");
-      const puts = Array.from({ length: 1050 }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
-      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded"]));
+      expect(await outcomesOfBurst(store, 1050)).toEqual(new Set(["succeeded"]));
     },
   ));
 
-// Retries in the timeout's last quarter would leave a sixth of the larger burst unknown.
+// Retries in the timeout's last quarter would leave part of the larger burst unknown.
 test.for([
   { puts: 900, outcomes: ["succeeded"] },
   { puts: 1200, outcomes: ["succeeded", "refused"] },
@@ -137,9 +141,7 @@ test.for([
     async (deployment) => {
       await using store = deployment.connect("post");
       await store.get("k");
-      await sleep(20_000);
-      const ends = Array.from({ length: puts }, (_, key) => outcomeOf(store.put(`${key}`, "v")));
-      expect(new Set(await Promise.all(ends))).toEqual(new Set(outcomes));
+      expect(await outcomesOfBurst(store, puts)).toEqual(new Set(outcomes));
     },
   ),
 );
