@@ -10,8 +10,12 @@ export const ADVICE_TRAILER = "quorate-advice";
 export class AdvisedError extends RpcError {
   readonly detail: string;
 
-  constructor(code: TableCode, detail: string) {
-    super(rpcError(code).status, errorText(code), { code });
+  constructor(
+    code: TableCode,
+    detail: string,
+    options?: { readonly pushbackMilliseconds?: number | undefined },
+  ) {
+    super(rpcError(code).status, errorText(code), { ...options, code });
     this.detail = detail;
   }
 

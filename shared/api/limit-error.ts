@@ -13,8 +13,9 @@ export class LimitError extends AdvisedError {}
 /** The refusal of a call that can't finish in time. */
 export class OverloadError extends LimitError {
   constructor(pushbackMilliseconds?: number) {
-    super("requestTooManyRequests", "the store is overloaded: retry later");
-    if (pushbackMilliseconds) this.pushbackMilliseconds = pushbackMilliseconds;
+    super("requestTooManyRequests", "the store is overloaded: retry later", {
+      pushbackMilliseconds,
+    });
   }
 }
 

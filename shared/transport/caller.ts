@@ -89,7 +89,7 @@ export function errorOf(failure: LinkFailure): RpcError {
   return new RpcError(
     failure.status as StatusName,
     failure.message,
-    failure as { code: ErrorCode },
+    failure as LinkFailure & { code: ErrorCode | undefined },
   );
 }
 

@@ -124,8 +124,8 @@ export async function callWithRetries(
         if (isBackpressure(failure)) {
           admission?.refused(attempts.ticket);
           delay = backoff(attempt + BACKPRESSURE_DOUBLINGS, platform.random());
-          // A write that a busy store accepts at the last moment would end with an unknown outcome.
-          // But if its outcome is unknown already, only a retry can tell it.
+          // A write that a busy store accepts at the last moment would end with an unknown outcome, and
+          // an emptied queue accepts it at once. But if its outcome is unknown already, only a retry can tell it.
           if (!attempts.uncertain)
             latest -= Math.max(timeoutMilliseconds / 4, pushbackFor(request, failure));
         }

@@ -29,6 +29,14 @@ await show("other fields before a build", async () => {
   if (!(found instanceof Error)) throw new Wrong("Ada gets Bob's task");
   return found.code;
 });
+await show("a put between a change of fields and its build", async () => {
+  await indexed("cards/", { fields: ["owner"] }).put("1", { owner: "ada", assignee: "bob" });
+  const cards = indexed("cards/", { fields: ["assignee"] });
+  await cards.put("2", { owner: "bob", assignee: "ada" });
+  await cards.build();
+  const { entries } = await cards.query("index").list();
+  return entries.map(({ key }) => key);
+});
 await show("a raised version with other keys", async () => {
   await indexed("users/", exact(1)).put("1", { mail: "Ada" });
   const error = await indexed("users/", lower(2))

@@ -75,8 +75,8 @@ export async function applyEdits(
     if (!isSame) written += 1;
     if (isDryRun) continue;
     if (stored === undefined) await writer.delete(id);
-    else if (isSame) await writer.repair(id);
-    else await writer.put(id, stored, before === undefined ? {} : "keep");
+    else if (!isSame) await writer.put(id, stored, before === undefined ? {} : "keep");
+    else if (!(await writer.awaitsBuild())) await writer.repair(id);
   }
   return { written, dropped: [...dropped].slice(0, DROPPED_FIELDS_MAX) };
 }

@@ -30,6 +30,8 @@ export interface Identity {
 
 /** It begins the identity of a function without a version. */
 export const UNVERSIONED = "version:none:";
+/** It begins the identity of an index of fields, and their list in JSON follows. */
+export const FIELDS = "fields:";
 
 /** Every write reads the catalog, so it lists only the latest identities. */
 const LISTED_IDENTITIES_MAX = 8;
@@ -69,7 +71,7 @@ export function unmanagedAgreementOf(
   { identity = "", accepted, refused }: CatalogIndex,
 ): "different" | "doubtful" | "uncompared" {
   if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
-  const areFields = [text, identity].every((each) => each.startsWith("fields:"));
+  const areFields = [text, identity].every((each) => each.startsWith(FIELDS));
   if (areFields || refused?.includes(text)) return "different";
   return accepted?.includes(text) ? "uncompared" : "doubtful";
 }

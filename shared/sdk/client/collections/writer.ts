@@ -34,6 +34,7 @@ import {
   keyAfterPosition,
 } from "./layout.ts";
 import type { CatalogIndex, Manifest } from "./layout.ts";
+import { isOutgoing, outgoingEntries } from "./outgoing-index.ts";
 import { checkSample } from "./sample.ts";
 
 /** Another record has the same key in a unique index. Nothing was written. */
@@ -142,7 +143,10 @@ export class CollectionWriter<Value> {
     const run = this.#run;
     const catalog = await run.get(CATALOG);
     if (catalog === undefined) await checkMayCreate(this.#declared, run);
-    const listed = this.#indexesIn(catalog);
+    const listed = decodeCatalog(catalog);
+    const outgoing = this.#outgoingIn(listed);
+    const isOwn = (index: CatalogIndex): boolean => !outgoing.includes(index);
+    this.#declared.checkKnows(listed.filter(isOwn), run.store.view);
     // A build corrects the entries that this write gives a doubtful index, but can't undo a duplicate.
     for (const index of listed.filter(({ unique }) => unique)) {
       await checkSample(this.#declared, index, run.store.view, (range, first) =>
@@ -153,7 +157,9 @@ export class CollectionWriter<Value> {
     const kept = listed.filter(({ name }) => !added.some((index) => index.name === name));
     const indexes = [...kept, ...added].filter(isMaintained);
     const before = await this.#manifestOf(id);
-    const entries = this.#entriesOf(id, stored, indexes, before);
+    const entries = this.#entriesOf(id, stored, indexes.filter(isOwn), before);
+    for (const index of outgoing)
+      entries.push(...outgoingEntries(this.#declared, index, id, stored));
     const building = indexes.filter(({ state }) => state === "building");
     await this.#checkUnique(id, entries);
     await this.#checkUnbuilt(id, entries, building, { isRestarted: added.length > 0 });
@@ -228,6 +234,11 @@ export class CollectionWriter<Value> {
     const others = entriesIn(ready, await this.#manifestOf(id));
     const added = keysOf(entries);
     await this.#rewrite(id, record, { keys: [...others, ...added].sort(), changed: added });
+  }
+
+  /** Whether an index is outgoing. A repair is then refused, and the coming build makes one anyway. */
+  async awaitsBuild(): Promise<boolean> {
+    return this.#outgoingIn(decodeCatalog(await this.#run.get(CATALOG))).length > 0;
   }
 
   /** Makes a record's manifest and entries agree with it. Returns whether they didn't. */
@@ -340,13 +351,13 @@ export class CollectionWriter<Value> {
     return decodeManifest(await this.#run.get(MANIFESTS + id));
   }
 
-  async #catalog(): Promise<readonly CatalogIndex[]> {
-    return this.#indexesIn(await this.#run.get(CATALOG));
+  #outgoingIn(listed: readonly CatalogIndex[]): CatalogIndex[] {
+    return listed.filter((index) => isOutgoing(this.#declared, index, this.#run.store.view));
   }
 
   /** Throws unless this release can maintain all indexes. */
-  #indexesIn(catalog: Bytes | undefined): readonly CatalogIndex[] {
-    const listed = decodeCatalog(catalog);
+  async #catalog(): Promise<readonly CatalogIndex[]> {
+    const listed = decodeCatalog(await this.#run.get(CATALOG));
     this.#declared.checkKnows(listed, this.#run.store.view);
     return listed;
   }

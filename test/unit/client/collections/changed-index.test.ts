@@ -4,9 +4,11 @@
  * @module-tag slow
  */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { applyEdits } from "../../../../shared/sdk/client/collections/edits.ts";
 import { queueIn } from "../../../../shared/sdk/client/functions/index-upkeep.ts";
 import {
   atomically,
+  bytes,
   collection,
   defineFunctions,
   json,
@@ -47,6 +49,7 @@ async function startWith(index: Index, mail = "Ada"): Promise<[Store<string>, St
 describe("outside defineFunctions", () => {
   test.for<[string, Index, Index]>([
     ["another field", BY_MAIL, { fields: ["team"] }],
+    ["another field that is unique", { fields: ["team"] }, BY_MAIL],
     ["one more field", BY_MAIL, { fields: ["mail", "team"] }],
     ["a version with other keys", exact(1), lower(2)],
     ["a function with other keys", BY_MAIL, lower(1)],
@@ -64,6 +67,52 @@ describe("outside defineFunctions", () => {
       expect((await inRun()).result.entries).toHaveLength(2);
       expect(await users.check()).toMatchObject({ problems: [] });
     }
+  });
+
+  test.for([false, true])(
+    "other fields of a plain index fail no put before the build, and old code finds those records (idsOnly: %s)",
+    async (idsOnly) => {
+      const [store] = await startWith({ fields: ["team"], idsOnly });
+      const old = usersBy({ fields: ["team"], idsOnly }).in(store);
+      const users = usersBy({ fields: ["mail"], idsOnly }).in(store);
+      const found = async (among: typeof users, equals: string) =>
+        (await among.query("index", { equals }).list()).entries.map(({ key }) => key);
+      await users.put("bob", { mail: "red", team: "blue" });
+      await users.put("ada", { mail: "Ada", team: "green" });
+      await expect(found(users, "red")).rejects.toMatchObject(MISMATCH);
+      expect([await found(old, "red"), await found(old, "blue")]).toEqual([[], ["bob"]]);
+      expect(await old.check()).toMatchObject({ entries: 2, problems: [] });
+
+      await users.build();
+      expect([await found(users, "red"), await found(users, "blue")]).toEqual([["bob"], []]);
+      await expect(old.put("eve", { mail: "eve" })).rejects.toMatchObject(MISMATCH);
+      expect(await users.check()).toMatchObject({ entries: 2, problems: [] });
+    },
+  );
+
+  test("old code finds the records that new code writes with a renamed field", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const codec = {
+      encode: ({ group }: { group: string }) => json().encode({ group, team: group }),
+      decode: (stored: Uint8Array) => ({ group: json<User>().decode(stored).team as string }),
+    };
+    const users = collection("users/", { codec, indexes: { index: { fields: ["group"] } } });
+    await users.in(store).put("bob", { group: "red" });
+    const old = usersBy({ fields: ["team"] }).in(store);
+    expect(await old.query("index", { equals: "red" }).count()).toBe(2);
+  });
+
+  test("before the build, an old field may lose its type, and an import may be repeated", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const users = collection("users/", { indexes: { index: { fields: ["mail"] } } });
+    const value = { mail: "bob", team: { name: "red" } };
+    await users.in(store).put("bob", value);
+    const { result } = await atomically(store.namespace("users/").as(bytes), (run) =>
+      applyEdits(users.inEach("").declared, run, { edits: [{ id: "bob", value }] }),
+    );
+    expect(result.written).toBe(0);
+    await users.in(store).build();
+    expect(await users.in(store).check()).toMatchObject({ entries: 2, problems: [] });
   });
 
   test.for<[string, Index, Index]>([
@@ -90,6 +139,15 @@ describe("outside defineFunctions", () => {
     await usersBy(lower(2)).in(store).build();
     await expect(old.put("twin", { mail: "Ada" })).rejects.toMatchObject(MISMATCH);
   });
+});
+
+test("a page with other fields than a declared collection's can't put", async () => {
+  const [store] = await startWith({ fields: ["team"] });
+  const functions = defineFunctions({ users: usersBy({ fields: ["team"] }) });
+  const jobs = await runJobs(store, functions, { ...QUIET, untilEmpty: true });
+  await jobs.done;
+  const page = usersBy({ fields: ["mail"] }).in(store);
+  await expect(page.put("bob", { mail: "bob" })).rejects.toMatchObject({ code: "indexMismatch" });
 });
 
 test("a duplicate from an old page is reported until it is corrected, and lookups work", async () => {

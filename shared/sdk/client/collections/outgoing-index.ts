@@ -1,0 +1,63 @@
+/**
+ * Outside `defineFunctions`, a release that changes an index's fields writes before its `build()` has run. Until then
+ * the store's index is *outgoing*: only older code can query it, and this release's puts keep it by its stored fields.
+ *
+ * Two cases are refused instead. A unique index would admit duplicates of one release's keys. And code that a build
+ * has replaced may not store the new fields, so the deployed release would miss its records.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { View } from "../data/operations.ts";
+import { ValueError, json } from "../data/values.ts";
+import { Declaration } from "./declaration.ts";
+import type { IndexEntry } from "./declaration.ts";
+import { FIELDS } from "./identity.ts";
+import { declaredName, isIdsOnly } from "./layout.ts";
+import type { CatalogIndex } from "./layout.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+export function isOutgoing<Value>(
+  declared: Declaration<Value>,
+  index: CatalogIndex,
+  view: View<Bytes>,
+): boolean {
+  const { name, unique, isManaged, identity = "", refused = [] } = index;
+  if (unique || isManaged || !declared.conflictsWith(index, view)) return false;
+  if (declared.index(name).unique || declared.isManagedIn(view)) return false;
+  const own = declared.identityOf(name).text;
+  return own.startsWith(FIELDS) && identity.startsWith(FIELDS) && !refused.includes(own);
+}
+
+/** Returns a record's entries in an outgoing index. It has none if an old field has lost its sortable type. */
+export function outgoingEntries<Value>(
+  { prefix, codec }: Declaration<Value>,
+  index: CatalogIndex,
+  id: string,
+  stored: Bytes,
+): IndexEntry[] {
+  const { name, identity = "" } = index;
+  const fields = JSON.parse(identity.slice(FIELDS.length)) as [string, ...string[]];
+  const decode = (): Fields => {
+    const record = Object(codec.decode(stored)) as Fields;
+    // After a rename, the codec drops the old field, but still stores it for older code.
+    const fieldOf = (field: string): unknown =>
+      record[field] === undefined ? storedFields(stored)[field] : record[field];
+    return Object.fromEntries(fields.map((field) => [field, fieldOf(field)]));
+  };
+  const indexes = { [declaredName(name)]: { fields, idsOnly: isIdsOnly(name) } };
+  const older = new Declaration<unknown>(prefix, { codec: { ...json(), decode }, indexes });
+  return unlessInvalid(() => older.entriesOf(id, stored, [index]), []);
+}
+
+function storedFields(stored: Bytes): Fields {
+  return unlessInvalid(() => Object(json().decode(stored)) as Fields, {});
+}
+
+function unlessInvalid<Result>(compute: () => Result, otherwise: Result): Result {
+  try {
+    return compute();
+  } catch (error) {
+    if (error instanceof ValueError) return otherwise;
+    throw error;
+  }
+}
