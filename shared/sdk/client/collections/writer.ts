@@ -145,8 +145,8 @@ export class CollectionWriter<Value> {
     if (catalog === undefined) await checkMayCreate(this.#declared, run);
     const listed = decodeCatalog(catalog);
     const outgoing = this.#outgoingIn(listed);
-    const isOwn = (index: CatalogIndex): boolean => !outgoing.includes(index);
-    this.#declared.checkKnows(listed.filter(isOwn), run.store.view);
+    const others = listed.filter((index) => !outgoing.includes(index));
+    this.#declared.checkKnows(others, run.store.view);
     // A build corrects the entries that this write gives a doubtful index, but can't undo a duplicate.
     for (const index of listed.filter(({ unique }) => unique)) {
       await checkSample(this.#declared, index, run.store.view, (range, first) =>
@@ -157,7 +157,9 @@ export class CollectionWriter<Value> {
     const kept = listed.filter(({ name }) => !added.some((index) => index.name === name));
     const indexes = [...kept, ...added].filter(isMaintained);
     const before = await this.#manifestOf(id);
-    const entries = this.#entriesOf(id, stored, indexes.filter(isOwn), before);
+    // This covers an outgoing index too, since a record without its new keys would stop the build.
+    const own = this.#entriesOf(id, stored, indexes, before);
+    const entries = own.filter(({ index }) => !outgoing.some(({ name }) => name === index));
     for (const index of outgoing)
       entries.push(...outgoingEntries(this.#declared, index, id, stored));
     const building = indexes.filter(({ state }) => state === "building");

@@ -102,6 +102,15 @@ describe("outside defineFunctions", () => {
     expect(await old.query("index", { equals: "red" }).count()).toBe(2);
   });
 
+  test("before the build, a put is refused if the new fields can't be indexed", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const users = collection("users/", { indexes: { index: { fields: ["mail"] } } }).in(store);
+    const value = { mail: { at: "home" }, team: "red" };
+    await expect(users.put("bob", value)).rejects.toMatchObject({ code: "invalidValue" });
+    await users.build();
+    expect(await users.check()).toMatchObject({ records: 1, problems: [] });
+  });
+
   test("before the build, an old field may lose its type, and an import may be repeated", async () => {
     const [store] = await startWith({ fields: ["team"] });
     const users = collection("users/", { indexes: { index: { fields: ["mail"] } } });
