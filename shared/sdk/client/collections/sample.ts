@@ -28,6 +28,15 @@ export async function checkSample<Value>(
   list: ListFirst,
 ): Promise<void> {
   if (index.state !== "ready" || declared.agreementWith(index, view) !== "doubtful") return;
+  if (await sampleDiffers(declared, index, list)) throw declared.mismatch(index, view);
+}
+
+/** Whether this release gives a sampled record other keys than it has. */
+export async function sampleDiffers<Value>(
+  declared: Declaration<Value>,
+  index: CatalogIndex,
+  list: ListFirst,
+): Promise<boolean> {
   const [records, manifests] = await Promise.all([
     sampleOf(RECORDS, list),
     sampleOf(MANIFESTS, list),
@@ -38,14 +47,13 @@ export async function checkSample<Value>(
     const listed = entriesIn([index], manifest);
     try {
       const keys = declared.entriesOf(id, record, [index], listed).map(({ key }) => key);
-      if (JSON.stringify(keys.sort()) === JSON.stringify(listed)) continue;
+      if (JSON.stringify(keys.sort()) !== JSON.stringify(listed)) return true;
     } catch (error) {
       // An invalid record says nothing about the index, and must not fail the calls for other records.
-      if (error instanceof ValueError) continue;
-      throw error;
+      if (!(error instanceof ValueError)) throw error;
     }
-    throw declared.mismatch(index, view);
   }
+  return false;
 }
 
 /** Returns the values by ID. A token for only a part of the collection gets no sample. */

@@ -160,8 +160,9 @@ export class CollectionWriter<Value> {
     // This covers an outgoing index too, since a record without its new keys would stop the build.
     const own = this.#entriesOf(id, stored, indexes, before);
     const entries = own.filter(({ index }) => !outgoing.some(({ name }) => name === index));
-    for (const index of outgoing)
-      entries.push(...outgoingEntries(this.#declared, index, id, stored));
+    for (const index of outgoing) {
+      entries.push(...(await outgoingEntries(this.#declared, run, index, { id, stored })));
+    }
     const building = indexes.filter(({ state }) => state === "building");
     await this.#checkUnique(id, entries);
     await this.#checkUnbuilt(id, entries, building, { isRestarted: added.length > 0 });

@@ -102,6 +102,31 @@ describe("outside defineFunctions", () => {
     expect(await old.query("index", { equals: "red" }).count()).toBe(2);
   });
 
+  test("new code finds old code's records in a place that it has created after a rename", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    const codec = {
+      encode: ({ group }: { group: string }) => json().encode({ group, team: group }),
+      decode: (stored: Uint8Array) => ({ group: json<User>().decode(stored).team as string }),
+    };
+    const place = store.namespace("new/");
+    const indexes = { index: { fields: ["group"] } } as const;
+    const users = collection("users/", { codec, indexes }).in(place);
+    await users.build();
+    const old = usersBy({ fields: ["team"] }).in(place);
+    for (const mail of ["ada", "bob"]) await old.put(mail, { mail, team: "red" });
+    expect(await users.query("index", { equals: "red" }).count()).toBe(2);
+    expect(await users.check()).toMatchObject({ entries: 2, problems: [] });
+  });
+
+  test("a record that lacks the old field gets no entry under another field's value", async () => {
+    const [store] = await startWith({ fields: ["team"] });
+    await usersBy({ fields: ["mail"] })
+      .in(store)
+      .put("bob", { mail: "red" });
+    const old = usersBy({ fields: ["team"] }).in(store);
+    expect(await old.check()).toMatchObject({ records: 2, entries: 1, problems: [] });
+  });
+
   test("before the build, a put is refused if the new fields can't be indexed", async () => {
     const [store] = await startWith({ fields: ["team"] });
     const users = collection("users/", { indexes: { index: { fields: ["mail"] } } }).in(store);
