@@ -3,8 +3,8 @@
  * the store's index is *outgoing*: only older code can query it, and this release's puts keep it by its stored fields.
  * Older code takes an index for outgoing too, if the newer release has created it.
  *
- * Two cases are refused instead. A unique index would admit duplicates of one release's keys. And code that a build
- * has replaced may not store the new fields, so the deployed release would miss its records.
+ * Two cases are refused instead. An index that this release declares unique would admit duplicates of its new keys. And
+ * code that a build has replaced may not store the new fields, so the deployed release would miss its records.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { View } from "../data/operations.ts";
@@ -13,7 +13,7 @@ import type { StmRun } from "../transactions/stm.ts";
 import { Declaration } from "./declaration.ts";
 import type { IndexEntry } from "./declaration.ts";
 import { FIELDS } from "./identity.ts";
-import { declaredName, isIdsOnly } from "./layout.ts";
+import { declaredName, hasUnbuiltKeys, isIdsOnly } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
 import { sampleDiffers } from "./sample.ts";
 import type { ListFirst } from "./sample.ts";
@@ -25,8 +25,8 @@ export function isOutgoing<Value>(
   index: CatalogIndex,
   view: View<Bytes>,
 ): boolean {
-  const { name, unique, isManaged, identity = "", refused = [] } = index;
-  if (unique || isManaged || !declared.conflictsWith(index, view)) return false;
+  const { name, isManaged, identity = "", refused = [] } = index;
+  if (isManaged || hasUnbuiltKeys(index) || !declared.conflictsWith(index, view)) return false;
   if (declared.index(name).unique || declared.isManagedIn(view)) return false;
   const own = declared.identityOf(name).text;
   return own.startsWith(FIELDS) && identity.startsWith(FIELDS) && !refused.includes(own);

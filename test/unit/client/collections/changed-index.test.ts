@@ -48,9 +48,9 @@ async function startWith(index: Index, mail = "Ada"): Promise<[Store<string>, St
 
 describe("outside defineFunctions", () => {
   test.for<[string, Index, Index]>([
-    ["another field", BY_MAIL, { fields: ["team"] }],
-    ["another field that is unique", { fields: ["team"] }, BY_MAIL],
-    ["one more field", BY_MAIL, { fields: ["mail", "team"] }],
+    ["another field", BY_MAIL, { fields: ["team"], unique: true }],
+    ["another field that becomes unique", { fields: ["team"] }, BY_MAIL],
+    ["one more field", BY_MAIL, { fields: ["mail", "team"], unique: true }],
     ["a version with other keys", exact(1), lower(2)],
     ["a function with other keys", BY_MAIL, lower(1)],
   ])("%s needs a build, and so does the rollback", async ([, first, second]) => {
@@ -89,6 +89,18 @@ describe("outside defineFunctions", () => {
       expect(await users.check()).toMatchObject({ entries: 2, problems: [] });
     },
   );
+
+  test("a unique index that becomes a plain one of other fields guards the old keys until the build", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const old = usersBy(BY_MAIL).in(store);
+    const users = usersBy({ fields: ["team"] }).in(store);
+    await users.put("bob", { mail: "bob", team: "red" });
+    await expect(users.put("twin", { mail: "Ada" })).rejects.toMatchObject({ holder: "ada" });
+    await expect(old.put("twin", { mail: "bob" })).rejects.toMatchObject({ holder: "bob" });
+    await users.build();
+    await users.put("twin", { mail: "Ada", team: "red" });
+    expect(await users.check()).toMatchObject({ entries: 3, problems: [] });
+  });
 
   test("old code finds the records that new code writes with a renamed field", async () => {
     const [store] = await startWith({ fields: ["team"] });
