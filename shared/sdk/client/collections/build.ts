@@ -22,7 +22,7 @@ import type { Entry } from "../data/values.ts";
 import type { StmRun } from "../transactions/stm.ts";
 import { Batches, besideWriters } from "./batches.ts";
 import type { ProgressOptions } from "./check.ts";
-import { adopted, refusalsAfter } from "./identity.ts";
+import { adopted, refusalsAfter, takenOver } from "./identity.ts";
 import { KEY_SPANS } from "./index-key.ts";
 import { BUILD, CATALOG, RECORDS, VERIFIED, idOf, indexPrefix } from "./layout.ts";
 import {
@@ -37,6 +37,7 @@ import {
 import type { CatalogIndex } from "./layout.ts";
 import { Repair } from "./repair.ts";
 import type { Site } from "./repair.ts";
+import { fieldChange, listBeside } from "./sample.ts";
 import { CollectionWriter, checkMayCreate, isRecordError } from "./writer.ts";
 import { STM_ATTEMPTS_MAX } from "../transactions/stm-retry.ts";
 
@@ -152,18 +153,40 @@ interface Registration<Value> extends Site<Value> {
 /** Makes the catalog follow the declaration, and returns it. */
 async function enterIndexes<Value>(site: Registration<Value>): Promise<readonly CatalogIndex[]> {
   const { declared, keys, wait } = site;
+  const conflicts = (index: CatalogIndex): boolean => declared.conflictsWith(index, keys.view);
   const unlessChanged = async (
     run: StmRun<Bytes>,
-  ): Promise<readonly CatalogIndex[] | "changed"> => {
-    const listed = parseCatalog(await run.get(CATALOG)) ?? [];
-    const hasChanged = listed.some((index) => declared.conflictsWith(index, keys.view));
-    return hasChanged ? "changed" : register(site, run);
+  ): Promise<{ readonly catalog: readonly CatalogIndex[] } | { readonly changed: string[] }> => {
+    const listed = await withEqualFields(site, run);
+    const changed = listed.filter(conflicts).map(({ name }) => name);
+    return changed.length > 0 ? { changed } : { catalog: await register(site, run, listed) };
   };
-  const first = await besideWriters(keys, unlessChanged, wait);
-  if (first.result !== "changed") return first.result;
-  await restart(site, (index) => declared.conflictsWith(index, keys.view));
-  const second = await besideWriters(keys, (run) => register(site, run), wait);
+  const { result } = await besideWriters(keys, unlessChanged, wait);
+  if ("catalog" in result) return result.catalog;
+  await restart(site, (index) => result.changed.includes(index.name) && conflicts(index));
+  const enter = async (run: StmRun<Bytes>): Promise<readonly CatalogIndex[]> =>
+    register(site, run, await withEqualFields(site, run));
+  const second = await besideWriters(keys, enter, wait);
   return second.result;
+}
+
+/**
+ * Returns the catalog, with this release's fields in each index whose sample has their keys. The build then
+ * compares all records. Only after a rename will later records have equal keys too, so that old code is accepted.
+ */
+async function withEqualFields<Value>(
+  { declared, keys }: Site<Value>,
+  run: StmRun<Bytes>,
+): Promise<CatalogIndex[]> {
+  const entered = async (index: CatalogIndex): Promise<CatalogIndex> => {
+    if (declared.agreementWith(index, keys.view) !== "otherFields") return index;
+    const own = declared.identityOf(index.name);
+    const change = await fieldChange(declared, index, listBeside(run));
+    if (change === "renamed") return adopted(own, index);
+    return change === "equal" ? { ...takenOver(own, index), comparison: "running" } : index;
+  };
+  const listed = parseCatalog(await run.get(CATALOG)) ?? [];
+  return Promise.all(listed.map(entered));
 }
 
 /**
@@ -187,15 +210,14 @@ async function restart<Value>(
   }
 }
 
-/** Enters the declared indexes in the catalog, and returns it. A damaged one is rebuilt. */
+/** Enters the declared indexes in the `listed` ones, and stores and returns that catalog. A damaged one is rebuilt. */
 async function register<Value>(
   { declared, keys, dropsUndeclared }: Registration<Value>,
   run: StmRun<Bytes>,
+  listed: readonly CatalogIndex[],
 ): Promise<readonly CatalogIndex[]> {
   const stored = await run.get(CATALOG);
   if (stored === undefined) await checkMayCreate(declared, run);
-  const parsed = parseCatalog(stored);
-  const listed = parsed ?? [];
   const changed: CatalogIndex[] = [];
   for (const { name, unique } of declared.indexes) {
     const known = listed.find((index) => index.name === name);
@@ -213,7 +235,8 @@ async function register<Value>(
     const entered = { ...identified, unique, isManaged };
     if (JSON.stringify(entered) !== JSON.stringify(known)) changed.push(entered);
   }
-  if (changed.length === 0 && parsed !== undefined) return listed;
+  const isStored = JSON.stringify(listed) === JSON.stringify(parseCatalog(stored));
+  if (changed.length === 0 && isStored) return listed;
   // A build is a write, so it is refused like one, and before it locks other releases out.
   const staying = dropsUndeclared ? listed.filter(({ name }) => declared.declares(name)) : listed;
   declared.checkKnows(staying, run.store.view);

@@ -17,7 +17,7 @@ import type { Codec } from "../data/values.ts";
 import { ProbedIdentity } from "./compat/probed-identity.ts";
 import { fingerprintOf } from "./fingerprint.ts";
 import { agreementOf, unmanagedAgreementOf } from "./identity.ts";
-import type { Agreement, Identity } from "./identity.ts";
+import type { Agreement, Identity, UnmanagedAgreement } from "./identity.ts";
 import { declaredIndex } from "./index-definition.ts";
 import type { DeclaredIndex, IndexDefinition } from "./index-definition.ts";
 import { ID_MARK, encodeRecordKey, hasNull } from "./index-key.ts";
@@ -119,7 +119,7 @@ export class Declaration<Value> {
    * Whether this release gives an index the keys that it has.
    * @internal
    */
-  agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | "doubtful" | "uncompared" {
+  agreementWith(index: CatalogIndex, view: View<Bytes>): Agreement | UnmanagedAgreement {
     const { name, isManaged = false } = index;
     if (!isMaintained(index) || !this.declares(name)) return "uncompared";
     if (isManaged || this.isManagedIn(view)) return agreementOf(this.identityOf(name), index);
@@ -128,7 +128,8 @@ export class Declaration<Value> {
   }
 
   conflictsWith(index: CatalogIndex, view: View<Bytes>): boolean {
-    return this.agreementWith(index, view) === "different";
+    const agreement = this.agreementWith(index, view);
+    return agreement === "different" || agreement === "otherFields";
   }
 
   /** Throws if this release would write or look for other keys than the store's index has. */

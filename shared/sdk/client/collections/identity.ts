@@ -14,6 +14,7 @@
 import type { CatalogIndex } from "./layout.ts";
 
 export type Agreement = "same" | "presumed" | "different";
+export type UnmanagedAgreement = "uncompared" | "doubtful" | "otherFields" | "different";
 
 export interface Identity {
   /** The identity as the catalog stores it. */
@@ -31,7 +32,7 @@ export interface Identity {
 /** It begins the identity of a function without a version. */
 export const UNVERSIONED = "version:none:";
 /** It begins the identity of an index of fields, and their list in JSON follows. */
-export const FIELDS = "fields:";
+const FIELDS = "fields:";
 
 /** Every write reads the catalog, so it lists only the latest identities. */
 const LISTED_IDENTITIES_MAX = 8;
@@ -63,17 +64,31 @@ export function agreementOf(own: Identity, index: CatalogIndex): Agreement {
 
 /**
  * `agreementOf` for an index that only `build()` keeps. Nothing ends a conflict there by itself, so code is
- * refused only on evidence. Other fields give other keys. Another version may not, so it is "doubtful"
- * until a build has compared all records, and each call checks a sample meanwhile (`sample.ts`).
+ * refused only on evidence, and each call checks a sample until a build (`sample.ts`). Another version may
+ * give the same keys, so it is "doubtful", and passes unless the sample differs. "otherFields" are a conflict
+ * unless the sample shows that they give the same keys.
  */
 export function unmanagedAgreementOf(
   { text }: Identity,
   { identity = "", accepted, refused }: CatalogIndex,
-): "different" | "doubtful" | "uncompared" {
+): UnmanagedAgreement {
   if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
-  const areFields = [text, identity].every((each) => each.startsWith(FIELDS));
-  if (areFields || refused?.includes(text)) return "different";
-  return accepted?.includes(text) ? "uncompared" : "doubtful";
+  if (refused?.includes(text)) return "different";
+  if (accepted?.includes(text)) return "uncompared";
+  return text.startsWith(FIELDS) && identity.startsWith(FIELDS) ? "otherFields" : "doubtful";
+}
+
+/** Returns the names in the identity of an index of fields. */
+export function fieldsIn(identity = ""): [string, ...string[]] {
+  return JSON.parse(identity.slice(FIELDS.length)) as [string, ...string[]];
+}
+
+/**
+ * Returns an index under other fields, which give all present records the keys that they have. Later records
+ * may have other keys, so the code that has used the index is not accepted, and must check its own samples.
+ */
+export function takenOver(own: Identity, index: CatalogIndex): CatalogIndex {
+  return { ...index, identity: own.text, signature: undefined, accepted: undefined };
 }
 
 /** Returns the index after a write of presumed code; undefined if the catalog needs no change. */

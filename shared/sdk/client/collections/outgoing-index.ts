@@ -1,80 +1,61 @@
 /**
- * Outside `defineFunctions`, a release that changes an index's fields writes before its `build()` has run. Until then
- * the store's index is *outgoing*: only older code can query it, and this release's puts keep it by its stored fields.
- * Older code takes an index for outgoing too, if the newer release has created it.
+ * Outside `defineFunctions`, a release that changes an index's fields writes before its `build()` has run. The
+ * sample (`sample.ts`) decides which keys such a put gives the record:
  *
- * Two cases are refused instead. An index that this release declares unique would admit duplicates of its new keys. And
- * code that a build has replaced may not store the new fields, so the deployed release would miss its records.
+ * - After a rename, both releases give the same keys.
+ * - If all records have this release's keys, as in an empty collection, the put takes the index over.
+ * - Otherwise the store's index is *outgoing*: only the other release can query it, and the put keeps it by its
+ *   stored fields. If this release declares it unique, that would admit duplicates of the new keys, so it is refused.
+ *
+ * Older code does the same in an index that the newer release has created.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { View } from "../data/operations.ts";
 import { ValueError, json } from "../data/values.ts";
 import type { StmRun } from "../transactions/stm.ts";
 import { Declaration } from "./declaration.ts";
 import type { IndexEntry } from "./declaration.ts";
-import { FIELDS } from "./identity.ts";
+import { fieldsIn } from "./identity.ts";
 import { declaredName, hasUnbuiltKeys, isIdsOnly } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
-import { sampleDiffers } from "./sample.ts";
-import type { ListFirst } from "./sample.ts";
+import { fieldChange, keepsKeys, listBeside, showRename } from "./sample.ts";
+import type { FieldChange, Fields } from "./sample.ts";
 
-type Fields = Readonly<Record<string, unknown>>;
-
-export function isOutgoing<Value>(
-  declared: Declaration<Value>,
-  index: CatalogIndex,
-  view: View<Bytes>,
-): boolean {
-  const { name, isManaged, identity = "", refused = [] } = index;
-  if (isManaged || hasUnbuiltKeys(index) || !declared.conflictsWith(index, view)) return false;
-  if (declared.index(name).unique || declared.isManagedIn(view)) return false;
-  const own = declared.identityOf(name).text;
-  return own.startsWith(FIELDS) && identity.startsWith(FIELDS) && !refused.includes(own);
-}
-
-/** Returns a record's entries in an outgoing index. It has none if an old field has lost its sortable type. */
-export async function outgoingEntries<Value>(
+/** Returns what a put finds in an index of other fields. It throws if the put can't keep that index. */
+export async function changeForPut<Value>(
   declared: Declaration<Value>,
   run: StmRun<Bytes>,
   index: CatalogIndex,
+): Promise<FieldChange> {
+  let change = await fieldChange(declared, index, listBeside(run));
+  // A put takes the index over only if no record has changed until its commit.
+  if (change === "equal") change = await fieldChange(declared, index, run.list.bind(run));
+  const needsOwnKeys = declared.index(index.name).unique || hasUnbuiltKeys(index);
+  if (needsOwnKeys && !keepsKeys(change)) throw declared.mismatch(index, run.store.view);
+  return change;
+}
+
+/** Returns a record's entries in an outgoing index. It has none if an old field has lost its sortable type. */
+export function outgoingEntries<Value>(
+  declared: Declaration<Value>,
+  index: CatalogIndex,
+  change: FieldChange,
   { id, stored }: { readonly id: string; readonly stored: Bytes },
-): Promise<IndexEntry[]> {
-  const { name, identity = "" } = index;
+): IndexEntry[] {
+  const { name, identity } = index;
   const fields = fieldsIn(identity);
   const record = Object(declared.codec.decode(stored)) as Fields;
   // After a rename, the codec drops the old field, but still stores it for older code.
   const fieldOf = (field: string): unknown =>
     record[field] === undefined ? storedFields(stored)[field] : record[field];
   const values = Object.fromEntries(fields.map((field) => [field, fieldOf(field)]));
-  const ownFields = fieldsIn(declared.identityOf(name).text);
-  const mayBeRenamed = fields.some(
-    (field) => values[field] === undefined && !ownFields.includes(field),
-  );
-  if (mayBeRenamed && (await hasEqualKeys(declared, run, index))) {
+  // Old code can't see a rename in the records of new code, which have both fields. Its own record shows it.
+  if (change === "unproven" && showRename(declared, index, [{ ...record, ...values }])) {
     return declared.entriesOf(id, stored, [index]);
   }
   const indexes = { [declaredName(name)]: { fields, idsOnly: isIdsOnly(name) } };
   const codec = { ...json(), decode: () => values };
   const older = new Declaration<unknown>(declared.prefix, { codec, indexes });
   return unlessInvalid(() => older.entriesOf(id, stored, [index]), []);
-}
-
-function fieldsIn(identity: string): [string, ...string[]] {
-  return JSON.parse(identity.slice(FIELDS.length)) as [string, ...string[]];
-}
-
-/**
- * Whether none of the first records has other keys than this release's, as after a rename.
- * It reads beside the run, which would otherwise conflict with their writes.
- */
-async function hasEqualKeys<Value>(
-  declared: Declaration<Value>,
-  { store, state, revision }: StmRun<Bytes>,
-  index: CatalogIndex,
-): Promise<boolean> {
-  const list: ListFirst = (range, first) =>
-    store.list(range, { ...state.call, ...first, revision });
-  return !(await sampleDiffers(declared, index, list));
 }
 
 function storedFields(stored: Bytes): Fields {

@@ -31,7 +31,7 @@ import type { Declaration } from "./declaration.ts";
 import { RANGE_FIELDS, boundsOf, idAfterKey } from "./index-key.ts";
 import type { IndexRange, Selection } from "./index-key.ts";
 import { CATALOG, RECORDS, decodeCatalog, idOf, indexPrefix, isIdsOnly } from "./layout.ts";
-import { checkSample } from "./sample.ts";
+import { checkKeys } from "./sample.ts";
 import type { ListFirst } from "./sample.ts";
 import { Opaque } from "../data/opaque.ts";
 import { isDescending } from "../data/order.ts";
@@ -189,9 +189,9 @@ async function checkReady<Value>(
 ): Promise<void> {
   if (index === undefined) return;
   const known = decodeCatalog(catalog).find(({ name }) => name === index);
-  if (known !== undefined) declared.checkAgrees(known, view);
+  if (known !== undefined) await checkKeys(declared, known, view, list);
   const state = known?.state;
-  if (known?.state === "ready") return checkSample(declared, known, view, list);
+  if (state === "ready") return;
   if (state === undefined && !(await hasRecords())) return;
   throw declared.notReady(index, state, view);
 }

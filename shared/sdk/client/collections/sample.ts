@@ -1,68 +1,144 @@
 /**
- * Tests a doubtful index (`identity.ts`) on the collection's first records. A difference proves that the
- * index needs `build()`. Equal keys prove nothing about the other records, which only a build compares.
+ * Tests an index of another identity (`identity.ts`) on the collection's first records. A difference proves that
+ * the index needs `build()`. Equal keys prove nothing about the other records, which only a build compares.
  */
 import { RpcError } from "../../../api/errors.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { View } from "../data/operations.ts";
 import { ValueError } from "../data/values.ts";
 import type { Entry } from "../data/values.ts";
+import type { StmRun } from "../transactions/stm.ts";
 import type { Declaration } from "./declaration.ts";
+import { fieldsIn } from "./identity.ts";
 import { MANIFESTS, RECORDS, decodeManifest, entriesIn, idOf } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
 
-/** Until the build, each query reads this many records, and so does a put if the index is unique. */
+/** Until the build, a query or a put reads this many records. */
 const SAMPLE_RECORDS = 16;
 
 /** Lists the first keys of one of the collection's folders, always at the same revision. */
 export type ListFirst = (
   range: { readonly prefix: string },
   options: { readonly limit: number },
-) => Promise<{ readonly entries: readonly Entry<Bytes>[] }>;
+) => Promise<{ readonly entries: readonly Entry<Bytes>[]; readonly more: boolean }>;
 
-/** Throws if the index is doubtful, and this release gives a sampled record other keys than it has. */
-export async function checkSample<Value>(
+export type Fields = Readonly<Record<string, unknown>>;
+
+/**
+ * What the sample says about an index that the store has with other fields than this release:
+ *
+ * - "renamed": the keys are equal, and the records have this release's fields in place of the store's.
+ * - "equal": the keys are equal, and the collection has no other records.
+ * - "unproven": no key differs, or there is no sample. But two fields such as `createdAt` and `updatedAt` can
+ *   be equal in the first records alone.
+ * - "different": nothing suggests equal keys.
+ */
+export type FieldChange = "renamed" | "equal" | "unproven" | "different";
+
+interface Sample {
+  /** Whether this release gives a record other keys than it has. */
+  readonly differs: boolean;
+  /** The records to which it gives the keys that they have, decoded. */
+  readonly equal: readonly Fields[];
+  /** Whether any of those has an entry. */
+  readonly hasEntries: boolean;
+  /** Whether those are all of the collection's records. */
+  readonly isComplete: boolean;
+}
+
+/** Throws unless this release may take the index's keys for its own. */
+export async function checkKeys<Value>(
   declared: Declaration<Value>,
   index: CatalogIndex,
   view: View<Bytes>,
   list: ListFirst,
 ): Promise<void> {
-  if (index.state !== "ready" || declared.agreementWith(index, view) !== "doubtful") return;
-  if (await sampleDiffers(declared, index, list)) throw declared.mismatch(index, view);
+  const agreement = declared.agreementWith(index, view);
+  if (agreement === "otherFields" && keepsKeys(await fieldChange(declared, index, list))) return;
+  declared.checkAgrees(index, view);
+  if (agreement !== "doubtful" || index.state !== "ready") return;
+  if ((await sampleOf(declared, index, list))?.differs) throw declared.mismatch(index, view);
 }
 
-/** Whether this release gives a sampled record other keys than it has. */
-export async function sampleDiffers<Value>(
+export function keepsKeys(change: FieldChange): boolean {
+  return change === "renamed" || change === "equal";
+}
+
+export async function fieldChange<Value>(
   declared: Declaration<Value>,
   index: CatalogIndex,
   list: ListFirst,
-): Promise<boolean> {
+): Promise<FieldChange> {
+  if (index.state !== "ready") return "different";
+  const sample = await sampleOf(declared, index, list);
+  if (sample === undefined) return "unproven";
+  if (sample.differs) return "different";
+  if (showRename(declared, index, sample.equal)) return "renamed";
+  if (sample.isComplete) return "equal";
+  return sample.hasEntries ? "unproven" : "different";
+}
+
+/** Whether no record has a field that this release removes from the index, and some have one that it adds. */
+export function showRename<Value>(
+  declared: Declaration<Value>,
+  { name, identity }: CatalogIndex,
+  records: readonly Fields[],
+): boolean {
+  const stored = fieldsIn(identity);
+  const own = fieldsIn(declared.identityOf(name).text);
+  const removed = stored.filter((field) => !own.includes(field));
+  const added = own.filter((field) => !stored.includes(field));
+  const occurs = (field: string): boolean => records.some((record) => record[field] !== undefined);
+  return removed.length > 0 && !removed.some(occurs) && added.some(occurs);
+}
+
+/** Lists at a run's revision but outside the run, which would otherwise conflict with the sampled records' writes. */
+export function listBeside({ store, state, revision }: StmRun<Bytes>): ListFirst {
+  return (range, first) => store.list(range, { ...state.call, ...first, revision });
+}
+
+/** A token for only a part of the collection gets no sample. */
+async function sampleOf<Value>(
+  declared: Declaration<Value>,
+  index: CatalogIndex,
+  list: ListFirst,
+): Promise<Sample | undefined> {
   const [records, manifests] = await Promise.all([
-    sampleOf(RECORDS, list),
-    sampleOf(MANIFESTS, list),
+    firstOf(RECORDS, list),
+    firstOf(MANIFESTS, list),
   ]);
-  for (const [id, record] of records) {
-    const manifest = decodeManifest(manifests.get(id));
+  if (records === undefined || manifests === undefined) return undefined;
+  const equal: Fields[] = [];
+  let differs = false;
+  let hasEntries = false;
+  for (const [id, record] of records.byId) {
+    const manifest = decodeManifest(manifests.byId.get(id));
     if (manifest === undefined) continue;
     const listed = entriesIn([index], manifest);
     try {
       const keys = declared.entriesOf(id, record, [index], listed).map(({ key }) => key);
-      if (JSON.stringify(keys.sort()) !== JSON.stringify(listed)) return true;
+      differs = JSON.stringify(keys.sort()) !== JSON.stringify(listed);
+      if (differs) break;
+      equal.push(Object(declared.codec.decode(record)) as Fields);
+      hasEntries ||= keys.length > 0;
     } catch (error) {
       // An invalid record says nothing about the index, and must not fail the calls for other records.
       if (!(error instanceof ValueError)) throw error;
     }
   }
-  return false;
+  const isComplete = !records.more && equal.length === records.byId.size;
+  return { differs, equal, hasEntries, isComplete };
 }
 
-/** Returns the values by ID. A token for only a part of the collection gets no sample. */
-async function sampleOf(prefix: string, list: ListFirst): Promise<Map<string, Bytes>> {
+async function firstOf(
+  prefix: string,
+  list: ListFirst,
+): Promise<{ readonly byId: Map<string, Bytes>; readonly more: boolean } | undefined> {
   try {
-    const { entries } = await list({ prefix }, { limit: SAMPLE_RECORDS });
-    return new Map(entries.map((entry) => [idOf(entry), entry.bytes]));
+    const { entries, more } = await list({ prefix }, { limit: SAMPLE_RECORDS });
+    return { byId: new Map(entries.map((entry) => [idOf(entry), entry.bytes])), more };
   } catch (error) {
-    if (error instanceof RpcError && error.status === "permissionDenied") return new Map();
+    if (error instanceof RpcError && error.status === "permissionDenied") return undefined;
     throw error;
   }
 }

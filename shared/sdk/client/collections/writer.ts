@@ -16,7 +16,7 @@ import { StmRun } from "../transactions/stm.ts";
 import type { ListOptions } from "../transactions/stm.ts";
 import { IndexPendingError } from "./declaration.ts";
 import type { Declaration, IndexEntry } from "./declaration.ts";
-import { afterPresumedWrite } from "./identity.ts";
+import { afterPresumedWrite, takenOver } from "./identity.ts";
 import { BUILD, CATALOG, MANIFESTS, RECORDS } from "./layout.ts";
 import {
   decodeCatalog,
@@ -34,8 +34,9 @@ import {
   keyAfterPosition,
 } from "./layout.ts";
 import type { CatalogIndex, Manifest } from "./layout.ts";
-import { isOutgoing, outgoingEntries } from "./outgoing-index.ts";
-import { checkSample } from "./sample.ts";
+import { changeForPut, outgoingEntries } from "./outgoing-index.ts";
+import { checkKeys, keepsKeys } from "./sample.ts";
+import type { FieldChange } from "./sample.ts";
 
 /** Another record has the same key in a unique index. Nothing was written. */
 export class UniqueError extends RpcError {
@@ -144,12 +145,15 @@ export class CollectionWriter<Value> {
     const catalog = await run.get(CATALOG);
     if (catalog === undefined) await checkMayCreate(this.#declared, run);
     const listed = decodeCatalog(catalog);
-    const outgoing = this.#outgoingIn(listed);
-    const others = listed.filter((index) => !outgoing.includes(index));
+    const changes = new Map<CatalogIndex, FieldChange>();
+    for (const index of this.#withOtherFields(listed)) {
+      changes.set(index, await changeForPut(this.#declared, run, index));
+    }
+    const others = listed.filter((index) => !changes.has(index));
     this.#declared.checkKnows(others, run.store.view);
     // A build corrects the entries that this write gives a doubtful index, but can't undo a duplicate.
-    for (const index of listed.filter(({ unique }) => unique)) {
-      await checkSample(this.#declared, index, run.store.view, (range, first) =>
+    for (const index of others.filter(({ unique }) => unique)) {
+      await checkKeys(this.#declared, index, run.store.view, (range, first) =>
         run.list(range, first),
       );
     }
@@ -158,10 +162,11 @@ export class CollectionWriter<Value> {
     const indexes = [...kept, ...added].filter(isMaintained);
     const before = await this.#manifestOf(id);
     // This covers an outgoing index too, since a record without its new keys would stop the build.
-    const own = this.#entriesOf(id, stored, indexes, before);
-    const entries = own.filter(({ index }) => !outgoing.some(({ name }) => name === index));
-    for (const index of outgoing) {
-      entries.push(...(await outgoingEntries(this.#declared, run, index, { id, stored })));
+    let entries = this.#entriesOf(id, stored, indexes, before);
+    for (const [index, change] of changes) {
+      if (keepsKeys(change)) continue;
+      entries = entries.filter((entry) => entry.index !== index.name);
+      entries.push(...outgoingEntries(this.#declared, index, change, { id, stored }));
     }
     const building = indexes.filter(({ state }) => state === "building");
     await this.#checkUnique(id, entries);
@@ -197,7 +202,10 @@ export class CollectionWriter<Value> {
     // Even a collection without indexes gets its catalog, by which the store notices a new place. But a
     // namespace whose records all expire, such as a session's, must leave nothing behind.
     const expires = !isSameLifetime(lifetime, {});
-    const changed = [...added, ...this.#indexesToCompare(kept)];
+    const taken = kept
+      .filter((index) => changes.get(index) === "equal")
+      .map((index) => takenOver(this.#declared.identityOf(index.name), index));
+    const changed = [...added, ...taken, ...this.#indexesToCompare(kept)];
     if (changed.length === 0 && (catalog !== undefined || expires)) return;
     run.put(CATALOG, encodeCatalog(listed, changed));
     if (added.some(({ state }) => state === "building")) run.delete(BUILD);
@@ -239,9 +247,9 @@ export class CollectionWriter<Value> {
     await this.#rewrite(id, record, { keys: [...others, ...added].sort(), changed: added });
   }
 
-  /** Whether an index is outgoing. A repair is then refused, and the coming build makes one anyway. */
+  /** Whether an index has other fields. A repair is then refused, and the coming build makes one anyway. */
   async awaitsBuild(): Promise<boolean> {
-    return this.#outgoingIn(decodeCatalog(await this.#run.get(CATALOG))).length > 0;
+    return this.#withOtherFields(decodeCatalog(await this.#run.get(CATALOG))).length > 0;
   }
 
   /** Makes a record's manifest and entries agree with it. Returns whether they didn't. */
@@ -354,8 +362,9 @@ export class CollectionWriter<Value> {
     return decodeManifest(await this.#run.get(MANIFESTS + id));
   }
 
-  #outgoingIn(listed: readonly CatalogIndex[]): CatalogIndex[] {
-    return listed.filter((index) => isOutgoing(this.#declared, index, this.#run.store.view));
+  #withOtherFields(listed: readonly CatalogIndex[]): CatalogIndex[] {
+    const { view } = this.#run.store;
+    return listed.filter((index) => this.#declared.agreementWith(index, view) === "otherFields");
   }
 
   /** Throws unless this release can maintain all indexes. */

@@ -14,7 +14,7 @@ import {
   json,
   runJobs,
 } from "../../../../shared/sdk/client/index.ts";
-import type { IndexDefinition, Store } from "../../../../shared/sdk/client/index.ts";
+import type { IndexDefinition, Records, Store } from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { useVirtualTime } from "../../../support/virtual-time.ts";
 
@@ -184,6 +184,138 @@ describe("outside defineFunctions", () => {
     for (let id = 0; id < 20; id += 1) await old.put(`${id}`, { mail: `${id}` });
     await usersBy(lower(2)).in(store).build();
     await expect(old.put("twin", { mail: "Ada" })).rejects.toMatchObject(MISMATCH);
+  });
+});
+
+describe("other fields outside defineFunctions", () => {
+  interface Task {
+    readonly owner?: string | undefined;
+    readonly assignee?: string | undefined;
+  }
+  /** The recipe of docs/client/value-shapes.md. */
+  const renaming = {
+    encode: (task: Task) => json().encode({ ...task, owner: task.assignee }),
+    decode: (stored: Uint8Array): Task => {
+      const { owner, assignee } = json<Task>().decode(stored);
+      return { assignee: owner ?? assignee };
+    },
+  };
+  const tasksBy = (field: keyof Task, { unique = false, codec = json<Task>() } = {}) =>
+    collection("tasks/", { codec, indexes: { index: { fields: [field], unique } } });
+  type Tasks = Records<Task, "index">;
+  const found = async (tasks: Tasks, equals: string) =>
+    (await tasks.query("index", { equals }).list()).entries.map(({ key }) => key);
+  const fill = async (tasks: Tasks, count: number, taskOf: (name: string) => Task) => {
+    for (let id = 10; id < 10 + count; id += 1) await tasks.put(`${id}`, taskOf(`user${id}`));
+  };
+  const both = (name: string): Task => ({ owner: name, assignee: name });
+
+  /** Returns a store whose index of `owner` has no records left. */
+  async function startEmptied(unique = false): Promise<Store<string>> {
+    const [store] = await startWith(BY_MAIL);
+    await tasksBy("owner", { unique }).in(store).put("gone", { owner: "ada" });
+    await tasksBy("owner", { unique }).in(store).delete("gone");
+    return store;
+  }
+
+  test.for([0, 3, 20].flatMap((count) => [false, true].map((unique) => ({ count, unique }))))(
+    "a rename fails no call of either release (records: $count, unique: $unique)",
+    async ({ count, unique }) => {
+      const store = await startEmptied(unique);
+      const old = tasksBy("owner", { unique }).in(store);
+      const renamed = tasksBy("assignee", { unique, codec: renaming });
+      const tasks = renamed.in(store);
+      await fill(old, count, (owner) => (owner === "user11" ? {} : { owner }));
+      await fill(tasks, count, (assignee) => (assignee === "user11" ? {} : { assignee }));
+      for (const [step, built] of [tasks, old, tasks, tasks].entries()) {
+        await tasks.put(`new${step}`, { assignee: `ada${step}` });
+        await old.update(`new${step}`, (task) => ({ ...task, owner: `bob${step}` }));
+        await old.put(`old${step}`, { owner: `eve${step}` });
+        for (const each of [old, tasks]) {
+          expect(await found(each, `bob${step}`)).toEqual([`new${step}`]);
+          expect(await found(each, `eve${step}`)).toEqual([`old${step}`]);
+        }
+        await atomically(store, (tx) => renamed.in(tx).query("index").count());
+        const twin = () => tasks.put("twin", { assignee: "eve0" });
+        if (unique) await expect(twin()).rejects.toMatchObject({ holder: "old0" });
+        expect(await built.build()).toEqual({ indexes: [], records: 0 });
+      }
+    },
+  );
+
+  test.for([false, true])("an emptied collection needs no build (unique: %s)", async (unique) => {
+    const store = await startEmptied(unique);
+    const tasks = tasksBy("assignee", { unique }).in(store);
+    expect(await found(tasks, "ada")).toEqual([]);
+    await fill(tasks, 20, (assignee) => ({ owner: `not ${assignee}`, assignee }));
+    expect(await found(tasks, "user29")).toEqual(["29"]);
+    expect(await tasks.check()).toMatchObject({ entries: 20, problems: [] });
+    const old = tasksBy("owner", { unique }).in(store);
+    await expect(found(old, "user29")).rejects.toMatchObject(MISMATCH);
+  });
+
+  test.for<[string, (name: string) => Task]>([
+    ["equal values", both],
+    ["neither field", () => ({})],
+  ])("first records with %s are no sign of a rename", async ([, taskOf]) => {
+    const store = await startEmptied();
+    const old = tasksBy("owner").in(store);
+    const tasks = tasksBy("assignee").in(store);
+    await fill(old, 20, taskOf);
+    await old.put("last", { owner: "ada", assignee: "bob" });
+    await tasks.put("0", { assignee: "eve" });
+    await expect(found(tasks, "ada")).rejects.toMatchObject(MISMATCH);
+    await tasks.delete("0");
+    await expect(found(tasks, "ada")).rejects.toMatchObject(MISMATCH);
+    await tasks.put("new", { owner: "bob", assignee: "ada" });
+    expect(await found(old, "ada")).toEqual(["last"]);
+    expect(await tasks.build()).toMatchObject({ indexes: ["index"] });
+    expect(await found(tasks, "ada")).toEqual(["new"]);
+    await expect(found(old, "ada")).rejects.toMatchObject(MISMATCH);
+  });
+
+  test.for([false, true])(
+    "two fields that were equal in all records may part later (built: %s)",
+    async (isBuilt) => {
+      const store = await startEmptied();
+      const old = tasksBy("owner").in(store);
+      const tasks = tasksBy("assignee").in(store);
+      await fill(old, 3, both);
+      expect(await found(tasks, "user10")).toEqual(["10"]);
+      if (isBuilt) await tasks.build();
+      await fill(tasks, 20, both);
+      await old.put("last", { owner: "ada", assignee: "bob" });
+      expect([await found(tasks, "ada"), await found(tasks, "bob")]).toEqual([[], ["last"]]);
+      await expect(found(old, "bob")).rejects.toMatchObject(MISMATCH);
+    },
+  );
+
+  test("a record that the new fields can't index doesn't count as equal", async () => {
+    const store = await startEmptied();
+    await tasksBy("owner")
+      .in(store)
+      .put("1", { owner: "ada", assignee: {} as string });
+    await expect(found(tasksBy("assignee").in(store), "ada")).rejects.toMatchObject(MISMATCH);
+  });
+
+  test("after a rename, old code's put is found among many records of new code", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const tasks = tasksBy("assignee", { codec: renaming }).in(store);
+    await fill(tasks, 20, (assignee) => ({ assignee }));
+    await tasksBy("owner").in(store).put("last", { owner: "ada" });
+    expect(await found(tasks, "ada")).toEqual(["last"]);
+  });
+
+  test("a user who can't read the sample can put, but not query", async () => {
+    const own = ["catalog", "index/", "records/bob", "manifests/bob"].map((key) => `tasks/${key}`);
+    const users = { root: { password: "root" }, bob: { password: "bob", read: own, write: own } };
+    await using cluster = await startTestCluster({ users });
+    const old = tasksBy("owner").in(cluster.connect({ user: "root", password: "root" }));
+    await old.put("1", { owner: "ada", assignee: "bob" });
+    const tasks = tasksBy("assignee").in(cluster.connect({ user: "bob", password: "bob" }));
+    await expect(found(tasks, "ada")).rejects.toMatchObject(MISMATCH);
+    await tasks.put("bob", { owner: "bob", assignee: "ada" });
+    expect(await found(old, "bob")).toEqual(["bob"]);
   });
 });
 
