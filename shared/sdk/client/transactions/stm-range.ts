@@ -3,7 +3,6 @@ import { assert } from "../../../base/assert.ts";
 import { equalBytes, fromBinaryString, toBinaryString } from "../../../base/bytes.ts";
 import type { KeyRange, KeyValue } from "../../../base/key-value.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
-import { OrderedMap } from "../../../base/ordered-map.ts";
 import { OPEN_END } from "../data/keys.ts";
 import type { Selector } from "../data/keys.ts";
 import { get, key as keyIs } from "../data/operations.ts";
@@ -45,7 +44,7 @@ interface RunRanges {
   readonly counted: Map<string, Span>;
   /** Without these, each check of a unique key would scan all of the run's writes. */
   readonly sortedWrites: {
-    readonly names: OrderedMap<string>;
+    readonly names: string[];
     /** Yields the names that are not sorted in yet. A run never forgets a written name. */
     readonly unsorted: Iterator<string, undefined>;
   };
@@ -57,7 +56,7 @@ const runRanges = new WeakMap<RunState, RunRanges>();
 function rangesOf(state: RunState): RunRanges {
   let ranges = runRanges.get(state);
   if (ranges === undefined) {
-    const sortedWrites = { names: new OrderedMap<string>(), unsorted: state.written.keys() };
+    const sortedWrites = { names: [], unsorted: state.written.keys() };
     ranges = { seen: new Map(), counted: new Map(), sortedWrites };
     runRanges.set(state, ranges);
     state.compareRanges = (read) => compareRanges(state, read);
@@ -147,20 +146,31 @@ export async function countRange(state: RunState, range: KeyRange): Promise<numb
 function writesIn(state: RunState, { from, to }: Span): [name: string, Buffered][] {
   const { written } = state;
   if (written.size === 0) return [];
-  const sorted = rangesOf(state).sortedWrites;
-  while (sorted.names.size < written.size) {
-    const name = sorted.unsorted.next().value;
+  const { names, unsorted } = rangesOf(state).sortedWrites;
+  const fresh = Array.from({ length: written.size - names.length }, () => {
+    const name = unsorted.next().value;
     assert(name !== undefined, "the iterator of a Map also yields the keys that were added later");
-    sorted.names.set(fromBinaryString(name), name);
+    return name;
+  });
+  // In ascending order, a name moves none of the other fresh ones.
+  for (const name of fresh.sort()) names.splice(positionOf(name, names), 0, name);
+  const end = to === undefined ? undefined : positionOf(to, names);
+  return names.slice(positionOf(from, names), end).map((name) => {
+    state.visit(name);
+    return [name, written.get(name) as Buffered];
+  });
+}
+
+/** Returns the number of sorted names that precede `name`. */
+function positionOf(name: string, names: readonly string[]): number {
+  let low = 0;
+  let high = names.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((names[middle] as string) < name) low = middle + 1;
+    else high = middle;
   }
-  const writes: [string, Buffered][] = [];
-  const end = to === undefined ? undefined : fromBinaryString(to);
-  const cursor = sorted.names.cursor({ start: fromBinaryString(from), end });
-  while (cursor.next()) {
-    state.visit(cursor.value);
-    writes.push([cursor.value, written.get(cursor.value) as Buffered]);
-  }
-  return writes;
+  return low;
 }
 
 function readPage(state: RunState, span: Span, shape: Shape): Promise<Found> {
