@@ -154,19 +154,17 @@ interface Registration<Value> extends Site<Value> {
 async function enterIndexes<Value>(site: Registration<Value>): Promise<readonly CatalogIndex[]> {
   const { declared, keys, wait } = site;
   const conflicts = (index: CatalogIndex): boolean => declared.conflictsWith(index, keys.view);
-  const unlessChanged = async (
-    run: StmRun<Bytes>,
-  ): Promise<{ readonly catalog: readonly CatalogIndex[] } | { readonly changed: string[] }> => {
+  const enter = async (run: StmRun<Bytes>): Promise<readonly CatalogIndex[]> => {
     const listed = await withEqualFields(site, run);
-    const changed = listed.filter(conflicts).map(({ name }) => name);
-    return changed.length > 0 ? { changed } : { catalog: await register(site, run, listed) };
+    return listed.some(conflicts) ? listed : register(site, run, listed);
   };
-  const { result } = await besideWriters(keys, unlessChanged, wait);
-  if ("catalog" in result) return result.catalog;
-  await restart(site, (index) => result.changed.includes(index.name) && conflicts(index));
-  const enter = async (run: StmRun<Bytes>): Promise<readonly CatalogIndex[]> =>
-    register(site, run, await withEqualFields(site, run));
+  const first = await besideWriters(keys, enter, wait);
+  const changed = first.result.filter(conflicts).map(({ name }) => name);
+  if (changed.length === 0) return first.result;
+  await restart(site, (index) => changed.includes(index.name) && conflicts(index));
   const second = await besideWriters(keys, enter, wait);
+  // Another release may have built an index in between.
+  for (const index of second.result) declared.checkAgrees(index, keys.view);
   return second.result;
 }
 

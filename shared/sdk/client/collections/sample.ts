@@ -16,11 +16,16 @@ import type { CatalogIndex } from "./layout.ts";
 /** Until the build, a query or a put reads this many records. */
 const SAMPLE_RECORDS = 16;
 
+interface First {
+  readonly entries: readonly Entry<Bytes>[];
+  readonly more: boolean;
+}
+
 /** Lists the first keys of one of the collection's folders, always at the same revision. */
 export type ListFirst = (
   range: { readonly prefix: string },
   options: { readonly limit: number },
-) => Promise<{ readonly entries: readonly Entry<Bytes>[]; readonly more: boolean }>;
+) => Promise<First>;
 
 export type Fields = Readonly<Record<string, unknown>>;
 
@@ -36,9 +41,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 export type FieldChange = "renamed" | "equal" | "unproven" | "different";
 
 interface Sample {
-  /** Whether this release gives a record other keys than it has. */
-  readonly differs: boolean;
-  /** The records to which it gives the keys that they have, decoded. */
+  /** The records to which this release gives the keys that they have, decoded. */
   readonly equal: readonly Fields[];
   /** Whether any of those has an entry. */
   readonly hasEntries: boolean;
@@ -57,7 +60,7 @@ export async function checkKeys<Value>(
   if (agreement === "otherFields" && keepsKeys(await fieldChange(declared, index, list))) return;
   declared.checkAgrees(index, view);
   if (agreement !== "doubtful" || index.state !== "ready") return;
-  if ((await sampleOf(declared, index, list))?.differs) throw declared.mismatch(index, view);
+  if ((await sampleOf(declared, index, list)) === "different") throw declared.mismatch(index, view);
 }
 
 export function keepsKeys(change: FieldChange): boolean {
@@ -71,8 +74,7 @@ export async function fieldChange<Value>(
 ): Promise<FieldChange> {
   if (index.state !== "ready") return "different";
   const sample = await sampleOf(declared, index, list);
-  if (sample === undefined) return "unproven";
-  if (sample.differs) return "different";
+  if (typeof sample === "string") return sample;
   if (showRename(declared, index, sample.equal)) return "renamed";
   if (sample.isComplete) return "equal";
   return sample.hasEntries ? "unproven" : "different";
@@ -81,11 +83,11 @@ export async function fieldChange<Value>(
 /** Whether no record has a field that this release removes from the index, and some have one that it adds. */
 export function showRename<Value>(
   declared: Declaration<Value>,
-  { name, identity }: CatalogIndex,
+  index: CatalogIndex,
   records: readonly Fields[],
 ): boolean {
-  const stored = fieldsIn(identity);
-  const own = fieldsIn(declared.identityOf(name).text);
+  const stored = fieldsIn(index.identity);
+  const own = fieldsIn(declared.identityOf(index.name).text);
   const removed = stored.filter((field) => !own.includes(field));
   const added = own.filter((field) => !stored.includes(field));
   const occurs = (field: string): boolean => records.some((record) => record[field] !== undefined);
@@ -97,46 +99,44 @@ export function listBeside({ store, state, revision }: StmRun<Bytes>): ListFirst
   return (range, first) => store.list(range, { ...state.call, ...first, revision });
 }
 
-/** A token for only a part of the collection gets no sample. */
+/** Returns "different" if this release gives a record other keys than it has, and "unproven" without a sample. */
 async function sampleOf<Value>(
   declared: Declaration<Value>,
   index: CatalogIndex,
   list: ListFirst,
-): Promise<Sample | undefined> {
-  const [records, manifests] = await Promise.all([
-    firstOf(RECORDS, list),
-    firstOf(MANIFESTS, list),
-  ]);
-  if (records === undefined || manifests === undefined) return undefined;
+): Promise<Sample | "different" | "unproven"> {
+  const pages = await firstPages(list);
+  if (pages === undefined) return "unproven";
+  const [records, manifests] = pages;
   const equal: Fields[] = [];
-  let differs = false;
   let hasEntries = false;
-  for (const [id, record] of records.byId) {
-    const manifest = decodeManifest(manifests.byId.get(id));
+  for (const entry of records.entries) {
+    const id = idOf(entry);
+    const manifest = decodeManifest(manifests.entries.find((each) => idOf(each) === id)?.bytes);
     if (manifest === undefined) continue;
     const listed = entriesIn([index], manifest);
     try {
-      const keys = declared.entriesOf(id, record, [index], listed).map(({ key }) => key);
-      differs = JSON.stringify(keys.sort()) !== JSON.stringify(listed);
-      if (differs) break;
-      equal.push(Object(declared.codec.decode(record)) as Fields);
+      const keys = declared.entriesOf(id, entry.bytes, [index], listed).map(({ key }) => key);
+      if (JSON.stringify(keys.sort()) !== JSON.stringify(listed)) return "different";
+      equal.push(Object(declared.codec.decode(entry.bytes)) as Fields);
       hasEntries ||= keys.length > 0;
     } catch (error) {
       // An invalid record says nothing about the index, and must not fail the calls for other records.
       if (!(error instanceof ValueError)) throw error;
     }
   }
-  const isComplete = !records.more && equal.length === records.byId.size;
-  return { differs, equal, hasEntries, isComplete };
+  return {
+    equal,
+    hasEntries,
+    isComplete: !records.more && equal.length === records.entries.length,
+  };
 }
 
-async function firstOf(
-  prefix: string,
-  list: ListFirst,
-): Promise<{ readonly byId: Map<string, Bytes>; readonly more: boolean } | undefined> {
+/** A token for only a part of the collection gets no sample. */
+async function firstPages(list: ListFirst): Promise<[First, First] | undefined> {
+  const firstOf = (prefix: string): Promise<First> => list({ prefix }, { limit: SAMPLE_RECORDS });
   try {
-    const { entries, more } = await list({ prefix }, { limit: SAMPLE_RECORDS });
-    return { byId: new Map(entries.map((entry) => [idOf(entry), entry.bytes])), more };
+    return await Promise.all([firstOf(RECORDS), firstOf(MANIFESTS)]);
   } catch (error) {
     if (error instanceof RpcError && error.status === "permissionDenied") return undefined;
     throw error;
