@@ -22,7 +22,7 @@ describeWithTools(["chromium"], "collections and functions in the console", () =
 
   beforeAll(async () => {
     buildConsole();
-    const entry = join(import.meta.dirname, "..", "worker", "tasks-new-app.ts");
+    const entry = join(import.meta.dirname, "..", "worker", "apps", "tasks-new-app.ts");
     const variables = { ...PATIENT, QUORATE_VOTERS: "1" };
     edge = await startEvictable({ peers: "durable", dataDir, variables, entry });
     store = connect({ edge: edge.url, timeoutMilliseconds: 30_000 });

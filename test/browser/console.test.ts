@@ -205,7 +205,7 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
       connect({ edge: url, store: name, token: "open sesame", timeoutMilliseconds: 60_000 });
     beforeAll(async () => {
       const [port = 0] = await freePorts(1);
-      const entry = join(import.meta.dirname, "..", "worker", "functions-app.ts");
+      const entry = join(import.meta.dirname, "..", "worker", "apps", "functions-app.ts");
       const variables = {
         ...FAST,
         QUORATE_SECRET: "open sesame",
@@ -301,7 +301,7 @@ describeWithTools(["chromium"], "the console in Chromium", () => {
     let url: string;
     beforeAll(async () => {
       const [port = 0] = await freePorts(1);
-      const entry = join(import.meta.dirname, "..", "worker", "mounted-store.ts");
+      const entry = join(import.meta.dirname, "..", "worker", "faults", "mounted-store.ts");
       const variables = { ...FAST, QUORATE_VOTERS: "3" };
       running = await startEdge({ port, peers: "durable", dataDir, entry, variables });
       url = `http://127.0.0.1:${port}/store`;

@@ -16,7 +16,7 @@ import { edgeAt, startServerless, type EdgeVariables, type StrictEdge } from "./
 import { FakePeer } from "./fake-peer.ts";
 import { startStrict } from "./strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "worker", "entry-points-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "worker", "apps", "entry-points-app.ts");
 
 export const ENTRY_NAMES = ["http", "binding", "openStore", "socket", "post"] as const;
 export type EntryName = (typeof ENTRY_NAMES)[number];

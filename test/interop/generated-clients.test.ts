@@ -47,7 +47,7 @@ function useClientOf(generator: string): Shell {
   beforeAll(async () => {
     folder = makeTempDir("generated-client");
     const variables = { ...PATIENT, QUORATE_VOTERS: "1", QUORATE_SECRET: TOKEN };
-    const entry = join(root, "test", "worker", "functions-app.ts");
+    const entry = join(root, "test", "worker", "apps", "functions-app.ts");
     edge = await startServerless(join(folder, "data"), variables, { entry });
     cpSync(join(import.meta.dirname, "generated-clients"), folder, { recursive: true });
     for (const [name, code] of PYTHON_FILES) writeFileSync(join(folder, name), code);

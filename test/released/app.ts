@@ -42,7 +42,7 @@ export interface Digest {
 }
 
 export function startApp(dataDir: string): Promise<StrictEdge> {
-  const entry = join(import.meta.dirname, "..", "worker", "released-app.ts");
+  const entry = join(import.meta.dirname, "..", "worker", "apps", "released-app.ts");
   return startServerless(
     dataDir,
     { ...PATIENT, QUORATE_VOTERS: "1", QUORATE_SECRET: SECRET },

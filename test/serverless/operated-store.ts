@@ -8,7 +8,7 @@ import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { FAST, PATIENT, withLimit, type EdgeVariables } from "../edge/edge.ts";
 import { startStrict } from "../edge/strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "worker", "faulty-restore.ts");
+const ENTRY = join(import.meta.dirname, "..", "worker", "faults", "faulty-restore.ts");
 const SECRET = "the operator's secret, long enough to sign with";
 
 export class OperatedStore {

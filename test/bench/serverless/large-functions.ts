@@ -25,7 +25,7 @@ const edge = await startEvictable({
   peers: "durable",
   dataDir,
   variables: { ...PATIENT, QUORATE_VOTERS: "1" },
-  entry: join(import.meta.dirname, "..", "..", "worker", "functions-app.ts"),
+  entry: join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts"),
 });
 const pids = workerdPids();
 

@@ -122,7 +122,7 @@ export class MeteredStore implements AsyncDisposable {
       QUORATE_MAX_TXN_OPS: String(PUTS_PER_TXN),
     };
     const options = hasBackup ? { r2Buckets: { QUORATE_BACKUP: localBucket("backups") } } : {};
-    const entry = join(import.meta.dirname, "..", "..", "worker", "functions-app.ts");
+    const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts");
     const edge = await startServerless(dataDir, variables, { ...options, entry });
     await untilHealthy(edge);
     return new MeteredStore(edge, voters, dataDir);

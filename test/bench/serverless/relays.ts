@@ -35,7 +35,7 @@ type Kind = keyof typeof KINDS;
 
 /** Returns the microseconds of CPU for each call. The first turn warms up. */
 async function measureCpu(turns: number): Promise<Record<Kind, number>> {
-  const entry = "test/worker/group-costs.ts";
+  const entry = "test/worker/measured/group-costs.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: false, entry });
   const cpu = { put: 0, get: 0, puts: 0, gets: 0, relayed: 0 };
   for (let turn = 0; turn <= turns; turn += 1) {
@@ -53,7 +53,7 @@ async function measureCpu(turns: number): Promise<Record<Kind, number>> {
 
 /** Returns the voter's events for a crowd's increments: from a quiet store, and once the tree has grown. */
 async function countEvents(): Promise<number[]> {
-  const entry = "test/worker/crowd-app.ts";
+  const entry = "test/worker/apps/crowd-app.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: true, entry });
   const platform = platformAt(worker.url);
   const events: number[] = [];
@@ -89,7 +89,7 @@ async function deliver(worker: BenchWorker, path: string, sockets: number): Prom
 /** Returns the CPU of one delivery at a full relay, and the sockets that the voter gets of a crowd. */
 async function measureWatchers(): Promise<{ delivery: number; atVoter: number }> {
   console.log("  watchers");
-  const entry = "test/worker/group-costs.ts";
+  const entry = "test/worker/measured/group-costs.ts";
   await using worker = await BenchWorker.start({ voters: 1, metered: false, entry });
   const watchers = await Watchers.open(`${worker.url}/link`, "links", CROWD);
   const metrics = await (await fetch(`${worker.url}/metrics`)).text();

@@ -58,7 +58,7 @@ export type Operation = "put" | "get";
 function bundleOf({ voters, metered, root = ROOT, entry: given }: Subject): Promise<string> {
   const entry = join(
     root,
-    given ?? (voters === undefined ? "test/worker/plain-object.ts" : "worker/index.ts"),
+    given ?? (voters === undefined ? "test/worker/measured/plain-object.ts" : "worker/index.ts"),
   );
   return metered ? strictBundle({ entry }) : bundle(entry);
 }

@@ -46,7 +46,7 @@ const variables = {
   QUORATE_JWT_KEYS: newKeySet(),
 };
 const dataDir = makeTempDir("viewers");
-const entry = join(import.meta.dirname, "..", "..", "worker", "functions-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts");
 const apart = edits("worker/upstream/live-functions.ts", {
   "SHARED_CALLS.set(voters, calls);": "",
 });

@@ -23,7 +23,7 @@ import { startStrict } from "../strict-platform.ts";
 const SECRET = "idle-secret";
 const KEY = await makeKey("ES256", "k1");
 const PATIENCE = { timeout: 60_000, interval: 100 };
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "quick-rounds.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "quick-rounds.ts");
 
 /** A lease owner's socket to a hub. */
 class Owner {

@@ -45,7 +45,7 @@ beforeAll(async () => {
         {
           name: "app",
           compatibilityDate: COMPATIBILITY_DATE,
-          modules: [await moduleOf("test/worker/binding-app.ts")],
+          modules: [await moduleOf("test/worker/apps/binding-app.ts")],
           serviceBindings: {
             STORE: entrypoint,
             LIMITED: { ...entrypoint, props: limited },

@@ -42,7 +42,7 @@ beforeAll(async () => {
         {
           type: "ESModule",
           path: "index.js",
-          contents: await bundle(join(ROOT, "test/worker/client-app.ts")),
+          contents: await bundle(join(ROOT, "test/worker/apps/client-app.ts")),
         },
       ],
       bindings: { PEER: `http://127.0.0.1:${port}` },

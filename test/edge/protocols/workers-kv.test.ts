@@ -17,7 +17,9 @@ let url: URL;
 
 beforeAll(async () => {
   cluster = await startQuorate({ members: 1 });
-  const contents = await bundle(join(import.meta.dirname, "..", "..", "worker", "kv-app.ts"));
+  const contents = await bundle(
+    join(import.meta.dirname, "..", "..", "worker", "apps", "kv-app.ts"),
+  );
   const worker = {
     compatibilityDate: "2026-11-02",
     compatibilityFlags: ["nodejs_compat"],

@@ -20,7 +20,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import { PATIENT, startEvictable, startServerless } from "../edge.ts";
 import type { Edge } from "../edge.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "functions-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts");
 const SECRET = "the-culprit-tests-secret-of-32-chars";
 const QUOTA_BYTES = 4_000_000;
 const WAIT = { timeout: 30_000, interval: 200 };

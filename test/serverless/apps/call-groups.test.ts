@@ -5,7 +5,7 @@ import { BEACON_PREFIX } from "../../../worker/upstream/voters/own-region.ts";
 import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../../edge/edge.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "crowd-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "crowd-app.ts");
 const VALUES = Array.from({ length: 50 }, (_, at) => `value ${at}`);
 
 describe.each([

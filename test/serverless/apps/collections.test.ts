@@ -21,7 +21,7 @@ let store: Store<string>;
 async function deploy(release: "old" | "new"): Promise<void> {
   store?.close();
   await edge?.stop();
-  const entry = join(import.meta.dirname, "..", "..", "worker", `tasks-${release}-app.ts`);
+  const entry = join(import.meta.dirname, "..", "..", "worker", "apps", `tasks-${release}-app.ts`);
   edge = await startServerless(dataDir, { ...PATIENT, QUORATE_VOTERS: "1" }, { entry });
   store = connect({ edge: edge.url, timeoutMilliseconds: 30_000 });
 }

@@ -9,7 +9,7 @@ import { SIX_MEGABYTES, fillGreedy, type greedy } from "../../support/greedy-fun
 import { startQuorate } from "../../support/processes/cluster.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "greedy-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "greedy-app.ts");
 const SECRET = "the secret of the greedy edge";
 const KEY = Buffer.from("a key of at least thirty-two bytes");
 const RATE = 20;

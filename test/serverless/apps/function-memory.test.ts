@@ -43,7 +43,7 @@ async function takeSample(): Promise<"taken" | "again"> {
 beforeAll(async () => {
   vi.stubEnv("MINIFLARE_WORKERD_V8_FLAGS", "--expose-gc");
   const contents = await bundle(
-    join(import.meta.dirname, "..", "..", "worker", "measured-functions.ts"),
+    join(import.meta.dirname, "..", "..", "worker", "measured", "measured-functions.ts"),
   );
   const worker = {
     name: "measured",

@@ -34,7 +34,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import type { ReportQuery, reports } from "../../support/report-functions.ts";
 import { scores } from "../../support/scores.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "functions-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts");
 const SECRET = "the secret of the functions' edge";
 const KEY = Buffer.from("a key of at least thirty-two bytes");
 const VARIABLES = {

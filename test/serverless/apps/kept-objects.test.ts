@@ -38,7 +38,7 @@ function workerSource(): string {
     import { Hono } from "hono";
     import { openStore } from "quorate/edge";
     import production from "../../worker/index.ts";
-    import { useKept } from "../../test/worker/kept-objects.ts";
+    import { useKept } from "../../test/worker/runtime/kept-objects.ts";
     import { runSnippet, workers } from "./snippets.js";
     export * from "../../worker/index.ts";
     export { PeerObject } from "./quota.ts";

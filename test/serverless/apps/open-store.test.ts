@@ -13,7 +13,9 @@ let runtime: Miniflare;
 let app: ReturnType<typeof edgeAt>;
 
 beforeAll(async () => {
-  const contents = await bundle(join(import.meta.dirname, "..", "..", "worker", "embedded-app.ts"));
+  const contents = await bundle(
+    join(import.meta.dirname, "..", "..", "worker", "apps", "embedded-app.ts"),
+  );
   runtime = new Miniflare(
     convertV4MiniflareOptions({
       host: "127.0.0.1",

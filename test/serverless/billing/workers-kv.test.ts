@@ -6,7 +6,7 @@ import { connect } from "../../../shared/sdk/client/index.ts";
 import { PATIENT, startServerless } from "../../edge/edge.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "kv-store.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "kv-store.ts");
 const TIMES = 100;
 const PATIENCE = { timeout: 60_000, interval: 200 };
 

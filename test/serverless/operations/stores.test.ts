@@ -16,7 +16,7 @@ import { misfit } from "../../edge/described.ts";
 import { edgeAt, FAST, jsonOf, PATIENT, problemOf } from "../../edge/edge.ts";
 import { startStrict } from "../../edge/strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faulty-stores.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "faulty-stores.ts");
 const SECRET = "the operator's secret, long enough to sign with";
 const JWT_KEY = Buffer.from("a key that signs the tenants' tokens");
 const NOTHING = { tables: 0, hasAlarm: false };

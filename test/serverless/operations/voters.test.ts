@@ -15,7 +15,7 @@ import { answered, edgeAt, FAST, jsonOf, problemOf, withClient } from "../../edg
 import type { Edge, EdgeVariables } from "../../edge/edge.ts";
 import { startStrict } from "../../edge/strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faulty-voters.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "faulty-voters.ts");
 const POLL = { timeout: 60_000, interval: 100 };
 
 const dataDir = makeTempDir("voters");

@@ -7,7 +7,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import { answered, jsonOf, PATIENT, startServerless } from "../../edge/edge.ts";
 import type { Platform, StrictOptions } from "../../edge/strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "direct-voters.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "direct-voters.ts");
 const DEPTH_MAX = 8;
 const CONNECTIONS_MAX = 6;
 const WRITES = 12;

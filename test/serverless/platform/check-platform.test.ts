@@ -97,7 +97,7 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
   });
 
   test("a crowd of viewers passes, and fails if it holds the clock back", async () => {
-    const entry = join(import.meta.dirname, "..", "..", "worker", "tasks-new-app.ts");
+    const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "tasks-new-app.ts");
     const [edge, held] = await Promise.all([
       deploy({ entry }),
       deploy({

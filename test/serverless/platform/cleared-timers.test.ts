@@ -8,7 +8,7 @@ import { edgeAt, jsonOf, PATIENT, untilHealthy } from "../../edge/edge.ts";
 import { freePorts } from "../../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "cleared-timers-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "runtime", "cleared-timers-app.ts");
 const SOCKETS = 4;
 const PUTS = 2 * RELEASES_BEFORE_PROBE;
 

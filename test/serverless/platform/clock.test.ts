@@ -19,7 +19,7 @@ import {
 import { jsonOf, PATIENT, startServerless, untilHealthy } from "../../edge/edge.ts";
 import type { StrictOptions } from "../../edge/strict-platform.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "timers-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "runtime", "timers-app.ts");
 const KEYS = 1000;
 const TTL_SECONDS = 5;
 /** The least duration of a step, so that the work outlasts the TTL. */

@@ -12,7 +12,7 @@ type Crunching = {
   definitions: Record<"crunch" | "race", FunctionDefinition<[steps: number], void>>;
 };
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "timers-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "runtime", "timers-app.ts");
 const STEPS = 60;
 const STEP_MILLISECONDS = 10;
 

@@ -7,7 +7,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import { answered, edgeAt, FAST, jsonOf, PATIENT } from "../../edge/edge.ts";
 import { startStrict } from "../../edge/strict-platform.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "nameless.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "runtime", "nameless.ts");
 
 const dataDir = makeTempDir("nameless");
 let running: RunningEdge;

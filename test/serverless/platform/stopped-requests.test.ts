@@ -6,7 +6,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import { STOPPED } from "../../worker/platform/rules.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "stopped-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "runtime", "stopped-app.ts");
 /** A request's first calls have left after fewer microtasks than this. */
 const MICROTASKS = 40;
 const SEED = freshSeed();

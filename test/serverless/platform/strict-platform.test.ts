@@ -17,7 +17,7 @@ import { MESSAGE_BYTES_MAX, TURN_PAGES_MAX } from "../../worker/platform/invaria
 import { DEFAULT_RULES, ISOLATE_BYTES, PLATFORM_PATH } from "../../worker/platform/rules.ts";
 import { startServerless, type StrictEdge } from "../../edge/edge.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "naive-object.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "runtime", "naive-object.ts");
 const dataDir = makeTempDir("strict");
 let edge: StrictEdge;
 

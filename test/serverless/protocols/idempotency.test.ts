@@ -12,7 +12,7 @@ import { makeKey, secondsFromNow } from "../../support/clients/tokens.ts";
 import { type Cluster, startQuorate } from "../../support/processes/cluster.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const entry = join(import.meta.dirname, "..", "..", "worker", "functions-app.ts");
+const entry = join(import.meta.dirname, "..", "..", "worker", "apps", "functions-app.ts");
 const SECRET = "the secret of an edge that deduplicates";
 const signer = await makeKey("HS256", "k1");
 const variables = {

@@ -7,7 +7,7 @@ import { edits } from "../../edge/strict-platform.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 import { treeAfter } from "./tree-edits.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "near-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "near-app.ts");
 const PATIENCE = { timeout: 60_000, interval: 50 };
 
 /** An object is busy after a number of calls, and not at a rate, which depends on the machine. */

@@ -6,7 +6,7 @@ import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../
 import { makeKey, secondsFromNow, type TokenKey } from "../../support/clients/tokens.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "near-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "near-app.ts");
 const SECRET = "the-near-reads-tests-secret-of-32-chars";
 const PATIENCE = { timeout: 60_000, interval: 100 };
 const dataDir = makeTempDir("near-reads");

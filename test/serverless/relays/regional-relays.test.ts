@@ -9,7 +9,7 @@ import { edits } from "../../edge/strict-platform.ts";
 import { makeKey, secondsFromNow, type TokenKey } from "../../support/clients/tokens.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "near-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "near-app.ts");
 const SECRET = "the-regional-relays-tests-secret-of-32-chars";
 const HEADERS = { authorization: `Bearer ${SECRET}` };
 const PATIENCE = { timeout: 60_000, interval: 50 };

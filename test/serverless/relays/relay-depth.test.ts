@@ -7,7 +7,7 @@ import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts"
 import { treeAfter } from "./tree-edits.ts";
 import { DEFAULT_RULES } from "../../worker/platform/rules.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "crowd-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "crowd-app.ts");
 const CALLERS = 8;
 const ROUNDS_MAX = 20;
 

@@ -6,7 +6,7 @@ import { answered, jsonOf, PATIENT, startServerless, type StrictEdge } from "../
 import { edits } from "../../edge/strict-platform.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "crowd-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "crowd-app.ts");
 const CROWD = 200;
 
 /**

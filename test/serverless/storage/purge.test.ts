@@ -7,7 +7,7 @@ import { startStrict } from "../../edge/strict-platform.ts";
 import { freePorts } from "../../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "sign-up-app.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "apps", "sign-up-app.ts");
 const ERASED = "noor@example.org";
 const KEPT = "ines@example.org";
 

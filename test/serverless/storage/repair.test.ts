@@ -6,7 +6,7 @@ import { startStrict } from "../../edge/strict-platform.ts";
 import { freePorts } from "../../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faulty-voters.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "faulty-voters.ts");
 const POLL = { timeout: 25_000, interval: 200 };
 /** It is large enough for a row of its own, which only a read of its key meets. */
 const VALUE = "v".repeat(300_000);

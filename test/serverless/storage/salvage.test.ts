@@ -13,7 +13,7 @@ import { fileOfBytes } from "../../support/disks/file-of-bytes.ts";
 import { freePorts } from "../../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
-const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faulty-voters.ts");
+const ENTRY = join(import.meta.dirname, "..", "..", "worker", "faults", "faulty-voters.ts");
 /** These fill the journal, so that their rows move to pages. */
 const KEYS = Array.from({ length: 180 }, (_, each) => `k${100 + each}`);
 const valueOf = (key: string): string => `new-${key}`.padEnd(key === "k150" ? 50_000 : 1900, ".");

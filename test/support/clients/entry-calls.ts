@@ -23,7 +23,7 @@ export interface Permissions {
   readonly tenant: string;
 }
 
-/** The body of a request to `test/worker/entry-points-app.ts`. */
+/** The body of a request to `test/worker/apps/entry-points-app.ts`. */
 export interface AppCall {
   readonly method: keyof Calls;
   readonly args: readonly unknown[];

@@ -1,9 +1,9 @@
 /** A Worker whose function returns personal data. `/find/<text>/<voter>` lists that voter's tables with the text. */
-import { defineFunctions } from "../../shared/sdk/client/index.ts";
-import { createApp, withFunctions } from "../../worker/edge.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
+import { defineFunctions } from "../../../shared/sdk/client/index.ts";
+import { createApp, withFunctions } from "../../../worker/edge.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
 
-export { LeaseHub, Replica } from "../../worker/edge.ts";
+export { LeaseHub, Replica } from "../../../worker/edge.ts";
 
 const functions = defineFunctions({
   signUp(tx, address: string) {

@@ -3,17 +3,17 @@
  * holds the most memory, it collects its garbage and has the test read the heap's size.
  */
 import { DurableObject } from "cloudflare:workers";
-import { textOf, utf8 } from "../../shared/base/bytes.ts";
-import type { RunPort } from "../../shared/functions/call.ts";
-import { Scheduler } from "../../shared/functions/scheduler.ts";
-import { RUNTIME_TIMERS } from "../../shared/functions/timers.ts";
-import type { FunctionDefinition } from "../../shared/sdk/client/functions/definitions.ts";
-import { decodeOutcome } from "../../shared/sdk/client/functions/outcome.ts";
-import { defineFunctions } from "../../shared/sdk/client/index.ts";
-import type { FunctionTx, Store } from "../../shared/sdk/client/index.ts";
-import { startTestCluster } from "../../shared/sdk/testing/index.ts";
-import type { LinkResponse } from "../../shared/wire/link.ts";
-import { fillGreedy, greedy } from "../support/greedy-functions.ts";
+import { textOf, utf8 } from "../../../shared/base/bytes.ts";
+import type { RunPort } from "../../../shared/functions/call.ts";
+import { Scheduler } from "../../../shared/functions/scheduler.ts";
+import { RUNTIME_TIMERS } from "../../../shared/functions/timers.ts";
+import type { FunctionDefinition } from "../../../shared/sdk/client/functions/definitions.ts";
+import { decodeOutcome } from "../../../shared/sdk/client/functions/outcome.ts";
+import { defineFunctions } from "../../../shared/sdk/client/index.ts";
+import type { FunctionTx, Store } from "../../../shared/sdk/client/index.ts";
+import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
+import type { LinkResponse } from "../../../shared/wire/link.ts";
+import { fillGreedy, greedy } from "../../support/greedy-functions.ts";
 
 declare const gc: () => void;
 

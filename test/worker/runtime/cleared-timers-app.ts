@@ -1,7 +1,7 @@
 /** A Worker that counts the runtime timers that it clears, at `/cleared`. */
-import { createApp, type openStore } from "../../worker/edge.ts";
+import { createApp, type openStore } from "../../../worker/edge.ts";
 
-export { LeaseHub, PeerObject, Replica } from "../../worker/edge.ts";
+export { LeaseHub, PeerObject, Replica } from "../../../worker/edge.ts";
 
 const app = createApp();
 const clear = clearTimeout;

@@ -2,18 +2,18 @@
  * The Worker of `test/edge/protocols/entry-points.test.ts`. `POST /via/binding` and `POST /via/openStore` make the call
  * that their body names through that entry point.
  */
-import { defineFunction, defineFunctions } from "../../shared/sdk/client/index.ts";
-import { StoreEntrypoint } from "../../worker/api/binding/store-entrypoint.ts";
-import { createApp, openStore, withFunctions, type StoreEnv } from "../../worker/edge.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
+import { defineFunction, defineFunctions } from "../../../shared/sdk/client/index.ts";
+import { StoreEntrypoint } from "../../../worker/api/binding/store-entrypoint.ts";
+import { createApp, openStore, withFunctions, type StoreEnv } from "../../../worker/edge.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
 import {
   clientCalls,
   failureIn,
   type AppCall,
   type Calls,
-} from "../support/clients/entry-calls.ts";
+} from "../../support/clients/entry-calls.ts";
 
-export { LeaseHub, Replica } from "../../worker/edge.ts";
+export { LeaseHub, Replica } from "../../../worker/edge.ts";
 
 const functions = defineFunctions({
   async count(tx, key: string) {

@@ -3,13 +3,13 @@ import { DurableObject, WorkflowEntrypoint, env as globalEnv } from "cloudflare:
 import type { WorkflowStep } from "cloudflare:workers";
 import { Hono } from "hono";
 import { mount } from "hono/mount";
-import { Mutex, Quotas, json } from "../../shared/sdk/client/index.ts";
-import type { Entry } from "../../shared/sdk/client/index.ts";
-import type { StoreEntrypoint } from "../../worker/api/binding/store-entrypoint.ts";
-import { createApp, openStore } from "../../worker/edge.ts";
+import { Mutex, Quotas, json } from "../../../shared/sdk/client/index.ts";
+import type { Entry } from "../../../shared/sdk/client/index.ts";
+import type { StoreEntrypoint } from "../../../worker/api/binding/store-entrypoint.ts";
+import { createApp, openStore } from "../../../worker/edge.ts";
 
-export { StoreEntrypoint } from "../../worker/api/binding/store-entrypoint.ts";
-export { PeerObject } from "../../worker/edge.ts";
+export { StoreEntrypoint } from "../../../worker/api/binding/store-entrypoint.ts";
+export { PeerObject } from "../../../worker/edge.ts";
 
 interface Env {
   readonly PEER: DurableObjectNamespace;

@@ -19,14 +19,14 @@
  * they share this module's state.
  */
 import { exports } from "cloudflare:workers";
-import { messageOf } from "../../shared/base/message-of.ts";
-import type { StoreEntrypoint, StoreProps } from "../../worker/api/binding/store-entrypoint.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { openStore } from "../../worker/edge.ts";
-import app, { LeaseHub as Hub, PeerObject as Peer } from "../../worker/index.ts";
-import { Replica as Production } from "../../worker/index.ts";
+import { messageOf } from "../../../shared/base/message-of.ts";
+import type { StoreEntrypoint, StoreProps } from "../../../worker/api/binding/store-entrypoint.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { openStore } from "../../../worker/edge.ts";
+import app, { LeaseHub as Hub, PeerObject as Peer } from "../../../worker/index.ts";
+import { Replica as Production } from "../../../worker/index.ts";
 
-export { StoreEntrypoint } from "../../worker/index.ts";
+export { StoreEntrypoint } from "../../../worker/index.ts";
 
 const down = new Set<string>();
 const held = new Set<string>();

@@ -1,8 +1,8 @@
 /** Objects that a Worker creates in one request and uses in the next, for `kept-objects.test.ts`. */
 import { env } from "cloudflare:workers";
-import { messageOf } from "../../shared/base/message-of.ts";
-import * as client from "../../shared/sdk/client/index.ts";
-import { memoryOutbox, openOutbox } from "../../shared/sdk/replica/index.ts";
+import { messageOf } from "../../../shared/base/message-of.ts";
+import * as client from "../../../shared/sdk/client/index.ts";
+import { memoryOutbox, openOutbox } from "../../../shared/sdk/replica/index.ts";
 
 type Store = client.Store<string>;
 type Use = () => unknown;

@@ -5,19 +5,19 @@ import {
   defineJob,
   defineSchedule,
   functionsOf,
-} from "../../shared/sdk/client/index.ts";
-import type { Job, JobContext } from "../../shared/sdk/client/index.ts";
-import { createApp, openStore, withFunctions } from "../../worker/edge.ts";
-import type { StoreEnv } from "../../worker/edge.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { bank } from "../support/bank-functions.ts";
-import { club } from "../support/club-functions.ts";
-import { cardFunctions } from "../support/card-functions.ts";
-import { reports } from "../support/report-functions.ts";
-import { scores } from "../support/scores.ts";
-import type { Score } from "../support/scores.ts";
+} from "../../../shared/sdk/client/index.ts";
+import type { Job, JobContext } from "../../../shared/sdk/client/index.ts";
+import { createApp, openStore, withFunctions } from "../../../worker/edge.ts";
+import type { StoreEnv } from "../../../worker/edge.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { bank } from "../../support/bank-functions.ts";
+import { club } from "../../support/club-functions.ts";
+import { cardFunctions } from "../../support/card-functions.ts";
+import { reports } from "../../support/report-functions.ts";
+import { scores } from "../../support/scores.ts";
+import type { Score } from "../../support/scores.ts";
 
-export { LeaseHub, Replica } from "../../worker/edge.ts";
+export { LeaseHub, Replica } from "../../../worker/edge.ts";
 
 const YEAR = 365 * 86_400_000;
 

@@ -1,11 +1,11 @@
 /** The Worker with routes under `/crowd/` that make many calls through `openStore`. Each takes `?store=`. */
-import { defineFunctions, functionsOf } from "../../shared/sdk/client/index.ts";
-import type { Store } from "../../shared/sdk/client/index.ts";
-import { createApp, openStore, withFunctions } from "../../worker/edge.ts";
-import type { StoreEnv } from "../../worker/edge.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
+import { defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
+import type { Store } from "../../../shared/sdk/client/index.ts";
+import { createApp, openStore, withFunctions } from "../../../worker/edge.ts";
+import type { StoreEnv } from "../../../worker/edge.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
 
-export { LeaseHub, Replica } from "../../worker/edge.ts";
+export { LeaseHub, Replica } from "../../../worker/edge.ts";
 
 /** Local workerd runs the Worker and its objects in one isolate, so a route can end a function's wait. */
 const gate = { isHeld: false };

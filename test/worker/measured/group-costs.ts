@@ -4,23 +4,23 @@
  * `/relayed?size=N&count=N` runs only a relay's code, and a socket to `/regional` ends at a regional relay
  * without passing the edge.
  */
-import { EMPTY, utf8 } from "../../shared/base/bytes.ts";
-import type { Bytes } from "../../shared/base/bytes.ts";
-import { wholeRange } from "../../shared/mvcc/types.ts";
-import { realTimer } from "../../shared/base/time/real-time.ts";
-import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../shared/wire/link-codec.ts";
-import { LINK_VERSION, type LinkRequest } from "../../shared/wire/link.ts";
-import { packCalls, packOutcomes, readParts } from "../../worker/cluster/call-group.ts";
-import type { GroupedCall, Outcome } from "../../worker/cluster/call-group.ts";
-import { objectUrl } from "../../worker/cluster/object-url.ts";
-import { relayInTier } from "../../worker/cluster/regional-tiers.ts";
-import app from "../../worker/index.ts";
-import { CallRelay } from "../../worker/objects/relay/call-relay.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { LastingLanes } from "../../shared/transport/write-lanes.ts";
-import { StoreObjects } from "../../worker/upstream/voters/store-objects.ts";
+import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
+import type { Bytes } from "../../../shared/base/bytes.ts";
+import { wholeRange } from "../../../shared/mvcc/types.ts";
+import { realTimer } from "../../../shared/base/time/real-time.ts";
+import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
+import { LINK_VERSION, type LinkRequest } from "../../../shared/wire/link.ts";
+import { packCalls, packOutcomes, readParts } from "../../../worker/cluster/call-group.ts";
+import type { GroupedCall, Outcome } from "../../../worker/cluster/call-group.ts";
+import { objectUrl } from "../../../worker/cluster/object-url.ts";
+import { relayInTier } from "../../../worker/cluster/regional-tiers.ts";
+import app from "../../../worker/index.ts";
+import { CallRelay } from "../../../worker/objects/relay/call-relay.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { LastingLanes } from "../../../shared/transport/write-lanes.ts";
+import { StoreObjects } from "../../../worker/upstream/voters/store-objects.ts";
 
-export { PeerObject } from "../../worker/index.ts";
+export { PeerObject } from "../../../worker/index.ts";
 
 const HELLO = encodeCallFrame({ kind: "hello", version: LINK_VERSION, role: "edge", token: "" });
 const KEYS = 100;

@@ -17,13 +17,13 @@
  *
  * Local workerd runs the Worker and its objects in one isolate, so they share this module's state.
  */
-import { decodePeerFrame } from "../../shared/wire/peer-codec.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { PeerObject as Peer } from "../../worker/objects/peer-object.ts";
-import type { ControlCall, VoterStatus } from "../../worker/cluster/voter-control.ts";
-import app from "../../worker/index.ts";
+import { decodePeerFrame } from "../../../shared/wire/peer-codec.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { PeerObject as Peer } from "../../../worker/objects/peer-object.ts";
+import type { ControlCall, VoterStatus } from "../../../worker/cluster/voter-control.ts";
+import app from "../../../worker/index.ts";
 
-export { LeaseHub, Replica, StoreEntrypoint } from "../../worker/index.ts";
+export { LeaseHub, Replica, StoreEntrypoint } from "../../../worker/index.ts";
 
 const down = new Set<string>();
 let partition: "none" | "at the next change" | "on" = "none";

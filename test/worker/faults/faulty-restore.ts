@@ -5,11 +5,11 @@
  *
  * Local workerd runs the Worker and its objects in one isolate, so they share this module's state.
  */
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { PeerObject as Peer } from "../../worker/objects/peer-object.ts";
-import app from "../../worker/index.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { PeerObject as Peer } from "../../../worker/objects/peer-object.ts";
+import app from "../../../worker/index.ts";
 
-export { LeaseHub, Replica, StoreEntrypoint } from "../../worker/index.ts";
+export { LeaseHub, Replica, StoreEntrypoint } from "../../../worker/index.ts";
 
 let refused: RegExp | undefined;
 

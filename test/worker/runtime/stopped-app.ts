@@ -4,11 +4,11 @@
  * the request is stopped after N microtasks. The HTTP API is below `/api`.
  */
 import { exports } from "cloudflare:workers";
-import { kvBinding } from "../../worker/api/workers-kv/index.ts";
-import { createApp, openStore } from "../../worker/edge.ts";
-import type { StoreEnv } from "../../worker/edge.ts";
+import { kvBinding } from "../../../worker/api/workers-kv/index.ts";
+import { createApp, openStore } from "../../../worker/edge.ts";
+import type { StoreEnv } from "../../../worker/edge.ts";
 
-export { KVEntrypoint, LeaseHub, PeerObject, Replica } from "../../worker/edge.ts";
+export { KVEntrypoint, LeaseHub, PeerObject, Replica } from "../../../worker/edge.ts";
 
 const api = createApp({ basePath: "/api" });
 

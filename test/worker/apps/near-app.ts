@@ -1,12 +1,12 @@
 /** The Worker with routes under `/near/` that read `?key=` without an origin. Each takes `?store=`. */
-import { type Store, atomically, text } from "../../shared/sdk/client/index.ts";
-import { bindingUpstream } from "../../worker/api/binding/binding-upstream.ts";
-import { createApp, openStore } from "../../worker/edge.ts";
-import type { StoreEnv } from "../../worker/edge.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { storeOver } from "../../worker/upstream/upstream.ts";
+import { type Store, atomically, text } from "../../../shared/sdk/client/index.ts";
+import { bindingUpstream } from "../../../worker/api/binding/binding-upstream.ts";
+import { createApp, openStore } from "../../../worker/edge.ts";
+import type { StoreEnv } from "../../../worker/edge.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { storeOver } from "../../../worker/upstream/upstream.ts";
 
-export { LeaseHub, PeerObject, Replica } from "../../worker/edge.ts";
+export { LeaseHub, PeerObject, Replica } from "../../../worker/edge.ts";
 
 const ROUTES: Record<string, (store: Store<string>, key: string) => Promise<unknown>> = {
   put: (store, key) => store.put(key, "first").then(() => "first"),

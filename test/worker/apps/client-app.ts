@@ -2,9 +2,9 @@
  * A Worker with a client at module scope. All requests share it, and what one request leaves behind
  * must not harm the next.
  */
-import { Mutex, connect, openSession } from "../../shared/sdk/client/index.ts";
-import type { Session, Store } from "../../shared/sdk/client/index.ts";
-import { startTestCluster } from "../../shared/sdk/testing/index.ts";
+import { Mutex, connect, openSession } from "../../../shared/sdk/client/index.ts";
+import type { Session, Store } from "../../../shared/sdk/client/index.ts";
+import { startTestCluster } from "../../../shared/sdk/testing/index.ts";
 
 interface AppEnv {
   readonly PEER: string;

@@ -1,8 +1,8 @@
 /** The Worker with the route `/voter/<number>/link`, which leads to that voter of the default store. */
-import app from "../../worker/index.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
+import app from "../../../worker/index.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
 
-export { LeaseHub, PeerObject, Replica, StoreEntrypoint } from "../../worker/index.ts";
+export { LeaseHub, PeerObject, Replica, StoreEntrypoint } from "../../../worker/index.ts";
 
 export default {
   async fetch(request: Request, env: EdgeEnv, context: ExecutionContext): Promise<Response> {

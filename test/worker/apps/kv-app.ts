@@ -5,11 +5,11 @@
  */
 import { createStorage } from "unstorage";
 import kvDriver from "unstorage/drivers/cloudflare-kv-binding";
-import { Prng } from "../../shared/base/prng.ts";
-import { kvBinding } from "../../worker/api/workers-kv/index.ts";
-import { copyKv, finishKvMove, kvNamespace, openStore } from "../../worker/edge.ts";
+import { Prng } from "../../../shared/base/prng.ts";
+import { kvBinding } from "../../../worker/api/workers-kv/index.ts";
+import { copyKv, finishKvMove, kvNamespace, openStore } from "../../../worker/edge.ts";
 
-export { KVEntrypoint, PeerObject } from "../../worker/edge.ts";
+export { KVEntrypoint, PeerObject } from "../../../worker/edge.ts";
 
 interface Env {
   readonly PEER: object;

@@ -3,11 +3,11 @@
  * `GET /by-id/<object>` restarts a voter, and responds with its data's hash, which it requests by the
  * object's id and without passing its name. `GET /hub-renewals` counts the calls that hubs have served.
  */
-import * as worker from "../../worker/index.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import type { HubResponse } from "../../worker/upstream/hub-stub.ts";
+import * as worker from "../../../worker/index.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import type { HubResponse } from "../../../worker/upstream/hub-stub.ts";
 
-export { StoreEntrypoint } from "../../worker/index.ts";
+export { StoreEntrypoint } from "../../../worker/index.ts";
 
 let hubRenewals = 0;
 

@@ -1,8 +1,8 @@
 /** The production Worker with routes that call its own `KVEntrypoint`, so that the strict platform meters them. */
-import { kvBinding } from "../../worker/api/workers-kv/index.ts";
-import worker, { KVEntrypoint } from "../../worker/edge.ts";
+import { kvBinding } from "../../../worker/api/workers-kv/index.ts";
+import worker, { KVEntrypoint } from "../../../worker/edge.ts";
 
-export { LeaseHub, PeerObject, Replica } from "../../worker/edge.ts";
+export { LeaseHub, PeerObject, Replica } from "../../../worker/edge.ts";
 
 type Env = ConstructorParameters<typeof KVEntrypoint>[1];
 

@@ -2,14 +2,14 @@
  * The Worker with idle-lease rounds every 4 seconds. `GET /starts` returns how often hubs have
  * started. Below `/hooked`, an app's hook lets only the user ada in.
  */
-import { LIMITS } from "../../shared/base/limits.ts";
-import type { EdgeEnv } from "../../worker/upstream/bindings.ts";
-import { createApp } from "../../worker/app.ts";
-import app from "../../worker/index.ts";
-import { LeaseHub as ProductionHub } from "../../worker/objects/lease-hub/lease-hub.ts";
+import { LIMITS } from "../../../shared/base/limits.ts";
+import type { EdgeEnv } from "../../../worker/upstream/bindings.ts";
+import { createApp } from "../../../worker/app.ts";
+import app from "../../../worker/index.ts";
+import { LeaseHub as ProductionHub } from "../../../worker/objects/lease-hub/lease-hub.ts";
 
-export { PeerObject } from "../../worker/objects/peer-object.ts";
-export { Replica } from "../../worker/objects/replica-object.ts";
+export { PeerObject } from "../../../worker/objects/peer-object.ts";
+export { Replica } from "../../../worker/objects/replica-object.ts";
 
 Object.assign(LIMITS, { idleRoundMilliseconds: 4000, idleRetryMilliseconds: 500 });
 

@@ -1,6 +1,6 @@
 /** A second Worker, written as an app would be, that calls the store over service bindings. */
-import { watched } from "../../shared/sdk/client/index.ts";
-import type { StoreEntrypoint } from "../../worker/api/binding/store-entrypoint.ts";
+import { watched } from "../../../shared/sdk/client/index.ts";
+import type { StoreEntrypoint } from "../../../worker/api/binding/store-entrypoint.ts";
 
 interface AppEnv {
   readonly STORE: Service<typeof StoreEntrypoint>;

@@ -4,10 +4,10 @@ import {
   defineFunction,
   defineFunctions,
   Mutex,
-} from "../../shared/sdk/client/index.ts";
-import { createApp, openStore, withFunctions } from "../../worker/edge.ts";
+} from "../../../shared/sdk/client/index.ts";
+import { createApp, openStore, withFunctions } from "../../../worker/edge.ts";
 
-export { LeaseHub, Replica } from "../../worker/edge.ts";
+export { LeaseHub, Replica } from "../../../worker/edge.ts";
 
 /** A library may keep the timer function from the time of its import. */
 const keptSetTimeout = setTimeout;
