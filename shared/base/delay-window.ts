@@ -200,7 +200,9 @@ export class DelayWindow {
     // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
     const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
     const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
-    if (hasQueue) this.#resize(this.#size * Math.min(GROW_MAX, factor), now);
+    // A factor alone would leave a window that others have crowded out at its minimum for many round trips.
+    const grown = Math.max(this.#size + 1, this.#size * Math.min(GROW_MAX, factor));
+    if (hasQueue) this.#resize(grown, now);
     else if (latency < target / TOLERANCE) this.open(latency);
   }
 

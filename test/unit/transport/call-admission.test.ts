@@ -157,6 +157,22 @@ test("the front of a convoy doesn't double a window", () => {
   expect(window.size).toBeLessThan(1.2 * size);
 });
 
+test("a window at its minimum gains a call in each interval below the target", () => {
+  const { window, respond } = limitedWindow();
+  respond(900);
+  for (let failure = 0; failure < 2; failure += 1) {
+    const startedAt = Date.now();
+    vi.advanceTimersByTime(5000);
+    window.failed(startedAt, 20, Date.now());
+  }
+  const sizes = [window.size];
+  for (let interval = 0; interval < 3; interval += 1) {
+    respond(900);
+    sizes.push(window.size);
+  }
+  expect(sizes).toEqual([2, 3, 4, 5]);
+});
+
 test.for([
   { refused: "every call", served: 0, size: 10 },
   { refused: "every second call", served: 1, size: 20 },
