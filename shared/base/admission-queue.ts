@@ -10,7 +10,7 @@
  *
  * A burst looks like overload until its end. So an absorbing queue keeps work for as long as it can still finish.
  * If that keeps failing, the load is known to exceed the capacity. A long queue then adds only latency, and would
- * outlast the peak. So a shedding queue keeps work for a third of its timeout, as CoDel shortens a standing queue.
+ * outlast the peak. So a shedding queue keeps work for a fifth of its timeout, as CoDel shortens a standing queue.
  */
 import {
   EXCESS_MILLISECONDS,

@@ -23,5 +23,8 @@ export const REST_MILLISECONDS = 1000;
 /** Equal timeouts differ by up to this factor, because hops subtract the time that they have taken. */
 export const TIMEOUT_TOLERANCE = 1.25;
 
-/** After the load has fallen to half of the capacity, such a queue drains within one timeout. */
-export const SHEDDING_SHARE = 1 / 3;
+/**
+ * The share of its timeout for which a shedding queue keeps work. Once the load has fallen to half of the capacity,
+ * such a queue drains in twice that time. A shorter one would run dry between two convoys of responses.
+ */
+export const SHEDDING_SHARE = 0.2;

@@ -115,11 +115,11 @@ test("work that is measured to need more than its time left is refused, although
 });
 
 test("more callers in a loop than fit a timeout make the queue shed", () => {
-  expect(refusalsInLoop(700).waitMax).toBeCloseTo(5000 / 3);
+  expect(refusalsInLoop(700).waitMax).toBeCloseTo(1000);
 });
 
-test("once work keeps expiring, it waits for a third of its timeout", () => {
-  expect(afterExpiries([7000, 8000], { served: 5 }).waitMax(9000, 8000)).toBe(3000);
+test("once work keeps expiring, it waits for a fifth of its timeout", () => {
+  expect(afterExpiries([7000, 8000], { served: 5 }).waitMax(9000, 8000)).toBe(1800);
 });
 
 test("neither a burst's tail, nor rare expiries, nor impatient callers shorten the wait of others", () => {
@@ -135,7 +135,7 @@ test("shedding outlasts an empty moment, and ends after a rest or a minute", () 
   const isSheddingAfter = (addedAt: number, now: number): boolean => {
     const queue = afterExpiries([7000, 8000]);
     queue.add(work(addedAt));
-    return queue.waitMax(9000, now) === 3000;
+    return queue.waitMax(9000, now) === 1800;
   };
   expect(isSheddingAfter(8500, 67_000)).toBe(true);
   expect(isSheddingAfter(8500, 68_000)).toBe(false);
