@@ -18,7 +18,6 @@ export const QUEUE_CALLS_MIN = 4;
 export const TRIAL_MILLISECONDS = 2000;
 /** If a trial's latency exceeds the target by less than this factor, the target rises by only half a doubling. */
 export const NEAR_FACTOR = 1.2;
-export const HALF_STEP = 1.414;
 /** A queue that has been shown explains high latency for this long. */
 export const PROOF_MILLISECONDS = 15_000;
 /** It doesn't explain a latency that half the window has changed by less than this share. */

@@ -21,7 +21,6 @@ import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
   GROW_MAX,
   GROW_MIN,
-  HALF_STEP,
   INTERVAL_MILLISECONDS,
   LONG_CLIMB_MILLISECONDS,
   LONG_CLIMB_STEPS,
@@ -275,7 +274,7 @@ export class DelayWindow {
       // A pause of the store may have made one of the two latencies far too high.
       const lower = Math.min(latency, trial.latency);
       // Other clients' queue keeps the latency just above the target too, and would double with it.
-      const step = lower < target * NEAR_FACTOR ? HALF_STEP : 2;
+      const step = lower < target * NEAR_FACTOR ? Math.SQRT2 : 2;
       const raised = Math.max(step * target, targetFor(lower));
       this.#state = { kind: "limited", target: raised, provenAt: -Infinity, trial: undefined };
       this.#resize((trial.size * raised) / target, now);
