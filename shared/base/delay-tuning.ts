@@ -16,8 +16,6 @@ export const SIZE_MIN = 2;
 export const QUEUE_CALLS_MIN = 4;
 /** Other clients need this time to shrink their windows too, before the latency can show the effect. */
 export const TRIAL_MILLISECONDS = 2000;
-/** If a trial's latency exceeds the target by less than this factor, the target rises by only half a doubling. */
-export const NEAR_FACTOR = 1.2;
 /** A queue that has been shown explains high latency for this long. */
 export const PROOF_MILLISECONDS = 15_000;
 /** It doesn't explain a latency that half the window has changed by less than this share. */

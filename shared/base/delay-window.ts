@@ -13,9 +13,9 @@
  * median of a whole window of calls.
  *
  * A limited window shrinks while the latency exceeds its target, and grows otherwise. If half the window doesn't
- * lower the latency, these calls are not its cause. The window then takes its size back, and raises its target.
- * Targets lie on a grid of whole and half doublings, so that the clients of one store arrive at the same one. With
- * nearly equal targets they would outbid each other without end.
+ * lower the latency, these calls are not its cause. The window then takes its size back, and doubles its target.
+ * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
+ * targets they would outbid each other without end.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
@@ -24,7 +24,6 @@ import {
   INTERVAL_MILLISECONDS,
   LONG_CLIMB_MILLISECONDS,
   LONG_CLIMB_STEPS,
-  NEAR_FACTOR,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
   SHRINK_MAX,
@@ -272,10 +271,7 @@ export class DelayWindow {
       this.#resize(half, now);
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {
       // A pause of the store may have made one of the two latencies far too high.
-      const lower = Math.min(latency, trial.latency);
-      // Other clients' queue keeps the latency just above the target too, and would double with it.
-      const step = lower < target * NEAR_FACTOR ? Math.SQRT2 : 2;
-      const raised = Math.max(step * target, targetFor(lower));
+      const raised = Math.max(2 * target, targetFor(Math.min(latency, trial.latency)));
       this.#state = { kind: "limited", target: raised, provenAt: -Infinity, trial: undefined };
       this.#resize((trial.size * raised) / target, now);
     }

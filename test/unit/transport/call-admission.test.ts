@@ -221,15 +221,6 @@ test("a steady delay just after a peak doesn't shrink a window to nothing", () =
   expect(window.size).toBeGreaterThan(20);
 });
 
-test("beside a queue that others hold just above the target, a window doesn't double the latency", () => {
-  const { window, respond } = limitedWindow();
-  for (let interval = 0; interval < 20 && window.size <= 20; interval += 1) respond(1100);
-  const { size } = window;
-  expect(size).toBeGreaterThan(20);
-  respond(1600);
-  expect(window.size).toBeLessThan(size);
-});
-
 test("a window that opens forgets its slow calls", () => {
   const { window, respond } = limitedWindow();
   respond(6000);
