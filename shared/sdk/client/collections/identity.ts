@@ -75,7 +75,11 @@ export function unmanagedAgreementOf(
   if (identity === text || !isDeclaredIdentity(identity)) return "uncompared";
   if (refused?.includes(text)) return "different";
   if (accepted?.includes(text)) return "uncompared";
-  return text.startsWith(FIELDS) && identity.startsWith(FIELDS) ? "otherFields" : "doubtful";
+  return isOfFields(text) && isOfFields(identity) ? "otherFields" : "doubtful";
+}
+
+export function isOfFields(identity = ""): boolean {
+  return identity.startsWith(FIELDS);
 }
 
 /** Returns the names in the identity of an index of fields. */

@@ -47,6 +47,11 @@ const IDS_ONLY = ".ids";
 export interface Manifest {
   /** The keys of the record's index entries, sorted. */
   readonly entries: readonly string[];
+  /**
+   * The fields that its writer stores only for older code (`renamed-fields.ts`). Releases up to 0.5.0 ignore them.
+   * @internal
+   */
+  readonly hidden?: readonly string[] | undefined;
   /** When its TTL ends, in milliseconds since 1970. */
   readonly expiresAt?: number | undefined;
   /** The ID of its lease in decimal, if the app has named one. */
@@ -242,9 +247,10 @@ export function encodeCatalog(
 /** Returns undefined if it is absent or damaged. A repair then finds the entries that it has listed. */
 export function decodeManifest(stored: Bytes | undefined): Manifest | undefined {
   const manifest = fieldsOf<Manifest>(stored);
-  const { entries } = manifest;
+  const { entries, hidden = [] } = manifest;
   const isEntryKey = (key: unknown): boolean => typeof key === "string" && key.startsWith(INDEXES);
-  return Array.isArray(entries) && entries.every(isEntryKey) ? (manifest as Manifest) : undefined;
+  const isValid = Array.isArray(entries) && entries.every(isEntryKey) && Array.isArray(hidden);
+  return isValid ? (manifest as Manifest) : undefined;
 }
 
 /** Returns undefined if it is absent or damaged, so that everything is checked again. */

@@ -10,13 +10,14 @@
  * Older code does the same in an index that the newer release has created.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { ValueError, json } from "../data/values.ts";
+import { json } from "../data/values.ts";
 import type { StmRun } from "../transactions/stm.ts";
 import { Declaration } from "./declaration.ts";
 import type { IndexEntry } from "./declaration.ts";
 import { fieldsIn } from "./identity.ts";
 import { declaredName, hasUnbuiltKeys, isIdsOnly } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
+import { storedFields, unlessInvalid } from "./renamed-fields.ts";
 import { fieldChange, keepsKeys, listBeside, showRename } from "./sample.ts";
 import type { FieldChange, Fields } from "./sample.ts";
 
@@ -48,7 +49,7 @@ export function outgoingEntries<Value>(
   const fieldOf = (field: string): unknown =>
     record[field] === undefined ? storedFields(stored)[field] : record[field];
   const values = Object.fromEntries(fields.map((field) => [field, fieldOf(field)]));
-  // Old code can't see a rename in the records of new code, which have both fields. Its own record shows it.
+  // If new code stores no JSON, only old code's own record shows a rename (`renamed-fields.ts`).
   if (change === "unproven" && showRename(declared, index, [{ ...record, ...values }])) {
     return declared.entriesOf(id, stored, [index]);
   }
@@ -56,17 +57,4 @@ export function outgoingEntries<Value>(
   const codec = { ...json(), decode: () => values };
   const older = new Declaration<unknown>(declared.prefix, { codec, indexes });
   return unlessInvalid(() => older.entriesOf(id, stored, [index]), []);
-}
-
-function storedFields(stored: Bytes): Fields {
-  return unlessInvalid(() => Object(json().decode(stored)) as Fields, {});
-}
-
-function unlessInvalid<Result>(compute: () => Result, otherwise: Result): Result {
-  try {
-    return compute();
-  } catch (error) {
-    if (error instanceof ValueError) return otherwise;
-    throw error;
-  }
 }

@@ -32,7 +32,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 /**
  * What the sample says about an index that the store has with other fields than this release:
  *
- * - "renamed": the keys are equal, and the records have this release's fields in place of the store's.
+ * - "renamed": the keys are equal, and one release sees its own fields in place of the other's.
  * - "equal": the keys are equal, and the collection has no other records.
  * - "unproven": no key differs, or there is no sample. But two fields such as `createdAt` and `updatedAt` can
  *   be equal in the first records alone.
@@ -43,6 +43,8 @@ export type FieldChange = "renamed" | "equal" | "unproven" | "different";
 interface Sample {
   /** The records to which this release gives the keys that they have, decoded. */
   readonly equal: readonly Fields[];
+  /** The fields that the writer of any of those hides. */
+  readonly hidden: readonly string[];
   /** Whether any of those has an entry. */
   readonly hasEntries: boolean;
   /** Whether those are all of the collection's records. */
@@ -76,6 +78,8 @@ export async function fieldChange<Value>(
   const sample = await sampleOf(declared, index, list);
   if (typeof sample === "string") return sample;
   if (showRename(declared, index, sample.equal)) return "renamed";
+  const { added } = changedFields(declared, index);
+  if (added.length > 0 && added.every((field) => sample.hidden.includes(field))) return "renamed";
   if (sample.isComplete) return "equal";
   return sample.hasEntries ? "unproven" : "different";
 }
@@ -86,12 +90,21 @@ export function showRename<Value>(
   index: CatalogIndex,
   records: readonly Fields[],
 ): boolean {
-  const stored = fieldsIn(index.identity);
-  const own = fieldsIn(declared.identityOf(index.name).text);
-  const removed = stored.filter((field) => !own.includes(field));
-  const added = own.filter((field) => !stored.includes(field));
+  const { removed, added } = changedFields(declared, index);
   const occurs = (field: string): boolean => records.some((record) => record[field] !== undefined);
   return removed.length > 0 && !removed.some(occurs) && added.some(occurs);
+}
+
+function changedFields<Value>(
+  declared: Declaration<Value>,
+  index: CatalogIndex,
+): { readonly removed: string[]; readonly added: string[] } {
+  const stored = fieldsIn(index.identity);
+  const own = fieldsIn(declared.identityOf(index.name).text);
+  return {
+    removed: stored.filter((field) => !own.includes(field)),
+    added: own.filter((field) => !stored.includes(field)),
+  };
 }
 
 /** Lists at a run's revision but outside the run, which would otherwise conflict with the sampled records' writes. */
@@ -109,6 +122,7 @@ async function sampleOf<Value>(
   if (pages === undefined) return "unproven";
   const [records, manifests] = pages;
   const equal: Fields[] = [];
+  const hidden: string[] = [];
   let hasEntries = false;
   for (const entry of records.entries) {
     const id = idOf(entry);
@@ -119,6 +133,7 @@ async function sampleOf<Value>(
       const keys = declared.entriesOf(id, entry.bytes, [index], listed).map(({ key }) => key);
       if (JSON.stringify(keys.sort()) !== JSON.stringify(listed)) return "different";
       equal.push(Object(declared.codec.decode(entry.bytes)) as Fields);
+      hidden.push(...(manifest.hidden ?? []));
       hasEntries ||= keys.length > 0;
     } catch (error) {
       // An invalid record says nothing about the index, and must not fail the calls for other records.
@@ -127,6 +142,7 @@ async function sampleOf<Value>(
   }
   return {
     equal,
+    hidden,
     hasEntries,
     isComplete: !records.more && equal.length === records.entries.length,
   };

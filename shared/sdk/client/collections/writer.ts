@@ -35,6 +35,7 @@ import {
 } from "./layout.ts";
 import type { CatalogIndex, Manifest } from "./layout.ts";
 import { changeForPut, outgoingEntries } from "./outgoing-index.ts";
+import { hiddenFields } from "./renamed-fields.ts";
 import { checkKeys, keepsKeys } from "./sample.ts";
 import type { FieldChange } from "./sample.ts";
 
@@ -91,7 +92,7 @@ export function hostClockOf({ state }: StmRun<unknown>): Clock {
 /** What a write does with a record's TTL or lease: it sets these options, or keeps what is there. */
 export type Expiry = ExpiryOptions | "keep";
 
-type Lifetime = Omit<Manifest, "entries">;
+type Lifetime = Pick<Manifest, "expiresAt" | "lease">;
 
 /** A record's entries in ID-only indexes. A write that replaces all of them still fits one commit. */
 const ID_ENTRIES_MAX = 4000;
@@ -174,7 +175,8 @@ export class CollectionWriter<Value> {
 
     const keys = keysOf(entries);
     const lifetime = expiry === "keep" ? (before ?? {}) : await this.#lifetimeOf(expiry);
-    const manifest = encodeManifest(keys, lifetime);
+    const hidden = hiddenFields(this.#declared, indexes, stored);
+    const manifest = encodeManifest({ entries: keys, hidden }, lifetime);
     const committed = await run.entry(MANIFESTS + id);
     const isCommitted = committed !== undefined && equalBytes(committed.bytes, manifest);
     // A manifest still lists the entries of a dropped index, which may be building again.
@@ -195,9 +197,7 @@ export class CollectionWriter<Value> {
     }
     // An earlier write of this run may have replaced the committed manifest.
     const isCurrent =
-      isCommitted &&
-      before !== undefined &&
-      equalBytes(encodeManifest(before.entries, before), manifest);
+      isCommitted && before !== undefined && equalBytes(encodeManifest(before, before), manifest);
     if (!isCurrent || lifetime.expiresAt !== undefined) run.put(MANIFESTS + id, manifest, options);
     // Even a collection without indexes gets its catalog, by which the store notices a new place. But a
     // namespace whose records all expire, such as a session's, must leave nothing behind.
@@ -327,7 +327,7 @@ export class CollectionWriter<Value> {
     for (const key of movesToNewLease ? keys : changed) {
       run.put(key, entryValue(key, record.bytes), options);
     }
-    run.put(MANIFESTS + id, encodeManifest(keys, lifetime), options);
+    run.put(MANIFESTS + id, encodeManifest({ ...before, entries: keys }, lifetime), options);
   }
 
   /** Throws before any copy is made if no commit could hold them. The members limit the request itself. */
@@ -536,6 +536,6 @@ function lifetimeWith(lease: bigint): Lifetime {
   return lease === 0n ? {} : { lease: `${lease}` };
 }
 
-function encodeManifest(entries: readonly string[], { expiresAt, lease }: Lifetime): Bytes {
-  return json<Manifest>().encode({ entries, expiresAt, lease });
+function encodeManifest({ entries, hidden }: Manifest, { expiresAt, lease }: Lifetime): Bytes {
+  return json<Manifest>().encode({ entries, hidden, expiresAt, lease });
 }

@@ -14,7 +14,12 @@ import {
   json,
   runJobs,
 } from "../../../../shared/sdk/client/index.ts";
-import type { IndexDefinition, Records, Store } from "../../../../shared/sdk/client/index.ts";
+import type {
+  Codec,
+  IndexDefinition,
+  Records,
+  Store,
+} from "../../../../shared/sdk/client/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import { useVirtualTime } from "../../../support/virtual-time.ts";
 
@@ -298,12 +303,63 @@ describe("other fields outside defineFunctions", () => {
     await expect(found(tasksBy("assignee").in(store), "ada")).rejects.toMatchObject(MISMATCH);
   });
 
-  test("after a rename, old code's put is found among many records of new code", async () => {
+  test.for(
+    ["new", "built", "emptied"].flatMap((place) =>
+      [false, true].map((unique) => ({ place, unique })),
+    ),
+  )(
+    "after a rename, old code works among many records of new code (place: $place, unique: $unique)",
+    async ({ place, unique }) => {
+      const emptied = await startEmptied(unique);
+      const store = place === "emptied" ? emptied : emptied.namespace("other/");
+      const old = tasksBy("owner", { unique }).in(store);
+      const tasks = tasksBy("assignee", { unique, codec: renaming }).in(store);
+      if (place === "built") await tasks.build();
+      await fill(tasks, 20, (assignee) => (assignee === "user10" ? {} : { assignee }));
+      expect(await found(old, "user29")).toEqual(["29"]);
+      await tasks.build();
+      await old.put("last", { owner: "ada" });
+      expect([await found(old, "ada"), await found(tasks, "ada")]).toEqual([["last"], ["last"]]);
+    },
+  );
+
+  test("after a rename in records that are no JSON, new code finds old code's put", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const reversed = (inner: Codec<Task>): Codec<Task> => ({
+      encode: (task) => inner.encode(task).toReversed(),
+      decode: (stored) => inner.decode(stored.toReversed()),
+    });
+    const tasks = tasksBy("assignee", { codec: reversed(renaming) }).in(store);
+    await fill(tasks, 20, (assignee) => ({ assignee }));
+    const old = tasksBy("owner", { codec: reversed(json()) }).in(store);
+    await old.put("last", { owner: "ada" });
+    expect(await found(tasks, "ada")).toEqual(["last"]);
+  });
+
+  test("old code notices a rename of a field that only updates set", async () => {
     const [store] = await startWith(BY_MAIL);
     const tasks = tasksBy("assignee", { codec: renaming }).in(store);
+    await fill(tasks, 20, () => ({}));
     await fill(tasks, 20, (assignee) => ({ assignee }));
-    await tasksBy("owner").in(store).put("last", { owner: "ada" });
-    expect(await found(tasks, "ada")).toEqual(["last"]);
+    expect(await found(tasksBy("owner").in(store), "user29")).toEqual(["29"]);
+  });
+
+  test("a hidden field that equals the indexed one in some records is no rename", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const codec = {
+      encode: (task: Task) => json().encode({ ...task, owner: "user10" }),
+      decode: (stored: Uint8Array) => ({ assignee: json<Task>().decode(stored).assignee }),
+    };
+    await fill(tasksBy("assignee", { codec }).in(store), 20, (assignee) => ({ assignee }));
+    await expect(found(tasksBy("owner").in(store), "user10")).rejects.toMatchObject(MISMATCH);
+  });
+
+  test("a put after a rename doesn't write the catalog, which its user may only read", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const tasks = tasksBy("assignee", { codec: renaming }).in(store);
+    await tasks.build();
+    await fill(tasks, 2, (assignee) => ({ assignee }));
+    expect(await store.get("tasks/catalog")).toMatchObject({ version: 1 });
   });
 
   test("a user who can't read the sample can put, but not query", async () => {
