@@ -17,6 +17,8 @@ export type FailureKind =
   | "call"
   /** A watch's event stream has failed. */
   | "stream"
+  /** A watch or a live function on a socket has ended. */
+  | "watch"
   /** A connection didn't open, has broken, or has gone silent. */
   | "lost"
   /** The endpoint responds, but is leaderless, blocked by a proxy, in another cluster, or slower than its hedges. */
@@ -40,6 +42,10 @@ export function reportFailure(
   }
   // A missed deadline may be the caller's own fault. A keepalive finds out whether the endpoint is silent.
   if ((kind === "call" || kind === "stream") && status !== "unavailable") return false;
+  // Another socket may cure a link's limit of watches, or its token's rights. Under load, it would only add work.
+  const isLoad =
+    status === "deadlineExceeded" || code === "requestTooManyRequests" || code === "rateLimited";
+  if (kind === "watch" && isLoad) return false;
   ring.leave(endpoint, error);
   return true;
 }

@@ -342,7 +342,7 @@ export class LinkCaller implements Caller {
       {
         ...listener,
         end: (error) => {
-          this.#report(connection, "lost", error);
+          this.#report(connection, "watch", error);
           listener.end(error);
         },
       },

@@ -21,6 +21,7 @@ test.each<[FailureKind, boolean, string[]]>([
   ["call", false, ["noLeader", "timeout"]],
   ["call", true, ["noLeader"]],
   ["stream", false, ["noLeader", "leaderChanged", "timeout", "overloaded"]],
+  ["watch", false, ["noLeader", "leaderChanged", "timeout", "overloaded", "none"]],
   ["lost", true, Object.keys(ERRORS)],
   ["unfit", true, Object.keys(ERRORS)],
 ])("%s, while other calls are served (%s): only %j leave", (kind, isServing, leaving) => {
