@@ -175,7 +175,9 @@ export class CollectionWriter<Value> {
 
     const keys = keysOf(entries);
     const lifetime = expiry === "keep" ? (before ?? {}) : await this.#lifetimeOf(expiry);
-    const hidden = hiddenFields(this.#declared, indexes, stored);
+    // A record keeps its TTL's lease only while all writers give it an equal manifest.
+    const hidden =
+      lifetime.expiresAt === undefined ? hiddenFields(this.#declared, indexes, stored) : undefined;
     const manifest = encodeManifest({ entries: keys, hidden }, lifetime);
     const committed = await run.entry(MANIFESTS + id);
     const isCommitted = committed !== undefined && equalBytes(committed.bytes, manifest);

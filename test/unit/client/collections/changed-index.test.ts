@@ -354,6 +354,17 @@ describe("other fields outside defineFunctions", () => {
     await expect(found(tasksBy("owner").in(store), "user10")).rejects.toMatchObject(MISMATCH);
   });
 
+  test("an update after a rename keeps a record's TTL, even if its writer's clock is ahead", async () => {
+    const [store] = await startWith(BY_MAIL);
+    const tasks = tasksBy("assignee", { codec: renaming }).in(store);
+    await tasks.put("0", { assignee: "bob" });
+    await tasksBy("owner").in(store).put("1", { owner: "ada" }, { ttl: 60 });
+    vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 120_000 });
+    onTestFinished(() => void vi.useRealTimers());
+    await tasks.update("1", (task) => task);
+    expect(await found(tasks, "ada")).toEqual(["1"]);
+  });
+
   test("a put after a rename doesn't write the catalog, which its user may only read", async () => {
     const [store] = await startWith(BY_MAIL);
     const tasks = tasksBy("assignee", { codec: renaming }).in(store);
