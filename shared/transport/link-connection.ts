@@ -106,8 +106,8 @@ export class LinkConnection {
   #guard: ClusterGuard | undefined;
   #stopListening = (): void => undefined;
   /**
-   * Whether a call has timed out since the member's last frame. The platform responds to the pings of a
-   * voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
+   * Whether a call or a live function has timed out since the member's last frame. The platform responds to the
+   * pings of a voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
    */
   #isDoubted = false;
   /** When a write last succeeded. */
@@ -347,6 +347,7 @@ export class LinkConnection {
       case "watchEnd": {
         const listener = this.#streams.get(frame.stream);
         this.#streams.delete(frame.stream);
+        this.#isDoubted ||= frame.failure.status === "deadlineExceeded";
         listener?.end(errorOf(frame.failure));
         this.#closeIfRetired();
         return;
