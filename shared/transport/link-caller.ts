@@ -336,7 +336,7 @@ export class LinkCaller implements Caller {
     // On a shared link it must take no more microtasks than a call does, or it would miss a write that follows it.
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
-      : this.#connect(this.timeoutMilliseconds, undefined, { isUrgent }));
+      : this.#connect(this.timeoutMilliseconds, undefined, isUrgent));
     return connection.watch(
       create,
       {
@@ -415,7 +415,7 @@ export class LinkCaller implements Caller {
   #connect(
     milliseconds: number,
     signal: AbortSignal | undefined,
-    { isUrgent } = { isUrgent: milliseconds <= clientTimeoutMilliseconds },
+    isUrgent = milliseconds <= clientTimeoutMilliseconds,
   ): Promise<LinkConnection> {
     if (this.closed) return Promise.reject(closedError());
     if (this.#open?.closed || this.#open?.isStalled) this.#report(this.#open, "lost");

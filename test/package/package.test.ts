@@ -496,7 +496,7 @@ new_sqlite_classes = ["LeaseHub"]
   });
 
   test.each(["browser", "workerd"])(
-    "a bundle for %s has 30 KB at most, and no Node",
+    "a bundle for %s stays within its budget, and has no Node",
     async (condition) => {
       const name = file(
         "bundle.js",
