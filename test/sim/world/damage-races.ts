@@ -66,6 +66,8 @@ export const DAMAGE_RACES = {
       stage.cluster.crash(stage.anyExcept(leader, damaged));
       damaged.peer?.storageFailed(new StorageDamage("staged", { extent: "structure" }));
       await stage.sleep(5, 10);
+      // Without a copy, a member that has no database can't lead. So the leader must not lose its log's tail.
+      await stage.until(() => leader.log?.durableIndex === leader.log?.lastIndex);
       stage.restart(leader);
       const { transport } = endpointOf(stage, leader);
       const send = transport.sendSnapshot.bind(transport);

@@ -12,7 +12,7 @@ import { RESUMED } from "../../../shared/peer/consensus/outgoing-snapshots.ts";
 import { MemberRemovedError } from "../../../shared/peer/consensus/membership-keeper.ts";
 import { startPeer } from "../../../shared/peer/start-peer.ts";
 import type { Message } from "../../../shared/raft/types.ts";
-import type { LogStore } from "../../../shared/raft/log-store.ts";
+import type { WriteAheadLog } from "../../../node-runner/storage/wal/write-ahead-log.ts";
 import { WalDamageError } from "../../../node-runner/storage/wal/replay.ts";
 import { urlOf } from "../workloads/operators.ts";
 import type { BackendOrder, DiskPoint } from "./sim-backend.ts";
@@ -40,7 +40,7 @@ export interface SimMember {
   hasLostDisk: boolean;
   process: SimProcess | undefined;
   peer: Peer | undefined;
-  log: LogStore | undefined;
+  log: WriteAheadLog | undefined;
   /** Committed entries up to this index were compared since the last start. */
   compared: number;
   /** It was added to a running cluster. */
