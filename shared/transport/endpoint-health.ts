@@ -36,16 +36,14 @@ export function reportFailure(
   isServing?: boolean,
 ): boolean {
   const { status, code } = Object(error) as Partial<RpcError>;
-  if (kind === "attempt" || kind === "call") {
-    const isTimeout = kind === "call" ? code === "timeout" : status === "deadlineExceeded";
-    if (!isEndpointFailure(error) || (isTimeout && isServing)) return false;
-  }
+  const isTimeout = kind === "call" ? code === "timeout" : status === "deadlineExceeded";
+  if (isTimeout && isServing) return false;
+  if ((kind === "attempt" || kind === "call") && !isEndpointFailure(error)) return false;
   // A missed deadline may be the caller's own fault. A keepalive finds out whether the endpoint is silent.
   if ((kind === "call" || kind === "stream") && status !== "unavailable") return false;
   // Another socket may cure a link's limit of watches, or its token's rights. Under load, it would only add work.
-  const isLoad =
-    status === "deadlineExceeded" || code === "requestTooManyRequests" || code === "rateLimited";
-  if (kind === "watch" && isLoad) return false;
+  if (kind === "watch" && (code === "requestTooManyRequests" || code === "rateLimited"))
+    return false;
   ring.leave(endpoint, error);
   return true;
 }

@@ -44,6 +44,7 @@ import {
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
 import { COMMITTING_MILLISECONDS } from "./call-tuning.ts";
+import type { FailureKind } from "./endpoint-health.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector } from "./failure-detector.ts";
@@ -106,12 +107,14 @@ export class LinkConnection {
   #guard: ClusterGuard | undefined;
   #stopListening = (): void => undefined;
   /**
-   * Whether a call or a live function has timed out since the member's last frame. The platform responds to the
-   * pings of a voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
+   * Whether a call has timed out since the member's last frame. The platform responds to the pings of a
+   * voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
    */
   #isDoubted = false;
   /** When a write last succeeded. */
   #wroteAt = -Infinity;
+  /** When a watch or a live function last got an event. */
+  #eventAt = -Infinity;
   readonly #greeting: Greeting;
   readonly #options: ConnectionOptions;
 
@@ -154,9 +157,13 @@ export class LinkConnection {
     return this.#isDoubted && this.#detector?.isOverdue === true;
   }
 
-  /** @internal Whether the member completes writes. If it also reports a timeout, it is busy and not stuck. */
-  get isCommitting(): boolean {
-    return this.#now() - this.#wroteAt < COMMITTING_MILLISECONDS;
+  /**
+   * @internal Whether the member completes other work, so that a timeout shows it to be busy and not stuck.
+   * A member that can't commit may still deliver events, so they count only for a watch.
+   */
+  isServing(kind: FailureKind): boolean {
+    const servedAt = Math.max(this.#wroteAt, kind === "watch" ? this.#eventAt : -Infinity);
+    return this.#now() - servedAt < COMMITTING_MILLISECONDS;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -291,13 +298,12 @@ export class LinkConnection {
       this.#fail(unreachableError(`${this.endpoint.name}: ${detail}`));
     });
     socket.addEventListener("close", ({ code, reason }) => {
-      const text = reason || `code ${code ?? 1006}`;
+      const text = `${this.endpoint.name} closed the connection: ${reason || `code ${code ?? 1006}`}`;
       // Older edges reject a token with close code 1008 instead of a `bye` frame.
-      const status = code === 1008 ? "unauthenticated" : "unavailable";
       this.#refused(
-        new RpcError(status, `${this.endpoint.name} closed the connection: ${text}`, {
-          code: status === "unavailable" ? "unreachable" : "tokenRefused",
-        }),
+        code === 1008
+          ? new RpcError("unauthenticated", text, { code: "tokenRefused" })
+          : unreachableError(text),
       );
     });
   }
@@ -342,12 +348,12 @@ export class LinkConnection {
         this.#queue({ kind: "synced", number: frame.number });
         return;
       case "watchResponse":
+        if (frame.response.events.length > 0) this.#eventAt = this.#now();
         this.#streams.get(frame.stream)?.response(frame.response);
         return;
       case "watchEnd": {
         const listener = this.#streams.get(frame.stream);
         this.#streams.delete(frame.stream);
-        this.#isDoubted ||= frame.failure.status === "deadlineExceeded";
         listener?.end(errorOf(frame.failure));
         this.#closeIfRetired();
         return;

@@ -21,9 +21,10 @@ test.each<[FailureKind, boolean, string[]]>([
   ["call", false, ["noLeader", "timeout"]],
   ["call", true, ["noLeader"]],
   ["stream", false, ["noLeader", "leaderChanged", "timeout", "overloaded"]],
-  ["watch", false, ["noLeader", "leaderChanged", "timeout", "overloaded", "none"]],
-  ["lost", true, Object.keys(ERRORS)],
-  ["unfit", true, Object.keys(ERRORS)],
+  ["watch", false, ["noLeader", "leaderChanged", "timeout", "deadline", "overloaded", "none"]],
+  ["watch", true, ["noLeader", "leaderChanged", "timeout", "overloaded", "none"]],
+  ["lost", false, Object.keys(ERRORS)],
+  ["unfit", false, Object.keys(ERRORS)],
 ])("%s, while other calls are served (%s): only %j leave", (kind, isServing, leaving) => {
   for (const [name, error] of Object.entries(ERRORS)) {
     const leave = vi.fn();

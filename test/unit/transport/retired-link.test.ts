@@ -1,5 +1,5 @@
 /** When a watch's end retires its link, and that a retired link doesn't keep its socket open for nothing. */
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
@@ -12,11 +12,29 @@ import {
   LINK_PONG,
   LINK_VERSION,
   type LinkReplyFrame,
+  type LinkWatchResponse,
 } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
-/** Returns a socket whose server ends each watch with `error`. It responds to pings, but to no call. */
-function refusingSocket(error: RpcError): SocketLike {
+/** The stream of the events that a busy server goes on delivering. */
+const OTHER_STREAM = 1000;
+
+function responseWith(events: LinkWatchResponse["events"]): LinkWatchResponse {
+  const flags = { created: false, canceled: false, fragment: false };
+  const header = { revision: 2, raftTerm: 1 };
+  return { header, watchId: 0n, compactRevision: 0, cancelReason: "", events, ...flags };
+}
+
+const revisions = { createRevision: 2, modRevision: 2, version: 1 };
+const kv = { key: EMPTY, value: EMPTY, lease: 0n, ...revisions };
+const SIGNS_OF_LIFE = {
+  nothing: undefined,
+  progress: responseWith([]),
+  events: responseWith([{ type: "put", kv, previous: undefined }]),
+};
+
+/** Returns a socket whose server ends each watch with `error`, after it has sent `response` to another. */
+function refusingSocket(error: RpcError, response?: LinkWatchResponse): SocketLike {
   const reply = (frame: LinkReplyFrame) => {
     const data = joinFrames([encodeReplyFrame(frame)]);
     setTimeout(() => socket.dispatchEvent(new MessageEvent("message", { data })));
@@ -28,6 +46,7 @@ function refusingSocket(error: RpcError): SocketLike {
     }
     for (const frame of decodeCallBatch(untyped(data))) {
       if (frame.kind !== "watchOpen") continue;
+      if (response) reply({ kind: "watchResponse", stream: OTHER_STREAM, response });
       reply({ kind: "watchEnd", stream: frame.stream, failure: linkFailure(error, false) });
     }
   };
@@ -44,28 +63,34 @@ function refusingSocket(error: RpcError): SocketLike {
 }
 
 test.for([
-  { status: "deadlineExceeded", code: "functionTimedOut", sockets: 1 },
-  { status: "resourceExhausted", code: "requestTooManyRequests", sockets: 1 },
-  { status: "resourceExhausted", code: "rateLimited", sockets: 1 },
-  { status: "resourceExhausted", code: "limitExceeded", sockets: 3 },
-] as const)("three watches that end as $code take $sockets sockets", async (each) => {
-  const { status, code } = each;
-  let sockets = 0;
-  const openSocket = () => {
-    sockets += 1;
-    return refusingSocket(new RpcError(status, "refused", { code }));
-  };
-  const store = connect({
-    edge: "http://127.0.0.1:1",
-    transport: "socket",
-    platform: { openSocket },
-  });
-  onTestFinished(() => store.close());
-  for (const key of ["a", "b", "c"]) {
-    await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code });
-  }
-  expect(sockets).toBe(each.sockets);
-});
+  { status: "deadlineExceeded", code: "functionTimedOut", beside: "events", sockets: 1 },
+  // A member that can't reach its leader still responds to pings, and reports progress.
+  { status: "deadlineExceeded", code: "functionTimedOut", beside: "nothing", sockets: 3 },
+  { status: "deadlineExceeded", code: "functionTimedOut", beside: "progress", sockets: 3 },
+  { status: "resourceExhausted", code: "requestTooManyRequests", beside: "nothing", sockets: 1 },
+  { status: "resourceExhausted", code: "rateLimited", beside: "nothing", sockets: 1 },
+  { status: "resourceExhausted", code: "limitExceeded", beside: "events", sockets: 3 },
+] as const)(
+  "three watches that end as $code beside $beside take $sockets sockets",
+  async (each) => {
+    const { status, code, beside } = each;
+    let sockets = 0;
+    const openSocket = () => {
+      sockets += 1;
+      return refusingSocket(new RpcError(status, "refused", { code }), SIGNS_OF_LIFE[beside]);
+    };
+    const store = connect({
+      edge: "http://127.0.0.1:1",
+      transport: "socket",
+      platform: { openSocket },
+    });
+    onTestFinished(() => store.close());
+    for (const key of ["a", "b", "c"]) {
+      await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code });
+    }
+    expect(sockets).toBe(each.sockets);
+  },
+);
 
 test("a retired link closes when the member has ended its last watch", () => {
   const socket = Object.assign(new EventTarget(), { send() {}, close() {} });
@@ -93,26 +118,4 @@ test("a retired link closes when the member has ended its last watch", () => {
   const data = joinFrames([encodeReplyFrame({ kind: "watchEnd", stream: 1, failure })]);
   socket.dispatchEvent(new MessageEvent("message", { data }));
   expect(link.isDrained).toBe(true);
-});
-
-test("after a live function's timeout, a voter that responds only to pings is left", async () => {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
-  const error = new RpcError("deadlineExceeded", "no response", { code: "timeout" });
-  const closed = vi.fn();
-  const first = [Object.assign(refusingSocket(error), { close: closed })];
-  const openSocket = () => first.pop() ?? refusingSocket(error);
-  const store = connect({
-    edge: "http://127.0.0.1:1",
-    transport: "socket",
-    platform: { openSocket },
-  });
-  onTestFinished(() => store.close());
-  for (let round = 0; round < 3; round += 1) {
-    const changes = store.watch("key")[Symbol.asyncIterator]();
-    const ended = changes.next().catch(() => undefined);
-    await vi.advanceTimersByTimeAsync(10_000);
-    await ended;
-  }
-  expect(closed).toHaveBeenCalled();
 });
