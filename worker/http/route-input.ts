@@ -96,7 +96,7 @@ function isForIncrement(fields: ReadonlyMap<string, unknown>, query: URLSearchPa
 
 /** A mistaken parameter counts too, so that it is refused. A `by` that names an author does not. */
 function mayBeParameter(name: string, value: unknown): boolean {
-  if (name === "key" || name === "ttl") return true;
+  if (["key", "ttl", "encoding", "timeout"].includes(name)) return true;
   if (name !== "by") return NAMES_FOR_BY.includes(name) && isNumber(value);
   if (typeof value === "string") return !/^[\p{L}@]/u.test(value);
   return value === null || typeof value !== "object";

@@ -46,6 +46,8 @@ test.each([
 
 test.each([
   ["key=n", '{"ttl":60}', "key=n&ttl=60"],
+  ["key=n", '{"ttl":60,"timeout":1000}', "key=n&ttl=60"],
+  ["key=n", "encoding=utf8&ttl=60", "key=n&ttl=60"],
   ["key=n", '{"by":null,"ttl":60}', "key=n&ttl=60"],
   ["key=n", '{"by":"-2","ttl":60,"reason":"x"}', "key=n&by=-2&ttl=60"],
   ["key=7", '{"key":7,"ttl":60,"reason":"x"}', "key=7&ttl=60"],
