@@ -4,6 +4,7 @@
  * and can't be mistaken for that of a newer read.
  */
 import { assert } from "../base/assert.ts";
+import { setNewest } from "../base/bounded-map.ts";
 
 /** The range of the counter below the salt; far more than can be in flight. */
 const COUNTER_SPAN = 2 ** 21;
@@ -23,16 +24,10 @@ export class ForwardedReads {
 
   /** Returns the number under which this read travels. Evicts the oldest read if there are too many. */
   add(context: number): number {
-    if (this.#contexts.size >= this.#pendingMax) {
-      for (const oldest of this.#contexts.keys()) {
-        this.#contexts.delete(oldest);
-        break;
-      }
-    }
     // The counter starts at 1, because the leader reserves 0.
     this.#counter = (this.#counter % (COUNTER_SPAN - 1)) + 1;
     const number = this.#salt * COUNTER_SPAN + this.#counter;
-    this.#contexts.set(number, context);
+    setNewest(this.#contexts, number, context, this.#pendingMax);
     return number;
   }
 
