@@ -10,14 +10,14 @@
  * Older code does the same in an index that the newer release has created.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { json } from "../data/values.ts";
+import { json, unlessInvalid } from "../data/values.ts";
 import type { StmRun } from "../transactions/stm.ts";
 import { Declaration } from "./declaration.ts";
 import type { IndexEntry } from "./declaration.ts";
 import { fieldsIn } from "./identity.ts";
 import { declaredName, hasUnbuiltKeys, isIdsOnly } from "./layout.ts";
 import type { CatalogIndex } from "./layout.ts";
-import { storedFields, unlessInvalid } from "./renamed-fields.ts";
+import { storedFields } from "./renamed-fields.ts";
 import { fieldChange, keepsKeys, listBeside, showRename } from "./sample.ts";
 import type { FieldChange, Fields } from "./sample.ts";
 

@@ -3,7 +3,7 @@
  * fields with equal values, which is no sign of a rename (`sample.ts`). So the record's manifest names the hidden one.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { ValueError, json } from "../data/values.ts";
+import { json, unlessInvalid } from "../data/values.ts";
 import type { Declaration } from "./declaration.ts";
 import { fieldsIn, isOfFields } from "./identity.ts";
 import type { CatalogIndex } from "./layout.ts";
@@ -32,13 +32,4 @@ export function hiddenFields<Value>(
   const record = Object(codec.decode(stored)) as Fields;
   const hidden = twins.filter((name) => record[name] === undefined);
   return hidden.length > 0 ? hidden : undefined;
-}
-
-export function unlessInvalid<Result>(compute: () => Result, otherwise: Result): Result {
-  try {
-    return compute();
-  } catch (error) {
-    if (error instanceof ValueError) return otherwise;
-    throw error;
-  }
 }

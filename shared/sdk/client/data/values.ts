@@ -127,6 +127,16 @@ export class ValueError extends RpcError {
   }
 }
 
+/** Returns `otherwise` if a codec rejects a value during `compute`. */
+export function unlessInvalid<Result>(compute: () => Result, otherwise: Result): Result {
+  try {
+    return compute();
+  } catch (error) {
+    if (error instanceof ValueError) return otherwise;
+    throw error;
+  }
+}
+
 /** One validation issue, as Standard Schema reports it. */
 export interface SchemaIssue {
   readonly message: string;
