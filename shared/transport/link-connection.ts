@@ -44,7 +44,6 @@ import {
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
 import { COMMITTING_MILLISECONDS } from "./call-tuning.ts";
-import type { FailureKind } from "./endpoint-health.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector } from "./failure-detector.ts";
@@ -113,8 +112,6 @@ export class LinkConnection {
   #isDoubted = false;
   /** When a write last succeeded. */
   #wroteAt = -Infinity;
-  /** When a watch or a live function last got an event. */
-  #eventAt = -Infinity;
   readonly #greeting: Greeting;
   readonly #options: ConnectionOptions;
 
@@ -157,13 +154,9 @@ export class LinkConnection {
     return this.#isDoubted && this.#detector?.isOverdue === true;
   }
 
-  /**
-   * @internal Whether the member completes other work, so that a timeout shows it to be busy and not stuck.
-   * A member that can't commit may still deliver events, so they count only for a watch.
-   */
-  isServing(kind: FailureKind): boolean {
-    const servedAt = Math.max(this.#wroteAt, kind === "watch" ? this.#eventAt : -Infinity);
-    return this.#now() - servedAt < COMMITTING_MILLISECONDS;
+  /** @internal Whether the member completes writes. If it also reports a timeout, it is busy and not stuck. */
+  get isCommitting(): boolean {
+    return this.#now() - this.#wroteAt < COMMITTING_MILLISECONDS;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -199,8 +192,13 @@ export class LinkConnection {
     return new Promise((resolve, reject) => {
       if (this.#state.kind === "closed") throw withOutcome(this.#state.error, "none");
       const id = this.#nextNumber++;
-      const how = { ...options, timeoutMilliseconds: Math.ceil(timeoutMilliseconds) };
-      const frame = encodeCallFrame({ ...how, kind: "call", id, request });
+      const frame = encodeCallFrame({
+        ...options,
+        timeoutMilliseconds: Math.ceil(timeoutMilliseconds),
+        kind: "call",
+        id,
+        request,
+      });
       checkSize(frame.length + BATCH_HEAD_BYTES_MAX);
       const off = limit({ milliseconds: timeoutMilliseconds, signal, schedule }, (aborted) => {
         this.#isDoubted ||= !aborted;
@@ -348,7 +346,6 @@ export class LinkConnection {
         this.#queue({ kind: "synced", number: frame.number });
         return;
       case "watchResponse":
-        if (frame.response.events.length > 0) this.#eventAt = this.#now();
         this.#streams.get(frame.stream)?.response(frame.response);
         return;
       case "watchEnd": {
@@ -410,8 +407,13 @@ export class LinkConnection {
 
   /** Any frame from the member counts as its response, so nobody waits for this call. */
   #requestStatus(): void {
-    const how = { timeoutMilliseconds: 0, requireLeader: false };
-    this.#queue({ ...how, kind: "call", id: this.#nextNumber++, request: { method: "status" } });
+    this.#queue({
+      timeoutMilliseconds: 0,
+      requireLeader: false,
+      kind: "call",
+      id: this.#nextNumber++,
+      request: { method: "status" },
+    });
   }
 
   /** An edge accepts a socket by itself, so only the response to a hello shows that its member lives. */

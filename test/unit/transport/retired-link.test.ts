@@ -16,25 +16,32 @@ import {
 } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
-/** The stream of the events that a busy server goes on delivering. */
 const OTHER_STREAM = 1000;
 
-function responseWith(events: LinkWatchResponse["events"]): LinkWatchResponse {
-  const flags = { created: false, canceled: false, fragment: false };
-  const header = { revision: 2, raftTerm: 1 };
-  return { header, watchId: 0n, compactRevision: 0, cancelReason: "", events, ...flags };
-}
+const CREATED: LinkWatchResponse = {
+  header: { revision: 2, raftTerm: 1 },
+  watchId: 0n,
+  created: true,
+  canceled: false,
+  compactRevision: 0,
+  cancelReason: "",
+  fragment: false,
+  events: [],
+};
+const kv = { key: EMPTY, value: EMPTY, lease: 0n, createRevision: 2, modRevision: 2, version: 1 };
 
-const revisions = { createRevision: 2, modRevision: 2, version: 1 };
-const kv = { key: EMPTY, value: EMPTY, lease: 0n, ...revisions };
-const SIGNS_OF_LIFE = {
-  nothing: undefined,
-  progress: responseWith([]),
-  events: responseWith([{ type: "put", kv, previous: undefined }]),
+/** What a server sends before it ends the watch on this stream. */
+const PRELUDES = {
+  nothing: () => [],
+  "its start": (stream: number) => [{ stream, response: CREATED }],
+  "another's event": () => {
+    const events = [{ type: "put", kv, previous: undefined }] as const;
+    return [{ stream: OTHER_STREAM, response: { ...CREATED, created: false, events } }];
+  },
 };
 
-/** Returns a socket whose server ends each watch with `error`, after it has sent `response` to another. */
-function refusingSocket(error: RpcError, response?: LinkWatchResponse): SocketLike {
+/** Returns a socket whose server ends each watch with `error`. It responds to pings, but to no call. */
+function refusingSocket(error: RpcError, after: keyof typeof PRELUDES): SocketLike {
   const reply = (frame: LinkReplyFrame) => {
     const data = joinFrames([encodeReplyFrame(frame)]);
     setTimeout(() => socket.dispatchEvent(new MessageEvent("message", { data })));
@@ -46,7 +53,7 @@ function refusingSocket(error: RpcError, response?: LinkWatchResponse): SocketLi
     }
     for (const frame of decodeCallBatch(untyped(data))) {
       if (frame.kind !== "watchOpen") continue;
-      if (response) reply({ kind: "watchResponse", stream: OTHER_STREAM, response });
+      for (const each of PRELUDES[after](frame.stream)) reply({ kind: "watchResponse", ...each });
       reply({ kind: "watchEnd", stream: frame.stream, failure: linkFailure(error, false) });
     }
   };
@@ -63,34 +70,31 @@ function refusingSocket(error: RpcError, response?: LinkWatchResponse): SocketLi
 }
 
 test.for([
-  { status: "deadlineExceeded", code: "functionTimedOut", beside: "events", sockets: 1 },
-  // A member that can't reach its leader still responds to pings, and reports progress.
-  { status: "deadlineExceeded", code: "functionTimedOut", beside: "nothing", sockets: 3 },
-  { status: "deadlineExceeded", code: "functionTimedOut", beside: "progress", sockets: 3 },
-  { status: "resourceExhausted", code: "requestTooManyRequests", beside: "nothing", sockets: 1 },
-  { status: "resourceExhausted", code: "rateLimited", beside: "nothing", sockets: 1 },
-  { status: "resourceExhausted", code: "limitExceeded", beside: "events", sockets: 3 },
-] as const)(
-  "three watches that end as $code beside $beside take $sockets sockets",
-  async (each) => {
-    const { status, code, beside } = each;
-    let sockets = 0;
-    const openSocket = () => {
-      sockets += 1;
-      return refusingSocket(new RpcError(status, "refused", { code }), SIGNS_OF_LIFE[beside]);
-    };
-    const store = connect({
-      edge: "http://127.0.0.1:1",
-      transport: "socket",
-      platform: { openSocket },
-    });
-    onTestFinished(() => store.close());
-    for (const key of ["a", "b", "c"]) {
-      await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code });
-    }
-    expect(sockets).toBe(each.sockets);
-  },
-);
+  { status: "deadlineExceeded", code: "functionTimedOut", after: "its start", sockets: 1 },
+  // A member that can't reach its leader still responds to pings, and delivers events.
+  { status: "deadlineExceeded", code: "functionTimedOut", after: "nothing", sockets: 3 },
+  { status: "deadlineExceeded", code: "functionTimedOut", after: "another's event", sockets: 3 },
+  { status: "resourceExhausted", code: "requestTooManyRequests", after: "nothing", sockets: 1 },
+  { status: "resourceExhausted", code: "rateLimited", after: "nothing", sockets: 1 },
+  { status: "resourceExhausted", code: "limitExceeded", after: "its start", sockets: 3 },
+] as const)("three watches that end as $code after $after take $sockets sockets", async (each) => {
+  const { status, code, after } = each;
+  let sockets = 0;
+  const openSocket = () => {
+    sockets += 1;
+    return refusingSocket(new RpcError(status, "refused", { code }), after);
+  };
+  const store = connect({
+    edge: "http://127.0.0.1:1",
+    transport: "socket",
+    platform: { openSocket },
+  });
+  onTestFinished(() => store.close());
+  for (const key of ["a", "b", "c"]) {
+    await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code });
+  }
+  expect(sockets).toBe(each.sockets);
+});
 
 test("a retired link closes when the member has ended its last watch", () => {
   const socket = Object.assign(new EventTarget(), { send() {}, close() {} });
