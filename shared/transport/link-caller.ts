@@ -337,19 +337,12 @@ export class LinkCaller implements Caller {
     const connection = await (this.#options.isForOneWatch
       ? this.#connectForWatch()
       : this.#connect(this.timeoutMilliseconds, undefined, isUrgent));
-    // A live function that has had a result here subscribes here again after a timeout. Its first run needs
-    // the leader, and so shows whether the member is stuck. Other streams' events don't show that.
-    let hasStarted = false;
     return connection.watch(
       create,
       {
         ...listener,
-        response: (response) => {
-          hasStarted = true;
-          listener.response(response);
-        },
         end: (error) => {
-          this.#report(connection, "watch", error, hasStarted);
+          this.#report(connection, "watch", error);
           listener.end(error);
         },
       },
@@ -389,18 +382,13 @@ export class LinkCaller implements Caller {
   }
 
   /** Retires the connection if this failure counts, so that the next call tries another endpoint. */
-  #report(
-    connection: LinkConnection,
-    kind: FailureKind,
-    error?: unknown,
-    hasServed?: boolean,
-  ): void {
+  #report(connection: LinkConnection, kind: FailureKind, error?: unknown): void {
     if (this.#open !== connection) return;
     const { endpoints } = this.#options;
     // A relay has no member ID. Its end says nothing about the endpoint.
     const isRelay = connection.welcome?.server === "intermediary";
     const ring = isRelay ? { leave: () => endpoints.become("disconnected") } : endpoints;
-    if (reportFailure(ring, connection.endpoint, kind, error, hasServed || connection.isCommitting))
+    if (reportFailure(ring, connection.endpoint, kind, error, connection.isCommitting))
       this.#transition({ kind: "idle" });
   }
 

@@ -1,5 +1,5 @@
 /** When a watch's end retires its link, and that a retired link doesn't keep its socket open for nothing. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { EMPTY } from "../../../shared/base/bytes.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
@@ -28,6 +28,12 @@ const CREATED: LinkWatchResponse = {
   fragment: false,
   events: [],
 };
+const DELETED = {
+  method: "deleteRange",
+  header: CREATED.header,
+  deleted: 0,
+  previous: [],
+} as const;
 const kv = { key: EMPTY, value: EMPTY, lease: 0n, createRevision: 2, modRevision: 2, version: 1 };
 
 /** What a server sends before it ends the watch on this stream. */
@@ -40,7 +46,7 @@ const PRELUDES = {
   },
 };
 
-/** Returns a socket whose server ends each watch with `error`. It responds to pings, but to no call. */
+/** Returns a socket whose server ends each watch with `error`. It responds to pings and deletes. */
 function refusingSocket(error: RpcError, after: keyof typeof PRELUDES): SocketLike {
   const reply = (frame: LinkReplyFrame) => {
     const data = joinFrames([encodeReplyFrame(frame)]);
@@ -52,6 +58,7 @@ function refusingSocket(error: RpcError, after: keyof typeof PRELUDES): SocketLi
       return;
     }
     for (const frame of decodeCallBatch(untyped(data))) {
+      if (frame.kind === "call") reply({ kind: "result", id: frame.id, response: DELETED });
       if (frame.kind !== "watchOpen") continue;
       for (const each of PRELUDES[after](frame.stream)) reply({ kind: "watchResponse", ...each });
       reply({ kind: "watchEnd", stream: frame.stream, failure: linkFailure(error, false) });
@@ -70,8 +77,8 @@ function refusingSocket(error: RpcError, after: keyof typeof PRELUDES): SocketLi
 }
 
 test.for([
-  { status: "deadlineExceeded", code: "functionTimedOut", after: "its start", sockets: 1 },
-  // A member that can't reach its leader still responds to pings, and delivers events.
+  // A member may have hung since a result. One that can't reach its leader even delivers events.
+  { status: "deadlineExceeded", code: "functionTimedOut", after: "its start", sockets: 3 },
   { status: "deadlineExceeded", code: "functionTimedOut", after: "nothing", sockets: 3 },
   { status: "deadlineExceeded", code: "functionTimedOut", after: "another's event", sockets: 3 },
   { status: "resourceExhausted", code: "requestTooManyRequests", after: "nothing", sockets: 1 },
@@ -94,6 +101,22 @@ test.for([
     await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code });
   }
   expect(sockets).toBe(each.sockets);
+});
+
+test("a timeout keeps a socket that completes writes", async () => {
+  const error = new RpcError("deadlineExceeded", "too slow", { code: "functionTimedOut" });
+  const openSocket = vi.fn(() => refusingSocket(error, "nothing"));
+  const store = connect({
+    edge: "http://127.0.0.1:1",
+    transport: "socket",
+    platform: { openSocket },
+  });
+  onTestFinished(() => store.close());
+  for (const key of ["a", "b", "c"]) {
+    await store.delete(key);
+    await expect(store.watch(key)[Symbol.asyncIterator]().next()).rejects.toThrow("too slow");
+  }
+  expect(openSocket).toHaveBeenCalledTimes(1);
 });
 
 test("a retired link closes when the member has ended its last watch", () => {
