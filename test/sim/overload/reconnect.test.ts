@@ -54,6 +54,15 @@ test.for(CROWDS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed }))
   },
 );
 
+test("spare sockets don't reach a slow voter as a second wave, once the edge's queue has drained", async () => {
+  const figures = await simulateCrowd(
+    { servers: "voters", count: 1, slowest: "voter", socketCosts: { handshake: 60 } },
+    404_469,
+  );
+  expect(figures).toMatchObject({ connected: CLIENTS, leasesLost: 0 });
+  expect(figures.dialsPerClient).toBeLessThan(1.5);
+});
+
 test.runIf(hasLastRelease())(
   "the edge gets a crowd of 0.5.0 back, which adds sockets every few seconds",
   async () => {

@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { withJitter } from "../../../shared/base/time/backoff.ts";
-import { runtimeTimer, type Schedule, type WaitBounds } from "../../../shared/base/time/timers.ts";
+import { runtimeTimer, type Schedule } from "../../../shared/base/time/timers.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import { reportFailure, type FailureKind } from "../../../shared/transport/endpoint-health.ts";
@@ -29,10 +29,11 @@ import {
   type LinkCallFrame,
   type LinkWelcome,
 } from "../../../shared/wire/link.ts";
-import { dialTimeout, dialWithin } from "../../upstream/members/dial-timeout.ts";
+import { dialTimeout, dialWithin, type Dial } from "../../upstream/members/dial-timeout.ts";
 import { QueuedDial } from "../../upstream/members/dial-window.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
+import { VoterDial } from "../../upstream/members/voter-dial.ts";
 import { knownFrames, reportReplies, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
@@ -57,7 +58,7 @@ interface UpstreamHost {
 interface OpenOptions {
   /** Tenants take turns in the queue of dials. */
   readonly tenant?: number;
-  /** Called now and then while the socket waits in that queue. */
+  /** Called now and then while the socket waits in that queue, or behind a crowd at a voter. */
   readonly stillQueued?: () => void;
 }
 
@@ -129,14 +130,8 @@ export class UpstreamSocket {
       // Each attempt has a timeout of its own.
       await withMember(members, Infinity, async (member) => {
         if (this.#isClosed) return;
-        const bounds = dialTimeout({
-          members,
-          member,
-          health: this.#health.of(member),
-          window,
-          place,
-        });
-        await window.timed(place, member.name, () => this.#dial(member, bounds));
+        const dial = { members, member, health: this.#health.of(member), window, place };
+        await window.timed(place, member.name, () => this.#dial(dial, stillQueued));
       });
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
@@ -195,9 +190,14 @@ export class UpstreamSocket {
   }
 
   /** Resolves once the member's socket is open. */
-  async #dial(member: Member, bounds: WaitBounds): Promise<void> {
-    const socket = await dialWithin(member, bounds, (each) => this.#listen(member, each));
-    this.#health.of(member).acceptedAt = Date.now();
+  async #dial(dial: Dial, stillQueued: () => void): Promise<void> {
+    const { member, health } = dial;
+    const waiter = { stillQueued, isClosed: () => this.#isClosed };
+    const dialer = member.isServerless === true ? new VoterDial(dial, waiter) : member;
+    const socket = await dialWithin(dialer, dialTimeout(dial), (each) =>
+      this.#listen(member, each),
+    );
+    health.acceptedAt = Date.now();
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
     this.member = member;

@@ -13,7 +13,7 @@ import type { HealthRecord } from "./member-health.ts";
 import type { Member, Members } from "./members.ts";
 
 /** The first check leaves a probe the time to decide by the usual timeout. */
-const CHECK_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
+export const CHECK_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
 /** gRPC gives a connect as long. */
 const DIAL_MILLISECONDS_MAX = 20_000;
 
@@ -62,7 +62,7 @@ export function dialTimeout(dial: Dial): WaitBounds {
 
 /** Resolves to the open socket. `listen` gets it before that, so that it misses no message. */
 export async function dialWithin(
-  member: Member,
+  member: { dial(signal: AbortSignal): ReturnType<Member["dial"]> },
   bounds: WaitBounds,
   listen?: (socket: SocketLike) => void,
 ): Promise<SocketLike> {

@@ -7,7 +7,7 @@
  * - One socket at a time tests a silent member, and the others take its verdict.
  * - A busy member's writes wait in its queue, and aren't repeated at another member.
  * - A member whose reads keep losing to their hedges is left for the faster one.
- * - Only a few sockets dial at once (`dial-window.ts`).
+ * - Only a few sockets dial at once (`dial-window.ts`), and only dials that seem lost are repeated (`voter-dial.ts`).
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
@@ -24,6 +24,8 @@ import type { Members } from "./members.ts";
 /** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
+/** Dials that begin within this time may reach a voter in any order. */
+const REORDER_MILLISECONDS = 300;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 /** A write that takes longer than this has most likely waited in a queue. */
@@ -51,6 +53,9 @@ export class HealthRecord implements EndpointHealth {
   outrunAt = -Infinity;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
+  /** When the newest of the dials that a voter has accepted began. */
+  #newestDialAt = -Infinity;
+  #probedAt = -Infinity;
   #busyAt = -Infinity;
   #servedAt = -Infinity;
   #hedgeLosses = 0;
@@ -108,6 +113,24 @@ export class HealthRecord implements EndpointHealth {
     if (!this.isSilent) return false;
     if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
+    return true;
+  }
+
+  dialAccepted(dialedAt: number): void {
+    if (!this.hasOvertaken(dialedAt)) this.#newestDialAt = dialedAt;
+  }
+
+  /** Whether a voter has accepted a dial that began clearly later than this one. */
+  hasOvertaken(dialedAt: number): boolean {
+    // After the clock has jumped back, an old dial must not pass for a later one.
+    if (this.#newestDialAt > Date.now() + REORDER_MILLISECONDS) return false;
+    return this.#newestDialAt > dialedAt + REORDER_MILLISECONDS;
+  }
+
+  /** Returns whether the caller is the one to probe a voter that has lately accepted no dial. */
+  claimProbe(): boolean {
+    if (isRecent(Math.max(this.acceptedAt, this.#probedAt), RACES_APART_MILLISECONDS)) return false;
+    this.#probedAt = Date.now();
     return true;
   }
 }
