@@ -1,8 +1,8 @@
 /**
  * When the edge gives up a dial to a member. A lone dial has two seconds. Among many, it may be slow only because of
  * the others, at the member or at the edge itself, and repeating them all would make that worse. So such a dial may
- * finish, unless its member is silent to every socket while another member accepts a probe. A dial to a sole member
- * may finish too, because the crowd may be at other isolates.
+ * finish, unless its member is silent to every socket or accepts no dial, while another member accepts a probe. A dial
+ * to a sole member may finish too, because the crowd may be at other isolates.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within, type WaitBounds } from "../../../shared/base/time/timers.ts";
@@ -14,6 +14,8 @@ import type { Member, Members } from "./members.ts";
 
 /** The first check leaves a probe the time to decide by the usual timeout. */
 export const CHECK_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
+/** A member may serve its open sockets and yet accept no new one, as when it has no file descriptor left. */
+const STUCK_MILLISECONDS = 3000;
 /** gRPC gives a connect as long. */
 const DIAL_MILLISECONDS_MAX = 20_000;
 
@@ -52,7 +54,10 @@ export function dialTimeout(dial: Dial): WaitBounds {
       if (isAccepting(health)) window.renew(place);
       cancel = runtimeTimer(CHECK_MILLISECONDS, check);
       const isSuspect = isCrowded && isPreferred && members.count > 1 && !isAccepting(health);
-      if (isSuspect && health.claimRace()) void probeAnother(dial, waited / CHECK_MILLISECONDS);
+      const isStuck =
+        waited >= STUCK_MILLISECONDS && !isRecent(health.acceptedAt, STUCK_MILLISECONDS);
+      if (isSuspect && health.claimRace(isStuck))
+        void probeAnother(dial, waited / CHECK_MILLISECONDS);
     };
     let cancel = runtimeTimer(CHECK_MILLISECONDS, check);
     return () => cancel();

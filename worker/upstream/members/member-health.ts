@@ -108,9 +108,9 @@ export class HealthRecord implements EndpointHealth {
     return isRecent(this.#heardAt, milliseconds);
   }
 
-  /** Returns whether the caller is the one to test the member now. */
-  claimRace(): boolean {
-    if (!this.isSilent) return false;
+  /** Returns whether the caller is the one to test the member now, which must be silent or accept no dials. */
+  claimRace(areDialsStuck = false): boolean {
+    if (!this.isSilent && !areDialsStuck) return false;
     if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;

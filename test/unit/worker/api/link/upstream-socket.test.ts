@@ -311,6 +311,17 @@ test("a crowd leaves a silent member after two seconds, with one probe", async (
   expect(other.sockets).toHaveLength(20 + 1);
 });
 
+test("a crowd leaves a member that serves its open sockets but accepts no new one", async () => {
+  const { near, other, open, keepFirstBusy } = await edgeWith(1);
+  keepFirstBusy();
+  near.openMilliseconds = 60_000;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(2900);
+  expect(other.sockets).toHaveLength(0);
+  await vi.advanceTimersByTimeAsync(1200);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
+});
+
 test("queued sockets keep their order, tenants take turns, and one that has closed is never dialled", async () => {
   const { near, open } = await edgeWith(0);
   near.openMilliseconds = 1900;
