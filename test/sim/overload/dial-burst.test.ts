@@ -26,8 +26,10 @@ test.for([
   { voters: 1, writers: 0, clients: 300, handshake: 8, interval: 1, loss: 500 },
   { voters: 1, writers: 0, clients: 300, handshake: 1, interval: 1, loss: 7000 },
   { voters: 1, writers: 0, clients: 600, handshake: 5, interval: 10, loss: 500 },
-  // The writers' sockets hear the voter, so the edge has no reason to leave it.
+  // The writers' sockets hear the voter that loses the dials.
   { voters: 3, writers: 9, clients: 100, handshake: 1, interval: 1, loss: 500 },
+  // These dials silence whichever voter gets them.
+  { voters: 3, writers: 0, clients: 150, handshake: 30, interval: 1, loss: 0 },
 ])(
   "$clients calls succeed on one socket each, if a dial takes $handshake ms and 1 in $interval is lost for $loss ms",
   async ({ voters, writers, clients, handshake, interval, loss }) => {

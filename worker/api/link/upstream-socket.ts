@@ -130,7 +130,15 @@ export class UpstreamSocket {
       // Each attempt has a timeout of its own.
       await withMember(members, Infinity, async (member) => {
         if (this.#isClosed) return;
-        const dial = { members, member, health: this.#health.of(member), window, place };
+        const healthTable = this.#health;
+        const dial = {
+          members,
+          member,
+          health: healthTable.of(member),
+          healthTable,
+          window,
+          place,
+        };
         await window.timed(place, member.name, () => this.#dial(dial, stillQueued));
       });
     } catch (error) {

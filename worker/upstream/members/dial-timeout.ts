@@ -1,21 +1,21 @@
 /**
  * When the edge gives up a dial to a member. A lone dial has two seconds. Among many, it may be slow only because of
  * the others, at the member or at the edge itself, and repeating them all would make that worse. So such a dial may
- * finish, unless its member is silent to every socket or accepts no dial, while another member accepts a probe. A dial
- * to a sole member may finish too, because the crowd may be at other isolates.
+ * finish, unless its member accepts no dial while another member accepts a probe. If that one is then slow too, the
+ * crowd itself is the cause, and stays. A dial to a sole member may finish, because the crowd may be at other isolates.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within, type WaitBounds } from "../../../shared/base/time/timers.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import type { DialWindow, Place } from "./dial-window.ts";
 import { isRecent } from "./is-recent.ts";
-import type { HealthRecord } from "./member-health.ts";
+import type { HealthRecord, HealthTable } from "./member-health.ts";
 import type { Member, Members } from "./members.ts";
 
 /** The first check leaves a probe the time to decide by the usual timeout. */
 export const CHECK_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
-/** A member may serve its open sockets and yet accept no new one, as when it has no file descriptor left. */
-const STUCK_MILLISECONDS = 3000;
+/** A member that has accepted a probe keeps the crowd's dials for this long. */
+const TRUST_MILLISECONDS = LIMITS.clientTimeoutMilliseconds;
 /** gRPC gives a connect as long. */
 const DIAL_MILLISECONDS_MAX = 20_000;
 
@@ -30,6 +30,7 @@ export interface Dial {
   readonly members: Members;
   readonly member: Member;
   readonly health: HealthRecord;
+  readonly healthTable: HealthTable;
   readonly window: DialWindow;
   readonly place: Place;
 }
@@ -47,17 +48,16 @@ export function dialTimeout(dial: Dial): WaitBounds {
       isCrowded ||= window.isCrowded;
       const isOutrun = isRecent(health.outrunAt, LIMITS.clientConnectMilliseconds);
       const isPreferred = members.current.name === member.name && !isOutrun;
-      const mayFinish = isOnlyChoice || (isCrowded && (isPreferred || isAccepting(health)));
+      const isTrusted = isRecent(health.probePassedAt, TRUST_MILLISECONDS);
+      const mayFinish =
+        isOnlyChoice || (isCrowded && (isPreferred || isTrusted || isAccepting(health)));
       if (waited >= (mayFinish ? millisecondsMax : LIMITS.clientConnectMilliseconds))
         return expire();
       // Dials that hang for good must not keep the window shut once their member is back.
       if (isAccepting(health)) window.renew(place);
       cancel = runtimeTimer(CHECK_MILLISECONDS, check);
-      const isSuspect = isCrowded && isPreferred && members.count > 1 && !isAccepting(health);
-      const isStuck =
-        waited >= STUCK_MILLISECONDS && !isRecent(health.acceptedAt, STUCK_MILLISECONDS);
-      if (isSuspect && health.claimRace(isStuck))
-        void probeAnother(dial, waited / CHECK_MILLISECONDS);
+      const mayLeave = isCrowded && isPreferred && members.count > 1 && !isTrusted;
+      if (mayLeave && health.claimProbe()) void probeAnother(dial, waited / CHECK_MILLISECONDS);
     };
     let cancel = runtimeTimer(CHECK_MILLISECONDS, check);
     return () => cancel();
@@ -92,12 +92,13 @@ function isAccepting({ acceptedAt }: HealthRecord): boolean {
 }
 
 /** Each round probes another member, because the next one may be down too. */
-async function probeAnother({ members, health }: Dial, round: number): Promise<void> {
+async function probeAnother({ members, health, healthTable }: Dial, round: number): Promise<void> {
   const other = members.at(1 + ((round - 1) % (members.count - 1)));
   try {
     const socket = await dialWithin(other, { milliseconds: LIMITS.clientConnectMilliseconds });
     socket.close();
     health.outrunAt = Date.now();
+    healthTable.of(other).probePassedAt = Date.now();
   } catch {
     // The other member is no better, so the dials stay.
   }

@@ -51,6 +51,8 @@ export class HealthRecord implements EndpointHealth {
   acceptedAt = -Infinity;
   /** When another member last accepted a probe while this one's dials were waiting. */
   outrunAt = -Infinity;
+  /** When it last accepted such a probe itself. */
+  probePassedAt = -Infinity;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
   /** When the newest of the dials that a voter has accepted began. */
@@ -108,9 +110,9 @@ export class HealthRecord implements EndpointHealth {
     return isRecent(this.#heardAt, milliseconds);
   }
 
-  /** Returns whether the caller is the one to test the member now, which must be silent or accept no dials. */
-  claimRace(areDialsStuck = false): boolean {
-    if (!this.isSilent && !areDialsStuck) return false;
+  /** Returns whether the caller is the one to test the member now. */
+  claimRace(): boolean {
+    if (!this.isSilent) return false;
     if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;
@@ -127,7 +129,7 @@ export class HealthRecord implements EndpointHealth {
     return this.#newestDialAt > dialedAt + REORDER_MILLISECONDS;
   }
 
-  /** Returns whether the caller is the one to probe a voter that has lately accepted no dial. */
+  /** Returns whether the caller is the one to send a probe, because the member has lately accepted no dial. */
   claimProbe(): boolean {
     if (isRecent(Math.max(this.acceptedAt, this.#probedAt), RACES_APART_MILLISECONDS)) return false;
     this.#probedAt = Date.now();

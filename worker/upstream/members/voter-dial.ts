@@ -3,7 +3,7 @@
  * backlog would grow faster than it drains. But a dial may also be lost, and a client can't tell which it is.
  *
  * So the edge tells the client to wait, and owns the retry: it adds a spare dial once a later one has overtaken this
- * one. While the voter accepts none, one socket a second adds its spare as a probe, which overtakes the others only
+ * one. While a sole voter accepts none, one socket a second adds its spare as a probe, which overtakes the others only
  * if they are lost. The first dial goes on, because it may only be at a slower relay.
  */
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
@@ -74,13 +74,13 @@ export class VoterDial {
     this.#waited += CHECK_MILLISECONDS;
     this.#reportCrowd();
     if (!this.#isCrowded) return;
-    const { health } = this.#dial;
+    const { members, health } = this.#dial;
     if (health.hasOvertaken(this.#dialedAt)) {
       if (this.#waited < this.#retryFrom) return;
       // Among busy relays, dials overtake each other all the time, so the retries back off.
       this.#retryFrom = 2 * this.#waited + CHECK_MILLISECONDS;
       this.#addSpare();
-    } else if (this.#waited >= this.#probeFrom && health.claimProbe()) {
+    } else if (members.count === 1 && this.#waited >= this.#probeFrom && health.claimProbe()) {
       this.#probeFrom = this.#waited + PROBE_MILLISECONDS;
       this.#addSpare();
     }

@@ -316,11 +316,30 @@ test("a crowd leaves a member that serves its open sockets but accepts no new on
   keepFirstBusy();
   near.openMilliseconds = 60_000;
   const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
-  await vi.advanceTimersByTimeAsync(2900);
-  expect(other.sockets).toHaveLength(0);
-  await vi.advanceTimersByTimeAsync(1200);
+  await vi.advanceTimersByTimeAsync(2100);
   expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
 });
+
+test.for([
+  { openMilliseconds: 8000, connected: 20 },
+  { openMilliseconds: 60_000, connected: 0 },
+])(
+  "a crowd waits ten seconds at the member that accepted its probe (dials of $openMilliseconds ms)",
+  async ({ openMilliseconds, connected }) => {
+    const { near, other, end, open } = await edgeWith(0);
+    near.openMilliseconds = 60_000;
+    const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+    await vi.advanceTimersByTimeAsync(1900);
+    near.openMilliseconds = 10;
+    other.openMilliseconds = openMilliseconds;
+    await vi.advanceTimersByTimeAsync(8000);
+    expect(near.sockets).toHaveLength(20);
+    expect(end).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(4000);
+    expect(sockets.filter(({ member }) => member?.name === other.name)).toHaveLength(connected);
+    expect(end).toHaveBeenCalledTimes(20 - connected);
+  },
+);
 
 test("queued sockets keep their order, tenants take turns, and one that has closed is never dialled", async () => {
   const { near, open } = await edgeWith(0);

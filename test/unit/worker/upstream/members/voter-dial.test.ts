@@ -8,7 +8,7 @@ beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
 /** Returns a voter whose dials wait until the test settles them. */
-function slowVoter({ isCrowded = true } = {}) {
+function slowVoter({ count = 1, isCrowded = true } = {}) {
   const health = new HealthRecord();
   const dials: (PromiseWithResolvers<unknown> & { signal: AbortSignal; at: number })[] = [];
   const began = Date.now();
@@ -20,7 +20,7 @@ function slowVoter({ isCrowded = true } = {}) {
   const open = () => {
     const waiter = { isClosed: vi.fn(() => false), stillQueued: vi.fn() };
     const aborter = new AbortController();
-    const parts = { member: { dial }, health, window: { isCrowded } };
+    const parts = { members: { count }, member: { dial }, health, window: { isCrowded } };
     const socket = new VoterDial(untyped(parts), waiter).dial(aborter.signal);
     return { ...waiter, aborter, socket };
   };
@@ -35,16 +35,22 @@ test("a lone dial is neither reported nor repeated", async () => {
   expect(stillQueued).not.toHaveBeenCalled();
 });
 
-test("a crowd at a voter that accepts nothing sends one probe a second", async () => {
-  const { dials, open } = slowVoter();
-  const crowd = Array.from({ length: 20 }, open);
-  await vi.advanceTimersByTimeAsync(10_000);
-  expect(dials).toHaveLength(20 + 10);
-  for (const { stillQueued } of crowd) expect(stillQueued).toHaveBeenCalledTimes(1 + 10);
-});
+test.for([
+  { count: 1, probes: 10 },
+  { count: 3, probes: 0 },
+])(
+  "a crowd at a silent voter of $count sends $probes probes in 10 s",
+  async ({ count, probes }) => {
+    const { dials, open } = slowVoter({ count });
+    const crowd = Array.from({ length: 20 }, open);
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(dials).toHaveLength(20 + probes);
+    for (const { stillQueued } of crowd) expect(stillQueued).toHaveBeenCalledTimes(1 + 10);
+  },
+);
 
 test("a dial that is overtaken again and again is repeated with backoff, one spare at a time", async () => {
-  const { health, dials, open } = slowVoter();
+  const { health, dials, open } = slowVoter({ count: 3 });
   open();
   setInterval(() => health.dialAccepted(Date.now()), 100);
   await vi.advanceTimersByTimeAsync(19_000);
