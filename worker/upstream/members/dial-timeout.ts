@@ -1,8 +1,9 @@
 /**
  * When the edge gives up a dial to a member. A lone dial has two seconds. Among many, it may be slow only because of
  * the others, at the member or at the edge itself, and repeating them all would make that worse. So such a dial may
- * finish, unless its member accepts no dial while another member accepts a probe. If that one is then slow too, the
- * crowd itself is the cause, and stays. A dial to a sole member may finish, because the crowd may be at other isolates.
+ * finish, unless its member accepts no dial while another member accepts a probe. At a member that has accepted a probe
+ * just before, the crowd itself is the likely cause, so it leaves only for a much faster one. A dial to a sole member
+ * may finish too, because the crowd may be at other isolates.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within, type WaitBounds } from "../../../shared/base/time/timers.ts";
@@ -14,8 +15,6 @@ import type { Member, Members } from "./members.ts";
 
 /** The first check leaves a probe the time to decide by the usual timeout. */
 export const CHECK_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
-/** A member that has accepted a probe keeps the crowd's dials for this long. */
-const TRUST_MILLISECONDS = LIMITS.clientTimeoutMilliseconds;
 /** gRPC gives a connect as long. */
 const DIAL_MILLISECONDS_MAX = 20_000;
 
@@ -46,17 +45,16 @@ export function dialTimeout(dial: Dial): WaitBounds {
     const check = (): void => {
       waited += CHECK_MILLISECONDS;
       isCrowded ||= window.isCrowded;
-      const isOutrun = isRecent(health.outrunAt, LIMITS.clientConnectMilliseconds);
+      const { isOutrun, isTrusted } = health;
       const isPreferred = members.current.name === member.name && !isOutrun;
-      const isTrusted = isRecent(health.probePassedAt, TRUST_MILLISECONDS);
       const mayFinish =
         isOnlyChoice || (isCrowded && (isPreferred || isTrusted || isAccepting(health)));
       if (waited >= (mayFinish ? millisecondsMax : LIMITS.clientConnectMilliseconds))
         return expire();
       // Dials that hang for good must not keep the window shut once their member is back.
-      if (isAccepting(health)) window.renew(place);
+      if (isTrusted || isAccepting(health)) window.renew(place);
       cancel = runtimeTimer(CHECK_MILLISECONDS, check);
-      const mayLeave = isCrowded && isPreferred && members.count > 1 && !isTrusted;
+      const mayLeave = isCrowded && isPreferred && members.count > 1;
       if (mayLeave && health.claimProbe()) void probeAnother(dial, waited / CHECK_MILLISECONDS);
     };
     let cancel = runtimeTimer(CHECK_MILLISECONDS, check);
@@ -93,12 +91,13 @@ function isAccepting({ acceptedAt }: HealthRecord): boolean {
 
 /** Each round probes another member, because the next one may be down too. */
 async function probeAnother({ members, health, healthTable }: Dial, round: number): Promise<void> {
-  const other = members.at(1 + ((round - 1) % (members.count - 1)));
+  // The crowd would move to the next member, so only that one's speed is a reason to leave a trusted one.
+  const other = members.at(health.isTrusted ? 1 : 1 + ((round - 1) % (members.count - 1)));
+  const dialedAt = Date.now();
   try {
     const socket = await dialWithin(other, { milliseconds: LIMITS.clientConnectMilliseconds });
     socket.close();
-    health.outrunAt = Date.now();
-    healthTable.of(other).probePassedAt = Date.now();
+    health.probePassed(healthTable.of(other), Date.now() - dialedAt);
   } catch {
     // The other member is no better, so the dials stay.
   }

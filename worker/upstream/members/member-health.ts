@@ -11,6 +11,7 @@
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
+import { LIMITS } from "../../../shared/base/limits.ts";
 import {
   COMMITTING_MILLISECONDS,
   SILENCE_MILLISECONDS,
@@ -26,6 +27,8 @@ const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
 /** Dials that begin within this time may reach a voter in any order. */
 const REORDER_MILLISECONDS = 300;
+/** A member that has accepted a probe is trusted for this long, unless another accepts one this many times faster. */
+const TRUST = { milliseconds: LIMITS.clientTimeoutMilliseconds, factor: 2 };
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 /** A write that takes longer than this has most likely waited in a queue. */
@@ -50,9 +53,10 @@ export class HealthRecord implements EndpointHealth {
   /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
   acceptedAt = -Infinity;
   /** When another member last accepted a probe while this one's dials were waiting. */
-  outrunAt = -Infinity;
-  /** When it last accepted such a probe itself. */
-  probePassedAt = -Infinity;
+  #outrunAt = -Infinity;
+  /** When it last accepted such a probe itself, and how long that took. */
+  #trustedAt = -Infinity;
+  #probeMilliseconds = 0;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
   /** When the newest of the dials that a voter has accepted began. */
@@ -74,6 +78,16 @@ export class HealthRecord implements EndpointHealth {
   /** Whether it completes queued writes, so that its queue explains a timeout. */
   get isServingQueue(): boolean {
     return isRecent(this.#servedAt, COMMITTING_MILLISECONDS);
+  }
+
+  /** Whether the dials that wait for it should move on. */
+  get isOutrun(): boolean {
+    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
+  }
+
+  /** Whether it has lately accepted a probe, so that a crowd's dials explain its silence. */
+  get isTrusted(): boolean {
+    return isRecent(this.#trustedAt, TRUST.milliseconds);
   }
 
   /** Reports a sign of a queue of writes. */
@@ -134,6 +148,15 @@ export class HealthRecord implements EndpointHealth {
     if (isRecent(Math.max(this.acceptedAt, this.#probedAt), RACES_APART_MILLISECONDS)) return false;
     this.#probedAt = Date.now();
     return true;
+  }
+
+  /** Reports that another member has accepted a probe in this time, while this one's dials were waiting. */
+  probePassed(other: HealthRecord, milliseconds: number): void {
+    if (this.isTrusted && TRUST.factor * milliseconds >= this.#probeMilliseconds) return;
+    this.#outrunAt = Date.now();
+    this.#trustedAt = -Infinity;
+    other.#trustedAt = Date.now();
+    other.#probeMilliseconds = milliseconds;
   }
 }
 

@@ -61,7 +61,9 @@ function fakeMember() {
         );
       const socket = Object.assign(new EventTarget(), {
         isDead: false,
-        close: () => undefined,
+        close(): void {
+          socket.isDead = true;
+        },
         send(data: unknown): void {
           if (data !== LINK_PING) return;
           member.pings += 1;
@@ -321,25 +323,37 @@ test("a crowd leaves a member that serves its open sockets but accepts no new on
 });
 
 test.for([
-  { openMilliseconds: 8000, connected: 20 },
-  { openMilliseconds: 60_000, connected: 0 },
+  { probe: 15, dial: 8000, connected: 20, endedAfter: undefined },
+  { probe: 15, dial: 60_000, connected: 0, endedAfter: 13_000 },
+  { probe: 100, dial: 8000, connected: 0, endedAfter: 4000 },
 ])(
-  "a crowd waits ten seconds at the member that accepted its probe (dials of $openMilliseconds ms)",
-  async ({ openMilliseconds, connected }) => {
+  "a crowd stays ten seconds at a member that accepted its probe, unless that was slow ($probe ms, then $dial ms)",
+  async ({ probe, dial, connected, endedAfter }) => {
     const { near, other, end, open } = await edgeWith(0);
+    const began = Date.now();
+    const endings = new Set<number>();
+    end.mockImplementation(() => endings.add(Date.now() - began));
     near.openMilliseconds = 60_000;
+    other.openMilliseconds = probe;
     const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
     await vi.advanceTimersByTimeAsync(1900);
     near.openMilliseconds = 10;
-    other.openMilliseconds = openMilliseconds;
-    await vi.advanceTimersByTimeAsync(8000);
-    expect(near.sockets).toHaveLength(20);
-    expect(end).not.toHaveBeenCalled();
-    await vi.advanceTimersByTimeAsync(4000);
+    other.openMilliseconds = dial;
+    await vi.advanceTimersByTimeAsync(12_000);
     expect(sockets.filter(({ member }) => member?.name === other.name)).toHaveLength(connected);
-    expect(end).toHaveBeenCalledTimes(20 - connected);
+    expect([...endings]).toEqual(endedAfter === undefined ? [] : [endedAfter]);
   },
 );
+
+test("dials at a member that accepted their probe keep their places in the window", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.openMilliseconds = 60_000;
+  Array.from({ length: 100 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(1900);
+  other.openMilliseconds = 8000;
+  await vi.advanceTimersByTimeAsync(8000);
+  expect(other.sockets).toHaveLength(64 + 1);
+});
 
 test("queued sockets keep their order, tenants take turns, and one that has closed is never dialled", async () => {
   const { near, open } = await edgeWith(0);
