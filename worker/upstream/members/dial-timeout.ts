@@ -51,7 +51,7 @@ export function dialTimeout(dial: Dial): WaitBounds {
         isOnlyChoice || (isCrowded && (isPreferred || isTrusted || isAccepting(health)));
       if (waited >= (mayFinish ? millisecondsMax : LIMITS.clientConnectMilliseconds))
         return expire();
-      // Dials that hang for good must not keep the window shut once their member is back.
+      // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
       if (isTrusted || isAccepting(health)) window.renew(place);
       cancel = runtimeTimer(CHECK_MILLISECONDS, check);
       const mayLeave = isCrowded && isPreferred && members.count > 1;

@@ -80,10 +80,10 @@ function fakeMember() {
   return member;
 }
 
-async function edgeWith(watchers: number) {
+async function edgeWith(watchers: number, further: ReturnType<typeof fakeMember>[] = []) {
   const near = fakeMember();
   const other = fakeMember();
-  const ring = new FixedRing([near, other] as unknown as Member[]);
+  const ring = new FixedRing([near, other, ...further] as unknown as Member[]);
   const health = new HealthTable();
   const end = vi.fn();
   const open = ({
@@ -344,6 +344,31 @@ test.for([
     expect([...endings]).toEqual(endedAfter === undefined ? [] : [endedAfter]);
   },
 );
+
+test("dials at a member that accepted their probe finish although the ring moves on", async () => {
+  const { near, other, ring, open } = await edgeWith(0);
+  near.openMilliseconds = 60_000;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(1900);
+  other.openMilliseconds = 5000;
+  await vi.advanceTimersByTimeAsync(600);
+  ring.leave(other as unknown as Member);
+  await vi.advanceTimersByTimeAsync(5000);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
+});
+
+test("a fast member doesn't drive a crowd from a probed one to the slow one between them", async () => {
+  const third = Object.assign(fakeMember(), { openMilliseconds: 60_000 });
+  const { near, other, open } = await edgeWith(0, [third]);
+  near.openMilliseconds = 60_000;
+  other.openMilliseconds = 100;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(1900);
+  near.openMilliseconds = 10;
+  other.openMilliseconds = 5000;
+  await vi.advanceTimersByTimeAsync(5200);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
+});
 
 test("dials at a member that accepted their probe keep their places in the window", async () => {
   const { near, other, open } = await edgeWith(0);
