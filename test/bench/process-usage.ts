@@ -2,7 +2,8 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
-const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
+/** It is read at its first use, because unit tests import this file, and Windows has no `getconf`. */
+let ticksPerSecond: number | undefined;
 
 export interface Usage {
   readonly cpuSeconds: number;
@@ -20,6 +21,7 @@ function field(text: string, name: string): number {
 }
 
 function usageOf(pid: number): Usage {
+  ticksPerSecond ??= Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   // The name in parentheses may contain spaces. utime and stime are the 12th and 13th fields after
   // it.
@@ -27,7 +29,7 @@ function usageOf(pid: number): Usage {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   const io = readFileSync(`/proc/${pid}/io`, "utf8");
   return {
-    cpuSeconds: (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND,
+    cpuSeconds: (Number(fields[11]) + Number(fields[12])) / ticksPerSecond,
     rssBytes: field(status, "VmRSS") * 1024,
     anonymousBytes: field(status, "RssAnon") * 1024,
     storageBytes: field(io, "write_bytes"),

@@ -1,7 +1,7 @@
 /** Bundles the cluster's Worker from today's sources, and from the last release's in git's history. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { copyFileSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { bundle } from "../../node-runner/cli/dev/edge.ts";
 import { ROOT } from "../runner/plan.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
@@ -34,8 +34,10 @@ export function checkOut(release: string): string {
     "package.json",
   ];
   execFileSync("git", ["archive", "--output", archive, release, ...paths], { cwd: ROOT });
-  execFileSync("tar", ["-xf", archive], { cwd: folder });
-  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+  // Git Bash's tar would take a drive letter for a remote host.
+  execFileSync("tar", ["-xf", basename(archive)], { cwd: folder });
+  // On Windows, any other link needs a privilege.
+  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"), "junction");
   return folder;
 }
 

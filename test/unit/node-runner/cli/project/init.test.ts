@@ -1,6 +1,6 @@
 /** `quorate init` on files as people save them. `test/package` runs the result in wrangler. */
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { isAbsolute, join, parse, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { planInit } from "../../../../../node-runner/cli/project/init-plan.ts";
 import { readLocalSecrets } from "../../../../../node-runner/cli/project/local-secrets.ts";
@@ -42,8 +42,10 @@ test("a new project below a link finds the package from its real folder", async 
   fs.symlinkSync(real, join(folder, "link"), "junction");
   planInit(join(folder, "link", "app"), {}).draft.write();
   const source = JSON.parse(read("a/b/app/package.json")).dependencies.quorate as string;
-  const found = join(fs.realpathSync(join(real, "app")), source.slice("file:".length));
-  expect(found).toBe(packageRoot());
+  const path = source.slice("file:".length);
+  expect(resolve(fs.realpathSync(join(real, "app")), path)).toBe(packageRoot());
+  // On Windows, no relative path leads to another drive.
+  expect(isAbsolute(path)).toBe(parse(real).root !== parse(packageRoot()).root);
 });
 
 test("AGENTS.md keeps its text, and names pages that the manual has", async () => {

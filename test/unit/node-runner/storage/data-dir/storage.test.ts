@@ -249,12 +249,15 @@ describe("log and database together", () => {
   });
 
   test("a damaged database and a truncated one are refused by name", async () => {
-    await fill(await open(), 2000);
-    await opened?.close();
+    const storage = await open();
+    await fill(storage, 2000);
+    // On Windows the file grows ahead of its pages, so half of the file may hold them all.
+    const { totalBytes } = storage.backend.sizes();
+    await storage.close();
     opened = undefined;
     const path = join(dataDir, "member/db/1/data.mdb");
     const bytes = await readFile(path);
-    await writeFile(path, bytes.subarray(0, bytes.length >> 1));
+    await writeFile(path, bytes.subarray(0, totalBytes >> 1));
     await expect(open()).rejects.toThrow(/db\/1\/data.mdb is damaged: it ends after \d+ bytes/);
     await writeFile(path, bytes.fill(0xee, 0, 8192));
     await expect(open()).rejects.toThrow("db/1/data.mdb is damaged: no database begins at 0");
