@@ -25,6 +25,7 @@ test.for([
   { voters: 1, writers: 0, clients: 400, handshake: 15, interval: 1, loss: 0 },
   { voters: 1, writers: 0, clients: 300, handshake: 8, interval: 1, loss: 500 },
   { voters: 1, writers: 0, clients: 300, handshake: 1, interval: 1, loss: 7000 },
+  { voters: 1, writers: 0, clients: 100, handshake: 1, interval: 1, loss: 8300 },
   { voters: 1, writers: 0, clients: 600, handshake: 5, interval: 10, loss: 500 },
   // The writers' sockets hear the voter that loses the dials.
   { voters: 3, writers: 9, clients: 100, handshake: 1, interval: 1, loss: 500 },

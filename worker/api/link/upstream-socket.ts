@@ -29,11 +29,9 @@ import {
   type LinkCallFrame,
   type LinkWelcome,
 } from "../../../shared/wire/link.ts";
-import { dialTimeout, dialWithin, type Dial } from "../../upstream/members/dial-timeout.ts";
+import { DialRace } from "../../upstream/members/dial-race.ts";
 import { QueuedDial } from "../../upstream/members/dial-window.ts";
-import { withMember } from "../../upstream/members/failover.ts";
 import type { Member, Members } from "../../upstream/members/members.ts";
-import { VoterDial } from "../../upstream/members/voter-dial.ts";
 import { knownFrames, reportReplies, withEdgeBlamed } from "./member-failure.ts";
 import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
@@ -58,7 +56,7 @@ interface UpstreamHost {
 interface OpenOptions {
   /** Tenants take turns in the queue of dials. */
   readonly tenant?: number;
-  /** Called now and then while the socket waits in that queue, or behind a crowd at a voter. */
+  /** Called now and then while the socket waits in that queue, or behind a crowd at a member. */
   readonly stillQueued?: () => void;
 }
 
@@ -127,20 +125,13 @@ export class UpstreamSocket {
       if (this.#isClosed) return;
       if (place === undefined)
         return this.#listener.end(TRY_AGAIN_LATER, "too many clients connect: try again");
-      // Each attempt has a timeout of its own.
-      await withMember(members, Infinity, async (member) => {
-        if (this.#isClosed) return;
-        const healthTable = this.#health;
-        const dial = {
-          members,
-          member,
-          health: healthTable.of(member),
-          healthTable,
-          window,
-          place,
-        };
-        await window.timed(place, member.name, () => this.#dial(dial, stillQueued));
+      const race = new DialRace(members, this.#health, place, {
+        isClosed: () => this.#isClosed,
+        stillQueued,
+        listen: (member, socket) => this.#listen(member, socket),
       });
+      const winner = await race.run();
+      if (winner !== undefined) this.#opened(winner.dial.member, winner.socket);
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
       this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
@@ -192,20 +183,15 @@ export class UpstreamSocket {
       if (this.#socket === socket) this.#listener.end(code, reason);
     };
     socket.binaryType = "arraybuffer";
-    socket.addEventListener("message", ({ data }) => this.#receive(member, data));
+    socket.addEventListener("message", ({ data }) => {
+      // The winner of the dials' race may speak before `open` resumes, but a loser is not heard afterwards.
+      if ((this.#socket ?? socket) === socket) this.#receive(member, data);
+    });
     socket.addEventListener("close", ({ code, reason }) => broke(code, reason));
     socket.addEventListener("error", () => broke());
   }
 
-  /** Resolves once the member's socket is open. */
-  async #dial(dial: Dial, stillQueued: () => void): Promise<void> {
-    const { member, health } = dial;
-    const waiter = { stillQueued, isClosed: () => this.#isClosed };
-    const dialer = member.isServerless === true ? new VoterDial(dial, waiter) : member;
-    const socket = await dialWithin(dialer, dialTimeout(dial), (each) =>
-      this.#listen(member, each),
-    );
-    health.acceptedAt = Date.now();
+  #opened(member: Member, socket: SocketLike): void {
     if (this.#isClosed) return socket.close();
     this.#socket = socket;
     this.member = member;

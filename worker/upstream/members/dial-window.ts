@@ -143,20 +143,14 @@ export class DialWindow {
     }
   }
 
-  /** Runs a dial, and adjusts the window by its duration. */
-  async timed(place: Place, memberName: string, dial: () => Promise<void>): Promise<void> {
-    const dialedAt = Date.now();
-    this.renew(place);
-    try {
-      await dial();
-    } catch (error) {
-      // A prompt refusal says nothing about a queue.
-      if (!isRecent(dialedAt, QUEUED_MILLISECONDS)) this.#resize(-1);
-      throw error;
-    }
-    const milliseconds = Date.now() - dialedAt;
+  dialAccepted(memberName: string, milliseconds: number): void {
     const fastest = this.#record(memberName, milliseconds);
     this.#resize(hasQueued(milliseconds, fastest) ? -1 : 1);
+  }
+
+  dialFailed(milliseconds: number): void {
+    // A prompt refusal says nothing about a queue.
+    if (milliseconds >= QUEUED_MILLISECONDS) this.#resize(-1);
   }
 
   /** Records a dial's duration, and returns that of the member's fastest recent dial. */

@@ -17,7 +17,7 @@ import { CLUSTER_HEADER, OTHER_CLUSTER_STATUS } from "../../../shared/wire/clust
 import type { LinkWelcome } from "../../../shared/wire/link.ts";
 import { ADDRESS_HEADER } from "../../cluster/http-call.ts";
 import type { Settings } from "../../settings/settings.ts";
-import { DialTimeoutError } from "./dial-timeout.ts";
+import { DialTimeoutError } from "./member-dial.ts";
 import { memberOver, type Member, type MemberInit } from "./members.ts";
 
 /** How long a failure is reported without a new attempt, and the time between two log lines about it. */

@@ -7,7 +7,7 @@
  * - One socket at a time tests a silent member, and the others take its verdict.
  * - A busy member's writes wait in its queue, and aren't repeated at another member.
  * - A member whose reads keep losing to their hedges is left for the faster one.
- * - Only a few sockets dial at once (`dial-window.ts`), and only dials that seem lost are repeated (`voter-dial.ts`).
+ * - Only a few sockets dial at once (`dial-window.ts`), and only dials that seem lost are repeated (`dial-race.ts`).
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
@@ -27,8 +27,8 @@ const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
 /** Dials that begin within this time may reach a voter in any order. */
 const REORDER_MILLISECONDS = 300;
-/** A member that has accepted a probe is trusted for this long, unless another accepts one this many times faster. */
-const TRUST = { milliseconds: LIMITS.clientTimeoutMilliseconds, factor: 2 };
+/** A crowd's dial that waits this long is worth a probe, which can then decide by a lone dial's timeout. */
+export const STALL_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 /** A write that takes longer than this has most likely waited in a queue. */
@@ -51,15 +51,12 @@ export class HealthRecord implements EndpointHealth {
   /** When it last served a proxied request. A later failure resets this. */
   proxiedAt = -Infinity;
   /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
-  acceptedAt = -Infinity;
+  #acceptedAt = -Infinity;
   /** When another member last accepted a probe while this one's dials were waiting. */
   #outrunAt = -Infinity;
-  /** When it last accepted such a probe itself, and how long that took. */
-  #trustedAt = -Infinity;
-  #probeMilliseconds = 0;
   #heardAt = -Infinity;
   #racedAt = -Infinity;
-  /** When the newest of the dials that a voter has accepted began. */
+  /** When the newest of the dials that it has accepted began. */
   #newestDialAt = -Infinity;
   #probedAt = -Infinity;
   #busyAt = -Infinity;
@@ -80,14 +77,17 @@ export class HealthRecord implements EndpointHealth {
     return isRecent(this.#servedAt, COMMITTING_MILLISECONDS);
   }
 
-  /** Whether the dials that wait for it should move on. */
-  get isOutrun(): boolean {
-    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
+  get hasEverAccepted(): boolean {
+    return this.#acceptedAt > -Infinity;
   }
 
-  /** Whether it has lately accepted a probe, so that a crowd's dials explain its silence. */
-  get isTrusted(): boolean {
-    return isRecent(this.#trustedAt, TRUST.milliseconds);
+  get isAccepting(): boolean {
+    return isRecent(this.#acceptedAt, STALL_MILLISECONDS);
+  }
+
+  /** Whether the sockets that wait for it should dial the next member too. */
+  get isOutrun(): boolean {
+    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
   }
 
   /** Reports a sign of a queue of writes. */
@@ -133,30 +133,27 @@ export class HealthRecord implements EndpointHealth {
   }
 
   dialAccepted(dialedAt: number): void {
+    this.#acceptedAt = Date.now();
     if (!this.hasOvertaken(dialedAt)) this.#newestDialAt = dialedAt;
   }
 
-  /** Whether a voter has accepted a dial that began clearly later than this one. */
+  /** Whether it has accepted a dial that began clearly later than this one. */
   hasOvertaken(dialedAt: number): boolean {
     // After the clock has jumped back, an old dial must not pass for a later one.
     if (this.#newestDialAt > Date.now() + REORDER_MILLISECONDS) return false;
     return this.#newestDialAt > dialedAt + REORDER_MILLISECONDS;
   }
 
-  /** Returns whether the caller is the one to send a probe, because the member has lately accepted no dial. */
+  /** Returns whether the caller is the one to send the probes for the dials that wait for this member. */
   claimProbe(): boolean {
-    if (isRecent(Math.max(this.acceptedAt, this.#probedAt), RACES_APART_MILLISECONDS)) return false;
+    if (isRecent(this.#probedAt, STALL_MILLISECONDS)) return false;
     this.#probedAt = Date.now();
     return true;
   }
 
-  /** Reports that another member has accepted a probe in this time, while this one's dials were waiting. */
-  probePassed(other: HealthRecord, milliseconds: number): void {
-    if (this.isTrusted && TRUST.factor * milliseconds >= this.#probeMilliseconds) return;
+  /** Reports that another member has accepted a probe, while this one's dials were waiting. */
+  outrun(): void {
     this.#outrunAt = Date.now();
-    this.#trustedAt = -Infinity;
-    other.#trustedAt = Date.now();
-    other.#probeMilliseconds = milliseconds;
   }
 }
 

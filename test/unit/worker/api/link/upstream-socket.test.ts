@@ -218,21 +218,25 @@ test("a far member keeps the full window after a dial that reused a connection",
 });
 
 test.each([
-  { fastest: 1, later: 400 },
-  { fastest: 500, later: 1100 },
-])("dials that slow from $fastest to $later ms shrink the window", async ({ fastest, later }) => {
-  const { near, open } = await edgeWith(0);
-  near.openMilliseconds = fastest;
-  open();
-  near.openMilliseconds = later;
-  Array.from({ length: 63 }, () => open());
-  await vi.advanceTimersByTimeAsync(later);
-  Array.from({ length: 20 }, () => open());
-  expect(near.sockets).toHaveLength(64 + 8);
-  await vi.advanceTimersByTimeAsync(20_000);
-  Array.from({ length: 100 }, () => open());
-  expect(near.sockets).toHaveLength(64 + 20 + 64);
-});
+  { fastest: 1, later: 400, probes: 0 },
+  { fastest: 500, later: 1100, probes: 1 },
+])(
+  "dials that slow from $fastest to $later ms shrink the window",
+  async ({ fastest, later, probes }) => {
+    const { near, open } = await edgeWith(0);
+    near.openMilliseconds = fastest;
+    open();
+    near.openMilliseconds = later;
+    Array.from({ length: 63 }, () => open());
+    await vi.advanceTimersByTimeAsync(later);
+    Array.from({ length: 20 }, () => open());
+    expect(near.sockets).toHaveLength(64 + probes + 8);
+    await vi.advanceTimersByTimeAsync(20_000);
+    const before = near.sockets.length;
+    Array.from({ length: 100 }, () => open());
+    expect(near.sockets).toHaveLength(before + 64);
+  },
+);
 
 test("500 sockets reach a far member within a call's default timeout", async () => {
   const { near, open } = await edgeWith(0);
@@ -322,69 +326,94 @@ test("a crowd leaves a member that serves its open sockets but accepts no new on
   expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
 });
 
-test.for([
-  { probe: 15, dial: 8000, connected: 20, endedAfter: undefined },
-  { probe: 15, dial: 60_000, connected: 0, endedAfter: 13_000 },
-  { probe: 100, dial: 8000, connected: 0, endedAfter: 4000 },
-])(
-  "a crowd stays ten seconds at a member that accepted its probe, unless that was slow ($probe ms, then $dial ms)",
-  async ({ probe, dial, connected, endedAfter }) => {
-    const { near, other, end, open } = await edgeWith(0);
-    const began = Date.now();
-    const endings = new Set<number>();
-    end.mockImplementation(() => endings.add(Date.now() - began));
-    near.openMilliseconds = 60_000;
-    other.openMilliseconds = probe;
-    const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
-    await vi.advanceTimersByTimeAsync(1900);
-    near.openMilliseconds = 10;
-    other.openMilliseconds = dial;
-    await vi.advanceTimersByTimeAsync(12_000);
-    expect(sockets.filter(({ member }) => member?.name === other.name)).toHaveLength(connected);
-    expect([...endings]).toEqual(endedAfter === undefined ? [] : [endedAfter]);
-  },
-);
-
-test("dials at a member that accepted their probe finish although the ring moves on", async () => {
-  const { near, other, ring, open } = await edgeWith(0);
-  near.openMilliseconds = 60_000;
+test("a crowd's dials go on beside those to the next member, and may still win", async () => {
+  const { near, other, open, end } = await edgeWith(0);
+  near.openMilliseconds = 3000;
   const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
-  await vi.advanceTimersByTimeAsync(1900);
-  other.openMilliseconds = 5000;
-  await vi.advanceTimersByTimeAsync(600);
-  ring.leave(other as unknown as Member);
-  await vi.advanceTimersByTimeAsync(5000);
-  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
-});
-
-test("a fast member doesn't drive a crowd from a probed one to the slow one between them", async () => {
-  const third = Object.assign(fakeMember(), { openMilliseconds: 60_000 });
-  const { near, other, open } = await edgeWith(0, [third]);
-  near.openMilliseconds = 60_000;
-  other.openMilliseconds = 100;
-  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
-  await vi.advanceTimersByTimeAsync(1900);
-  near.openMilliseconds = 10;
-  other.openMilliseconds = 5000;
-  await vi.advanceTimersByTimeAsync(5200);
-  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([other]));
-});
-
-test("dials at a member that accepted their probe keep their places in the window", async () => {
-  const { near, other, open } = await edgeWith(0);
-  near.openMilliseconds = 60_000;
-  Array.from({ length: 100 }, () => open({ watches: false }));
   await vi.advanceTimersByTimeAsync(1900);
   other.openMilliseconds = 8000;
-  await vi.advanceTimersByTimeAsync(8000);
-  expect(other.sockets).toHaveLength(64 + 1);
+  await vi.advanceTimersByTimeAsync(1200);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([near]));
+  expect(other.sockets.length).toBeGreaterThan(20);
+  await vi.advanceTimersByTimeAsync(2000);
+  expect([...near.sockets, ...other.sockets].filter(({ isDead }) => !isDead)).toHaveLength(20);
+  expect(end).not.toHaveBeenCalled();
+});
+
+test("a crowd moves on again if the next member fails just after its probe", async () => {
+  const third = fakeMember();
+  const { near, other, open } = await edgeWith(0, [third]);
+  near.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(1900);
+  other.isSilent = true;
+  await vi.advanceTimersByTimeAsync(2200);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([third]));
+});
+
+test("a crowd passes each silent member in two seconds, as a lone dial does", async () => {
+  const further = [fakeMember(), fakeMember(), fakeMember()];
+  const { near, other, open } = await edgeWith(0, further);
+  for (const member of [near, other, further[0]]) Object.assign(member ?? {}, { isSilent: true });
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(6100);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([further[1]]));
+});
+
+test("a crowd that no member accepts only probes, and repeats its lost dials once its member is back", async () => {
+  const { near, other, open, end } = await edgeWith(0);
+  near.isSilent = other.isSilent = true;
+  const stillQueued = vi.fn();
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false, stillQueued }));
+  await vi.advanceTimersByTimeAsync(8300);
+  expect([near.sockets.length, other.sockets.length]).toEqual([20 + 8, 8]);
+  expect(stillQueued.mock.calls.length).toBeGreaterThan(20 * 8);
+  near.isSilent = false;
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([near]));
+  expect(end).not.toHaveBeenCalled();
+});
+
+test("the lost dials of clients that have left are not repeated", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.isSilent = other.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(500);
+  near.isSilent = false;
+  for (const socket of sockets.slice(1)) socket.close();
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(sockets[0]?.member).toBe(near);
+  expect(near.sockets).toHaveLength(20 + 2);
+});
+
+test("a crowd that no member accepts is closed after 20 seconds at each, and leaves nothing behind", async () => {
+  const { near, other, open, end } = await edgeWith(0);
+  near.isSilent = other.isSilent = true;
+  Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(39_900);
+  expect(end).not.toHaveBeenCalled();
+  await vi.advanceTimersByTimeAsync(2200);
+  expect(end).toHaveBeenCalledTimes(20);
+  expect([...near.sockets, ...other.sockets].filter(({ isDead }) => !isDead)).toEqual([]);
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test("a lone dial is neither reported nor probed for", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.openMilliseconds = 1900;
+  const stillQueued = vi.fn();
+  const socket = open({ stillQueued });
+  await vi.advanceTimersByTimeAsync(1950);
+  expect(socket.member).toBe(near);
+  expect([near.sockets.length, other.sockets.length]).toEqual([1, 0]);
+  expect(stillQueued).not.toHaveBeenCalled();
 });
 
 test("queued sockets keep their order, tenants take turns, and one that has closed is never dialled", async () => {
   const { near, open } = await edgeWith(0);
   near.openMilliseconds = 1900;
   const stillQueued = vi.fn();
-  const dialing = Array.from({ length: 64 }, () => open({ watches: false, stillQueued }));
+  const dialing = Array.from({ length: 64 }, () => open({ watches: false }));
   const queued = [0, 0, 0, 1].map((tenant) => open({ tenant, stillQueued }));
   await vi.advanceTimersByTimeAsync(1100);
   expect(stillQueued).toHaveBeenCalledTimes(4);

@@ -1,0 +1,148 @@
+/**
+ * How a socket of the edge finds a member that accepts it. A lone dial has two seconds, and then the next member gets
+ * its turn. A dial to a sole member has longer, because a crowd may be at other isolates.
+ *
+ * In a crowd, a dial may be slow only because of the others, at the member or at the edge itself, and repeating them
+ * all would make that worse. So the edge tells the client to wait, and owns the retry. While dials take over a second,
+ * one socket a second sends a probe to every member:
+ *
+ * - If the same member accepts it, the dials that it has overtaken are lost, and get a spare (`member-dial.ts`).
+ * - If another accepts it, dials of two seconds give the next member its turn. But their member may only be working on
+ *   all its handshakes at once. So they go on, as in Happy Eyeballs (RFC 8305), and the first socket that opens wins.
+ */
+import { LIMITS } from "../../../shared/base/limits.ts";
+import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
+import { endpointsOf } from "../../../shared/transport/endpoints.ts";
+import type { SocketLike } from "../../../shared/transport/platform.ts";
+import type { DialWindow, Place } from "./dial-window.ts";
+import { withMember } from "./failover.ts";
+import { DialTimeoutError, MemberDial } from "./member-dial.ts";
+import { STALL_MILLISECONDS, type HealthTable } from "./member-health.ts";
+import type { Member, Members } from "./members.ts";
+
+/** A probe belongs to another request, which may be unable to wake this one. So a socket polls for the verdict. */
+const CHECK_MILLISECONDS = STALL_MILLISECONDS / 4;
+/** gRPC gives a connect as long. */
+const TURN_MILLISECONDS_MAX = 20_000;
+
+/** The client's socket that waits for the dials. */
+export interface Waiter {
+  isClosed(): boolean;
+  /** In a crowd, it is called when the dial begins, each second while it waits, and when it is accepted. */
+  stillQueued(): void;
+  /** Gets each socket before it opens, so that it misses no message. */
+  listen(member: Member, socket: SocketLike): void;
+}
+
+interface Winner {
+  readonly dial: MemberDial;
+  readonly socket: SocketLike;
+}
+
+export class DialRace {
+  readonly #members: Members;
+  readonly #health: HealthTable;
+  readonly #window: DialWindow;
+  readonly #place: Place;
+  readonly #waiter: Waiter;
+  /** Each member's dial, and its timeout if its turn has ended with one. */
+  readonly #dials = new Map<MemberDial, DialTimeoutError | undefined>();
+  readonly #winner = Promise.withResolvers<Winner>();
+  /** Once a client was told to wait, it relies on the edge's retry, so this stays set. */
+  #isCrowded = false;
+
+  constructor(members: Members, health: HealthTable, place: Place, waiter: Waiter) {
+    this.#members = members;
+    this.#health = health;
+    this.#window = health.dialsTo(members);
+    this.#place = place;
+    this.#waiter = waiter;
+  }
+
+  /** Resolves to undefined if the client leaves between two turns. Rejects once every member has had its turn. */
+  async run(): Promise<Winner | undefined> {
+    try {
+      const winner = await withMember(this.#members, Infinity, async (member) =>
+        this.#waiter.isClosed() ? undefined : this.#takeTurn(member),
+      );
+      if (winner === undefined) return undefined;
+      const { dial } = winner;
+      this.#dials.delete(dial);
+      this.#window.dialAccepted(dial.member.name, dial.milliseconds);
+      // The hello now goes to the end of the same backlog.
+      this.#reportCrowd();
+      return winner;
+    } finally {
+      for (const [loser, timeout] of this.#dials) loser.abort(timeout);
+    }
+  }
+
+  /** Dials the member, and resolves when any dial wins. Rejects when this one fails, or its turn is over. */
+  async #takeTurn(member: Member): Promise<Winner> {
+    const turn = Promise.withResolvers<Winner>();
+    void this.#winner.promise.then(turn.resolve);
+    // The socket may have left the edge's queue just before its first report was due.
+    this.#reportCrowd();
+    this.#window.renew(this.#place);
+    const listen = (socket: SocketLike): void => this.#waiter.listen(member, socket);
+    const dial = new MemberDial(member, this.#health.of(member), listen);
+    this.#dials.set(dial, undefined);
+    dial.open().then((socket) => this.#winner.resolve({ dial, socket }), turn.reject);
+    const check = (waited: number): void => {
+      this.#isCrowded ||= this.#window.isCrowded;
+      const mustEnd = waited >= this.#millisecondsMax(dial);
+      if (mustEnd || (waited >= LIMITS.clientConnectMilliseconds && dial.health.isOutrun)) {
+        const timeout = new DialTimeoutError();
+        this.#dials.set(dial, timeout);
+        if (mustEnd) dial.abort(timeout);
+        return turn.reject(timeout);
+      }
+      cancelCheck = runtimeTimer(CHECK_MILLISECONDS, () => check(waited + CHECK_MILLISECONDS));
+      this.#keepDialing(dial, waited);
+    };
+    let cancelCheck = runtimeTimer(CHECK_MILLISECONDS, () => check(CHECK_MILLISECONDS));
+    try {
+      return await turn.promise;
+    } catch (error) {
+      this.#window.dialFailed(dial.milliseconds);
+      throw error;
+    } finally {
+      cancelCheck();
+    }
+  }
+
+  /** Makes the reports, retries and probes that are due. */
+  #keepDialing(dial: MemberDial, waited: number): void {
+    // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
+    if (dial.health.isAccepting) this.#window.renew(this.#place);
+    if (!this.#isCrowded || waited < STALL_MILLISECONDS) return;
+    if (waited % STALL_MILLISECONDS === 0) this.#reportCrowd();
+    if (!this.#waiter.isClosed()) dial.retryIfOvertaken();
+    if (!dial.health.claimProbe()) return;
+    for (const target of endpointsOf(this.#members)) void this.#probe(target, dial);
+  }
+
+  #millisecondsMax({ member, health }: MemberDial): number {
+    // An address that has never worked may be wrong, and its client should hear that in time.
+    const isKnown = member.isServerless === true || health.hasEverAccepted;
+    const mayFinish = this.#isCrowded || (this.#members.count === 1 && isKnown);
+    return mayFinish ? TURN_MILLISECONDS_MAX : LIMITS.clientConnectMilliseconds;
+  }
+
+  #reportCrowd(): void {
+    this.#isCrowded ||= this.#window.isCrowded;
+    if (this.#isCrowded && !this.#waiter.isClosed()) this.#waiter.stillQueued();
+  }
+
+  async #probe(target: Member, { member, health }: MemberDial): Promise<void> {
+    const probe = new MemberDial(target, this.#health.of(target));
+    try {
+      await within(probe.open(), { milliseconds: LIMITS.clientConnectMilliseconds });
+      if (target.name !== member.name) health.outrun();
+    } catch {
+      // A failed probe shows no better choice, so the sockets keep waiting.
+    } finally {
+      probe.abort();
+    }
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * One socket's dial to one member, and its retries. In a crowd, a slow dial is most likely in the member's backlog,
+ * which would grow faster than it drains if each were repeated. So a dial counts as lost, and gets a spare, only once
+ * a later one has overtaken it. The older attempt goes on, because it may only be at a slower relay.
+ */
+import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
+import { STALL_MILLISECONDS, type HealthRecord } from "./member-health.ts";
+import type { Member } from "./members.ts";
+
+/** A dial that is aborted for this reason counts against its member, unlike one that has lost a race. */
+export class DialTimeoutError extends Error {
+  constructor() {
+    super("timed out");
+  }
+}
+
+export class MemberDial {
+  readonly member: Member;
+  readonly health: HealthRecord;
+  readonly #listen: ((socket: SocketLike) => void) | undefined;
+  readonly #outcome = Promise.withResolvers<SocketLike>();
+  /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
+  readonly #attempts = new Set<AbortController>();
+  readonly #beganAt = Date.now();
+  /** When the latest attempt began. */
+  #dialedAt = 0;
+  /** The wait from which the next spare is allowed. */
+  #retryFrom = 0;
+
+  /** `listen` gets each socket before it opens, so that it misses no message. */
+  constructor(member: Member, health: HealthRecord, listen?: (socket: SocketLike) => void) {
+    this.member = member;
+    this.health = health;
+    this.#listen = listen;
+  }
+
+  /** How long it has taken so far. */
+  get milliseconds(): number {
+    return Date.now() - this.#beganAt;
+  }
+
+  /** Resolves to the first socket that opens. Rejects if all attempts fail, but not because of `abort`. */
+  open(): Promise<SocketLike> {
+    this.#attempt();
+    return this.#outcome.promise;
+  }
+
+  retryIfOvertaken(): void {
+    const waited = this.milliseconds;
+    if (waited < this.#retryFrom || !this.health.hasOvertaken(this.#dialedAt)) return;
+    // Among busy relays, dials overtake each other all the time, so the retries back off.
+    this.#retryFrom = 2 * waited + STALL_MILLISECONDS;
+    const [, spare] = this.#attempts;
+    if (spare !== undefined) this.#drop(spare);
+    this.#attempt();
+  }
+
+  /** Ends the attempts, and closes the socket if it has opened. */
+  abort(reason?: unknown): void {
+    for (const attempt of this.#attempts) this.#drop(attempt, reason);
+  }
+
+  #attempt(): void {
+    const attempt = new AbortController();
+    this.#attempts.add(attempt);
+    this.#dialedAt = Date.now();
+    this.#connect(attempt, this.#dialedAt).catch((error: unknown) => {
+      if (attempt.signal.aborted) return;
+      this.#drop(attempt, error);
+      if (this.#attempts.size === 0) this.#outcome.reject(error);
+    });
+  }
+
+  async #connect(attempt: AbortController, dialedAt: number): Promise<void> {
+    const { signal } = attempt;
+    const socket = await this.member.dial(signal);
+    if (signal.aborted) return socket.close();
+    signal.addEventListener("abort", () => socket.close(), { once: true });
+    this.#listen?.(socket);
+    await whenOpen(socket);
+    if (signal.aborted) return;
+    this.health.dialAccepted(dialedAt);
+    for (const other of this.#attempts) if (other !== attempt) this.#drop(other);
+    this.#outcome.resolve(socket);
+  }
+
+  #drop(attempt: AbortController, reason?: unknown): void {
+    this.#attempts.delete(attempt);
+    attempt.abort(reason);
+  }
+}
