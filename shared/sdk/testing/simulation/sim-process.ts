@@ -52,7 +52,17 @@ export class SimProcess {
 
   /** Sets a timer in the world's time, and returns a function that cancels it. */
   after(milliseconds: number, run: () => void): () => void {
-    return this.world.schedule(milliseconds, () => this.enter(run));
+    // A timer that is due may wait behind other input, which can still cancel it.
+    let isCanceled = false;
+    const cancel = this.world.schedule(milliseconds, () => {
+      this.enter(() => {
+        if (!isCanceled) run();
+      });
+    });
+    return () => {
+      isCanceled = true;
+      cancel();
+    };
   }
 
   sleep(milliseconds: number): Promise<void> {
