@@ -125,7 +125,8 @@ export class UpstreamSocket {
       if (this.#isClosed) return;
       if (place === undefined)
         return this.#listener.end(TRY_AGAIN_LATER, "too many clients connect: try again");
-      const race = new DialRace(members, this.#health, place, {
+      const route = { members, health: this.#health, window, place };
+      const race = new DialRace(route, {
         isClosed: () => this.#isClosed,
         stillQueued,
         listen: (member, socket) => this.#listen(member, socket),

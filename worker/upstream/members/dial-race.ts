@@ -22,6 +22,11 @@ import type { Member, Members } from "./members.ts";
 
 /** A probe belongs to another request, which may be unable to wake this one. So a socket polls for the verdict. */
 const CHECK_MILLISECONDS = STALL_MILLISECONDS / 4;
+/**
+ * A voter that takes a crowd's dials may fall silent for all its work. If it has just accepted their probe, they most
+ * likely explain its silence, and silencing yet another voter could cost the quorum. So it may be silent this long.
+ */
+const PROBED_VOTER_MILLISECONDS = 3 * LIMITS.clientConnectMilliseconds;
 /** gRPC gives a connect as long. */
 const TURN_MILLISECONDS_MAX = 20_000;
 
@@ -32,6 +37,13 @@ export interface Waiter {
   stillQueued(): void;
   /** Gets each socket before it opens, so that it misses no message. */
   listen(member: Member, socket: SocketLike): void;
+}
+
+interface Route {
+  readonly members: Members;
+  readonly health: HealthTable;
+  readonly window: DialWindow;
+  readonly place: Place;
 }
 
 interface Winner {
@@ -50,11 +62,14 @@ export class DialRace {
   readonly #winner = Promise.withResolvers<Winner>();
   /** Once a client was told to wait, it relies on the edge's retry, so this stays set. */
   #isCrowded = false;
+  /** The waits in this turn from which the next report is due, and the next probes are allowed. */
+  #reportFrom = 0;
+  #probeFrom = 0;
 
-  constructor(members: Members, health: HealthTable, place: Place, waiter: Waiter) {
+  constructor({ members, health, window, place }: Route, waiter: Waiter) {
     this.#members = members;
     this.#health = health;
-    this.#window = health.dialsTo(members);
+    this.#window = window;
     this.#place = place;
     this.#waiter = waiter;
   }
@@ -87,11 +102,12 @@ export class DialRace {
     const listen = (socket: SocketLike): void => this.#waiter.listen(member, socket);
     const dial = new MemberDial(member, this.#health.of(member), listen);
     this.#dials.set(dial, undefined);
+    this.#reportFrom = this.#probeFrom = STALL_MILLISECONDS;
     dial.open().then((socket) => this.#winner.resolve({ dial, socket }), turn.reject);
     const check = (waited: number): void => {
       this.#isCrowded ||= this.#window.isCrowded;
       const mustEnd = waited >= this.#millisecondsMax(dial);
-      if (mustEnd || (waited >= LIMITS.clientConnectMilliseconds && dial.health.isOutrun)) {
+      if (mustEnd || this.#isOutrun(dial, waited)) {
         const timeout = new DialTimeoutError();
         this.#dials.set(dial, timeout);
         if (mustEnd) dial.abort(timeout);
@@ -114,17 +130,33 @@ export class DialRace {
   /** Makes the reports, retries and probes that are due. */
   #keepDialing(dial: MemberDial, waited: number): void {
     // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
-    if (dial.health.isAccepting) this.#window.renew(this.#place);
+    if (dial.health.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#place);
     if (!this.#isCrowded || waited < STALL_MILLISECONDS) return;
-    if (waited % STALL_MILLISECONDS === 0) this.#reportCrowd();
-    if (!this.#waiter.isClosed()) dial.retryIfOvertaken();
-    if (!dial.health.claimProbe()) return;
+    if (waited >= this.#reportFrom) {
+      this.#reportFrom = waited + STALL_MILLISECONDS;
+      this.#reportCrowd();
+    }
+    const isClosed = this.#waiter.isClosed();
+    if (!isClosed) dial.retryIfOvertaken();
+    // If all clients have short timeouts, only the first probes for one that has left can move the isolate on.
+    if (isClosed && waited >= LIMITS.clientConnectMilliseconds) return;
+    if (waited < this.#probeFrom || !dial.health.claimProbe()) return;
+    // Probes are subrequests, of which a request on the free plan has 50. So the sockets take turns.
+    this.#probeFrom = waited + this.#members.count * STALL_MILLISECONDS;
     for (const target of endpointsOf(this.#members)) void this.#probe(target, dial);
+  }
+
+  #isOutrun({ member, health }: MemberDial, waited: number): boolean {
+    const usual = LIMITS.clientConnectMilliseconds;
+    const fellSilent =
+      health.hasAcceptedWithin(waited + usual) && !health.hasAcceptedWithin(waited);
+    const isProbedVoter = member.isServerless === true && this.#dials.size > 1 && fellSilent;
+    return health.isOutrun && waited >= (isProbedVoter ? PROBED_VOTER_MILLISECONDS : usual);
   }
 
   #millisecondsMax({ member, health }: MemberDial): number {
     // An address that has never worked may be wrong, and its client should hear that in time.
-    const isKnown = member.isServerless === true || health.hasEverAccepted;
+    const isKnown = member.isServerless === true || health.hasAcceptedWithin(Infinity);
     const mayFinish = this.#isCrowded || (this.#members.count === 1 && isKnown);
     return mayFinish ? TURN_MILLISECONDS_MAX : LIMITS.clientConnectMilliseconds;
   }
@@ -135,10 +167,12 @@ export class DialRace {
   }
 
   async #probe(target: Member, { member, health }: MemberDial): Promise<void> {
-    const probe = new MemberDial(target, this.#health.of(target));
+    const isSame = target.name === member.name;
+    // The table may have forgotten the record that the waiting dials read.
+    const probe = new MemberDial(target, isSame ? health : this.#health.of(target));
     try {
       await within(probe.open(), { milliseconds: LIMITS.clientConnectMilliseconds });
-      if (target.name !== member.name) health.outrun();
+      if (!isSame) health.outrun();
     } catch {
       // A failed probe shows no better choice, so the sockets keep waiting.
     } finally {

@@ -3,8 +3,9 @@
  * which would grow faster than it drains if each were repeated. So a dial counts as lost, and gets a spare, only once
  * a later one has overtaken it. The older attempt goes on, because it may only be at a slower relay.
  */
+import { LIMITS } from "../../../shared/base/limits.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
-import { STALL_MILLISECONDS, type HealthRecord } from "./member-health.ts";
+import type { HealthRecord } from "./member-health.ts";
 import type { Member } from "./members.ts";
 
 /** A dial that is aborted for this reason counts against its member, unlike one that has lost a race. */
@@ -22,8 +23,6 @@ export class MemberDial {
   /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
   readonly #attempts = new Set<AbortController>();
   readonly #beganAt = Date.now();
-  /** When the latest attempt began. */
-  #dialedAt = 0;
   /** The wait from which the next spare is allowed. */
   #retryFrom = 0;
 
@@ -45,11 +44,12 @@ export class MemberDial {
     return this.#outcome.promise;
   }
 
+  /** A spare may be lost too, so it gets only a lone dial's time. But spares that silence the member are left alone. */
   retryIfOvertaken(): void {
-    const waited = this.milliseconds;
-    if (waited < this.#retryFrom || !this.health.hasOvertaken(this.#dialedAt)) return;
-    // Among busy relays, dials overtake each other all the time, so the retries back off.
-    this.#retryFrom = 2 * waited + STALL_MILLISECONDS;
+    const { health, milliseconds } = this;
+    if (milliseconds < this.#retryFrom || !health.hasOvertaken(this.#beganAt)) return;
+    if (!health.hasAcceptedWithin(LIMITS.clientConnectMilliseconds)) return;
+    this.#retryFrom = milliseconds + LIMITS.clientConnectMilliseconds;
     const [, spare] = this.#attempts;
     if (spare !== undefined) this.#drop(spare);
     this.#attempt();
@@ -63,15 +63,15 @@ export class MemberDial {
   #attempt(): void {
     const attempt = new AbortController();
     this.#attempts.add(attempt);
-    this.#dialedAt = Date.now();
-    this.#connect(attempt, this.#dialedAt).catch((error: unknown) => {
+    this.#connect(attempt).catch((error: unknown) => {
       if (attempt.signal.aborted) return;
       this.#drop(attempt, error);
       if (this.#attempts.size === 0) this.#outcome.reject(error);
     });
   }
 
-  async #connect(attempt: AbortController, dialedAt: number): Promise<void> {
+  async #connect(attempt: AbortController): Promise<void> {
+    const dialedAt = Date.now();
     const { signal } = attempt;
     const socket = await this.member.dial(signal);
     if (signal.aborted) return socket.close();

@@ -25,7 +25,7 @@ import type { Members } from "./members.ts";
 /** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
-/** Dials that begin within this time may reach a voter in any order. */
+/** Dials that begin within this time may reach a member in any order. */
 const REORDER_MILLISECONDS = 300;
 /** A crowd's dial that waits this long is worth a probe, which can then decide by a lone dial's timeout. */
 export const STALL_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
@@ -77,14 +77,6 @@ export class HealthRecord implements EndpointHealth {
     return isRecent(this.#servedAt, COMMITTING_MILLISECONDS);
   }
 
-  get hasEverAccepted(): boolean {
-    return this.#acceptedAt > -Infinity;
-  }
-
-  get isAccepting(): boolean {
-    return isRecent(this.#acceptedAt, STALL_MILLISECONDS);
-  }
-
   /** Whether the sockets that wait for it should dial the next member too. */
   get isOutrun(): boolean {
     return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
@@ -130,6 +122,10 @@ export class HealthRecord implements EndpointHealth {
     if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;
+  }
+
+  hasAcceptedWithin(milliseconds: number): boolean {
+    return isRecent(this.#acceptedAt, milliseconds);
   }
 
   dialAccepted(dialedAt: number): void {

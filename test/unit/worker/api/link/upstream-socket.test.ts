@@ -14,6 +14,7 @@ import {
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
 import { SharedTimer } from "../../../../../worker/cluster/shared-timer.ts";
+import { DialTimeoutError } from "../../../../../worker/upstream/members/member-dial.ts";
 import { HealthTable } from "../../../../../worker/upstream/members/member-health.ts";
 import type { Member } from "../../../../../worker/upstream/members/members.ts";
 
@@ -52,8 +53,8 @@ function fakeMember() {
     openMilliseconds: 1,
     pongMilliseconds: 1,
     pings: 0,
-    sockets: [] as { isDead: boolean }[],
-    dial(): SocketLike {
+    sockets: [] as { isDead: boolean; signal: AbortSignal | undefined }[],
+    dial(signal?: AbortSignal): SocketLike {
       const emit = (event: Event, delay: number): void =>
         void setTimeout(
           () => member.isSilent || socket.isDead || socket.dispatchEvent(event),
@@ -61,6 +62,7 @@ function fakeMember() {
         );
       const socket = Object.assign(new EventTarget(), {
         isDead: false,
+        signal,
         close(): void {
           socket.isDead = true;
         },
@@ -86,6 +88,7 @@ async function edgeWith(watchers: number, further: ReturnType<typeof fakeMember>
   const ring = new FixedRing([near, other, ...further] as unknown as Member[]);
   const health = new HealthTable();
   const end = vi.fn();
+  const batch = vi.fn();
   const open = ({
     watches = true,
     tenant = 0,
@@ -93,7 +96,7 @@ async function edgeWith(watchers: number, further: ReturnType<typeof fakeMember>
   } = {}): UpstreamSocket => {
     const socket = new UpstreamSocket(
       { members: ring, health, after: new SharedTimer(() => Date.now()).after },
-      { batch() {}, pong() {}, visible: (error) => error, end },
+      { batch, pong() {}, visible: (error) => error, end },
       new ClientWindow(),
     );
     if (watches) socket.send([WATCH]);
@@ -106,7 +109,7 @@ async function edgeWith(watchers: number, further: ReturnType<typeof fakeMember>
     await vi.advanceTimersByTimeAsync(70);
   }
   const keepFirstBusy = (): void => void setInterval(() => sockets[0]?.ping(), 100);
-  return { near, other, ring, end, open, keepFirstBusy };
+  return { near, other, ring, health, batch, end, open, keepFirstBusy };
 }
 
 test("idle watchers ping rarely, and all leave a silent member within ten seconds", async () => {
@@ -396,6 +399,109 @@ test("a crowd that no member accepts is closed after 20 seconds at each, and lea
   expect(end).toHaveBeenCalledTimes(20);
   expect([...near.sockets, ...other.sockets].filter(({ isDead }) => !isDead)).toEqual([]);
   expect(vi.getTimerCount()).toBe(0);
+});
+
+test("a dial that lost the race is not heard, and counts against its member only if it was overdue", async () => {
+  const { near, other, open, batch } = await edgeWith(0);
+  near.isSilent = true;
+  Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(2100);
+  expect(batch).toHaveBeenCalledTimes(20);
+  const [loser] = near.sockets;
+  const data = Uint8Array.from(joinFrames([WELCOME])).buffer;
+  (loser as unknown as EventTarget).dispatchEvent(new MessageEvent("message", { data }));
+  expect(batch).toHaveBeenCalledTimes(20);
+  expect(loser?.signal?.reason).toBeInstanceOf(DialTimeoutError);
+  const [probe] = other.sockets;
+  expect(probe?.signal?.aborted).toBe(true);
+  expect(probe?.signal?.reason).not.toBeInstanceOf(DialTimeoutError);
+});
+
+test("a lone dial ends with its turn", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.isSilent = true;
+  other.openMilliseconds = 1000;
+  open();
+  await vi.advanceTimersByTimeAsync(2100);
+  expect(near.sockets.map(({ isDead }) => isDead)).toEqual([true]);
+});
+
+test("dials that time out shrink the window, and keep their places at the next member", async () => {
+  const { near, other, open } = await edgeWith(0);
+  near.isSilent = true;
+  const sockets = Array.from({ length: 100 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(1900);
+  other.openMilliseconds = 60_000;
+  await vi.advanceTimersByTimeAsync(200);
+  for (const socket of sockets.slice(0, 50)) socket.close();
+  await vi.advanceTimersByTimeAsync(2800);
+  // Places expire only when the window is used.
+  open();
+  await vi.advanceTimersByTimeAsync(0);
+  const probesMax = 4;
+  expect(other.sockets.length).toBeLessThanOrEqual(64 + probesMax);
+});
+
+test("dials keep their places while their member accepts others", async () => {
+  const { near, other, health, open } = await edgeWith(0);
+  near.openMilliseconds = other.openMilliseconds = 60_000;
+  Array.from({ length: 100 }, () => open({ watches: false }));
+  setInterval(() => health.of(near).dialAccepted(0), 500);
+  await vi.advanceTimersByTimeAsync(8100);
+  expect(near.sockets).toHaveLength(64 + 8);
+});
+
+test.for([
+  { isServerless: false, milliseconds: 2000 },
+  { isServerless: true, milliseconds: 6000 },
+])(
+  "a member that accepts a probe and falls silent keeps the crowd for $milliseconds ms (voter: $isServerless)",
+  async ({ isServerless, milliseconds }) => {
+    const third = fakeMember();
+    const { near, other, open } = await edgeWith(0, [third]);
+    Object.assign(other, { isServerless });
+    near.isSilent = true;
+    const [socket] = Array.from({ length: 20 }, () => open({ watches: false }));
+    await vi.advanceTimersByTimeAsync(1900);
+    other.isSilent = true;
+    await vi.advanceTimersByTimeAsync(milliseconds);
+    expect(socket?.member).toBeUndefined();
+    await vi.advanceTimersByTimeAsync(200);
+    expect(socket?.member).toBe(third);
+  },
+);
+
+test("a socket leaves the next probes to others, so that it keeps within its subrequests", async () => {
+  const { near, other, open } = await edgeWith(0, [
+    Object.assign(fakeMember(), { isSilent: true }),
+  ]);
+  near.isSilent = other.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(2100);
+  for (const socket of sockets.slice(0, -1)) socket.close();
+  await vi.advanceTimersByTimeAsync(9000);
+  expect(other.sockets).toHaveLength(2 + 3);
+});
+
+test("a crowd whose clients all leave early still moves the isolate to a working member", async () => {
+  const { near, other, ring, open } = await edgeWith(0);
+  near.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(500);
+  for (const socket of sockets) socket.close();
+  await vi.advanceTimersByTimeAsync(1600);
+  expect(ring.current).toBe(other);
+});
+
+test("lost dials are repeated although the isolate has forgotten their member meanwhile", async () => {
+  const { near, other, health, open } = await edgeWith(0);
+  near.isSilent = other.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(500);
+  for (let store = 0; store < 1000; store += 1) health.of({ name: `${store}` });
+  near.isSilent = false;
+  await vi.advanceTimersByTimeAsync(1000);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([near]));
 });
 
 test("a lone dial is neither reported nor probed for", async () => {

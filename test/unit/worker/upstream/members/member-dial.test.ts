@@ -36,11 +36,20 @@ test("a dial is not repeated while its member accepts only dials that began with
   expect(attempts).toHaveLength(1);
 });
 
-test("a dial that is overtaken again and again is repeated with backoff, one spare at a time", async () => {
+test("an overtaken dial is repeated every two seconds while others are accepted, one spare at a time", async () => {
   const { attempts, waitOneSecond } = slowDial();
-  for (let second = 0; second < 19; second += 1) await waitOneSecond();
-  expect(attempts.map(({ at }) => at)).toEqual([0, 1000, 3000, 7000, 15_000]);
+  await waitOneSecond();
+  for (let second = 0; second < 6; second += 1) await waitOneSecond({ isOvertaken: false });
+  expect(attempts.map(({ at }) => at)).toEqual([0, 1000, 3000, 5000, 7000]);
   expect(attempts.map(({ signal }) => signal.aborted)).toEqual([false, true, true, true, false]);
+});
+
+test("a spare is not replaced while its member is silent", async () => {
+  const { dial, attempts, waitOneSecond } = slowDial();
+  await waitOneSecond();
+  await vi.advanceTimersByTimeAsync(5000);
+  dial.retryIfOvertaken();
+  expect(attempts).toHaveLength(2);
 });
 
 test.for([0, 1])(
