@@ -9,6 +9,7 @@
  * - If the same member accepts it, the dials that it has overtaken are lost, and get a spare (`member-dial.ts`).
  * - If another accepts it, dials of two seconds give the next member its turn. But their member may only be working on
  *   all its handshakes at once. So they go on, as in Happy Eyeballs (RFC 8305), and the first socket that opens wins.
+ *   A voter that falls silent under the moved dials gets longer.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
@@ -27,6 +28,8 @@ const CHECK_MILLISECONDS = STALL_MILLISECONDS / 4;
  * likely explain its silence, and silencing yet another voter could cost the quorum. So it may be silent this long.
  */
 const PROBED_VOTER_MILLISECONDS = 3 * LIMITS.clientConnectMilliseconds;
+/** Probes are subrequests, of which a request on the free plan has 50. After this many, other sockets send them. */
+const PROBES_MAX = 20;
 /** gRPC gives a connect as long. */
 const TURN_MILLISECONDS_MAX = 20_000;
 
@@ -65,6 +68,7 @@ export class DialRace {
   /** The waits in this turn from which the next report is due, and the next probes are allowed. */
   #reportFrom = 0;
   #probeFrom = 0;
+  #probes = 0;
 
   constructor({ members, health, window, place }: Route, waiter: Waiter) {
     this.#members = members;
@@ -140,18 +144,19 @@ export class DialRace {
     if (!isClosed) dial.retryIfOvertaken();
     // If all clients have short timeouts, only the first probes for one that has left can move the isolate on.
     if (isClosed && waited >= LIMITS.clientConnectMilliseconds) return;
-    if (waited < this.#probeFrom || !dial.health.claimProbe()) return;
-    // Probes are subrequests, of which a request on the free plan has 50. So the sockets take turns.
-    this.#probeFrom = waited + this.#members.count * STALL_MILLISECONDS;
+    if (waited < this.#probeFrom || this.#probes >= PROBES_MAX || !dial.health.claimProbe()) return;
+    // A request may have only six connections pending, so a socket lets its probes end before it sends more.
+    this.#probeFrom = waited + LIMITS.clientConnectMilliseconds;
+    this.#probes += this.#members.count;
     for (const target of endpointsOf(this.#members)) void this.#probe(target, dial);
   }
 
-  #isOutrun({ member, health }: MemberDial, waited: number): boolean {
-    const usual = LIMITS.clientConnectMilliseconds;
-    const fellSilent =
-      health.hasAcceptedWithin(waited + usual) && !health.hasAcceptedWithin(waited);
-    const isProbedVoter = member.isServerless === true && this.#dials.size > 1 && fellSilent;
-    return health.isOutrun && waited >= (isProbedVoter ? PROBED_VOTER_MILLISECONDS : usual);
+  #isOutrun({ member, health, milliseconds }: MemberDial, waited: number): boolean {
+    if (!health.isOutrun || waited < LIMITS.clientConnectMilliseconds) return false;
+    const hasMovedHere = this.#dials.size > 1;
+    const wasProbed = health.hasAcceptedWithin(milliseconds + LIMITS.clientConnectMilliseconds);
+    const fellSilent = hasMovedHere && wasProbed && !health.hasAcceptedWithin(milliseconds);
+    return member.isServerless !== true || !fellSilent || waited >= PROBED_VOTER_MILLISECONDS;
   }
 
   #millisecondsMax({ member, health }: MemberDial): number {

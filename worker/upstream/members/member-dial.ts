@@ -23,8 +23,7 @@ export class MemberDial {
   /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
   readonly #attempts = new Set<AbortController>();
   readonly #beganAt = Date.now();
-  /** The wait from which the next spare is allowed. */
-  #retryFrom = 0;
+  #retriedAt = -Infinity;
 
   /** `listen` gets each socket before it opens, so that it misses no message. */
   constructor(member: Member, health: HealthRecord, listen?: (socket: SocketLike) => void) {
@@ -44,14 +43,17 @@ export class MemberDial {
     return this.#outcome.promise;
   }
 
-  /** A spare may be lost too, so it gets only a lone dial's time. But spares that silence the member are left alone. */
   retryIfOvertaken(): void {
-    const { health, milliseconds } = this;
-    if (milliseconds < this.#retryFrom || !health.hasOvertaken(this.#beganAt)) return;
-    if (!health.hasAcceptedWithin(LIMITS.clientConnectMilliseconds)) return;
-    this.#retryFrom = milliseconds + LIMITS.clientConnectMilliseconds;
+    if (!this.health.hasOvertaken(this.#beganAt)) return;
+    const spareAge = Date.now() - this.#retriedAt;
+    if (spareAge < LIMITS.clientConnectMilliseconds) return;
     const [, spare] = this.#attempts;
-    if (spare !== undefined) this.#drop(spare);
+    if (spare !== undefined) {
+      // A spare may be lost too. But if the member is silent, or takes as long for others, it is only in the backlog.
+      if (!this.health.hasAcceptedFasterThan(spareAge)) return;
+      this.#drop(spare);
+    }
+    this.#retriedAt = Date.now();
     this.#attempt();
   }
 

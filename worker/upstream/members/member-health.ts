@@ -27,6 +27,8 @@ const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
 /** Dials that begin within this time may reach a member in any order. */
 const REORDER_MILLISECONDS = 300;
+/** Dials in one backlog differ by less than this. */
+const FASTER_FACTOR = 1.5;
 /** A crowd's dial that waits this long is worth a probe, which can then decide by a lone dial's timeout. */
 export const STALL_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
 /** A member counts as busy for this long after a sign of a queue. */
@@ -52,6 +54,8 @@ export class HealthRecord implements EndpointHealth {
   proxiedAt = -Infinity;
   /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
   #acceptedAt = -Infinity;
+  /** How long that dial took. */
+  #acceptedMilliseconds = 0;
   /** When another member last accepted a probe while this one's dials were waiting. */
   #outrunAt = -Infinity;
   #heardAt = -Infinity;
@@ -128,8 +132,15 @@ export class HealthRecord implements EndpointHealth {
     return isRecent(this.#acceptedAt, milliseconds);
   }
 
+  /** Whether it has just accepted a dial in clearly less than this time. */
+  hasAcceptedFasterThan(milliseconds: number): boolean {
+    const isFaster = FASTER_FACTOR * this.#acceptedMilliseconds < milliseconds;
+    return isFaster && this.hasAcceptedWithin(LIMITS.clientConnectMilliseconds);
+  }
+
   dialAccepted(dialedAt: number): void {
     this.#acceptedAt = Date.now();
+    this.#acceptedMilliseconds = this.#acceptedAt - dialedAt;
     if (!this.hasOvertaken(dialedAt)) this.#newestDialAt = dialedAt;
   }
 

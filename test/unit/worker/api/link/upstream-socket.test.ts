@@ -471,16 +471,16 @@ test.for([
   },
 );
 
-test("a socket leaves the next probes to others, so that it keeps within its subrequests", async () => {
-  const { near, other, open } = await edgeWith(0, [
-    Object.assign(fakeMember(), { isSilent: true }),
-  ]);
+test("a socket sends probes every two seconds at most, and keeps within its subrequests", async () => {
+  const { near, other, open } = await edgeWith(0);
   near.isSilent = other.isSilent = true;
   const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
   await vi.advanceTimersByTimeAsync(2100);
   for (const socket of sockets.slice(0, -1)) socket.close();
-  await vi.advanceTimersByTimeAsync(9000);
-  expect(other.sockets).toHaveLength(2 + 3);
+  await vi.advanceTimersByTimeAsync(8000);
+  expect(other.sockets).toHaveLength(2 + 4);
+  await vi.advanceTimersByTimeAsync(29_000);
+  expect(near.sockets.length + other.sockets.length).toBe(20 + 1 + 2 * 2 + 20);
 });
 
 test("a crowd whose clients all leave early still moves the isolate to a working member", async () => {

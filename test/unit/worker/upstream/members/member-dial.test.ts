@@ -38,10 +38,16 @@ test("a dial is not repeated while its member accepts only dials that began with
 
 test("an overtaken dial is repeated every two seconds while others are accepted, one spare at a time", async () => {
   const { attempts, waitOneSecond } = slowDial();
-  await waitOneSecond();
-  for (let second = 0; second < 6; second += 1) await waitOneSecond({ isOvertaken: false });
+  for (let second = 0; second < 7; second += 1) await waitOneSecond();
   expect(attempts.map(({ at }) => at)).toEqual([0, 1000, 3000, 5000, 7000]);
   expect(attempts.map(({ signal }) => signal.aborted)).toEqual([false, true, true, true, false]);
+});
+
+test("a spare is not replaced while its member works through a backlog", async () => {
+  const { attempts, waitOneSecond } = slowDial();
+  await waitOneSecond();
+  for (let second = 0; second < 6; second += 1) await waitOneSecond({ isOvertaken: false });
+  expect(attempts).toHaveLength(2);
 });
 
 test("a spare is not replaced while its member is silent", async () => {
