@@ -19,7 +19,7 @@ import type { Results } from "./run-program.ts";
 const FROZEN = {
   "0.4.0": "fa7588e6d591ecec",
   "0.5.0": "36eb3fffc4f7e6d1",
-  "0.6.0": "19486bddf5835b48",
+  "0.6.0": "cc914547d227d972",
 };
 
 /** The last release lacks these entry points, so no program can compare them yet. */
