@@ -11,6 +11,7 @@
  *   all its handshakes at once. So they go on, as in Happy Eyeballs (RFC 8305), and the first socket that opens wins.
  *   A voter that falls silent under the moved dials gets longer.
  */
+import { deferred } from "../../../shared/base/deferred.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -62,7 +63,7 @@ export class DialRace {
   readonly #waiter: Waiter;
   /** Each member's dial, and its timeout if its turn has ended with one. */
   readonly #dials = new Map<MemberDial, DialTimeoutError | undefined>();
-  readonly #winner = Promise.withResolvers<Winner>();
+  readonly #winner = deferred<Winner>();
   /** Once a client was told to wait, it relies on the edge's retry, so this stays set. */
   #isCrowded = false;
   /** The waits in this turn from which the next report is due, and the next probes are allowed. */
@@ -98,7 +99,7 @@ export class DialRace {
 
   /** Dials the member, and resolves when any dial wins. Rejects when this one fails, or its turn is over. */
   async #takeTurn(member: Member): Promise<Winner> {
-    const turn = Promise.withResolvers<Winner>();
+    const turn = deferred<Winner>();
     void this.#winner.promise.then(turn.resolve);
     // The socket may have left the edge's queue just before its first report was due.
     this.#reportCrowd();

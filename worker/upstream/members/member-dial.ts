@@ -3,6 +3,7 @@
  * which would grow faster than it drains if each were repeated. So a dial counts as lost, and gets a spare, only once
  * a later one has overtaken it. The older attempt goes on, because it may only be at a slower relay.
  */
+import { deferred } from "../../../shared/base/deferred.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import type { HealthRecord } from "./member-health.ts";
@@ -19,7 +20,7 @@ export class MemberDial {
   readonly member: Member;
   readonly health: HealthRecord;
   readonly #listen: ((socket: SocketLike) => void) | undefined;
-  readonly #outcome = Promise.withResolvers<SocketLike>();
+  readonly #outcome = deferred<SocketLike>();
   /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
   readonly #attempts = new Set<AbortController>();
   readonly #beganAt = Date.now();
