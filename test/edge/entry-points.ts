@@ -2,10 +2,12 @@
 import { expect, vi } from "vitest";
 import { createServer } from "node:http";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { rpcError, RpcError } from "../../shared/api/errors.ts";
 import type { Services } from "../../shared/peer/services.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import type { SocketLike } from "../../shared/transport/platform.ts";
+import { LOOKUP_PAUSE_MILLISECONDS } from "../../worker/upstream/voters/voter-ring.ts";
 import { clientCalls } from "../support/clients/entry-calls.ts";
 import type { AppCall, Calls, Failure } from "../support/clients/entry-calls.ts";
 import { attachLink } from "../support/peers/attach-link.ts";
@@ -135,6 +137,7 @@ export async function deployServerless(
     edge.platform.set({ faults: [{ objects: "^quorate/\\d$", ...fault }] });
   const next = { methods: "^link", count: 1 };
   const memberReads = (): Promise<number> => objectCalls({ edge }, /^quorate\/\d link/);
+  const faults = async (): Promise<number> => (await edge.platform.report()).enforced.faults ?? 0;
   const expectCallByRpc = async (): Promise<void> => {
     await edge.platform.clear();
     const headers = { authorization: `Bearer ${variables["QUORATE_SECRET"]}` };
@@ -149,11 +152,13 @@ export async function deployServerless(
     loseResponse: () => inject({ kind: "lostResponse", ...next }),
     reset: async () => {
       await edge.platform.set({ faults: [] });
-      // After a fault at each voter, the edge posts its calls until it has looked the voters up again.
+      // After a fault at each voter, the edge posts a call, to look the voters up again. That must not be the
+      // next test's call, which its fault would miss. But a lookup is due only after a pause since the last.
+      if ((await faults()) > 0) await sleep(LOOKUP_PAUSE_MILLISECONDS);
       await vi.waitFor(expectCallByRpc, { timeout: 30_000 });
       await edge.platform.clear();
     },
-    faults: async () => (await edge.platform.report()).enforced.faults ?? 0,
+    faults,
     memberReads,
     stop: () => edge.stop(),
   };

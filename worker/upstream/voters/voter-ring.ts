@@ -28,7 +28,7 @@ import { RegionalRoute } from "./regional-route.ts";
 import { isRelayFailure, VoterRoute } from "./voter-route.ts";
 
 /** The least time between two lookups by one isolate. */
-const LOOKUP_PAUSE_MILLISECONDS = 1000;
+export const LOOKUP_PAUSE_MILLISECONDS = 1000;
 
 /**
  * Only `#use` changes the voters, and it keeps these invariants:
