@@ -9,7 +9,6 @@
  * - If the same member accepts it, the dials that it has overtaken are lost, and get a spare (`member-dial.ts`).
  * - If another accepts it, dials of two seconds give the next member its turn. But their member may only be working on
  *   all its handshakes at once. So they go on, as in Happy Eyeballs (RFC 8305), and the first socket that opens wins.
- *   A voter that falls silent under the moved dials gets longer.
  */
 import { deferred } from "../../../shared/base/deferred.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -25,12 +24,10 @@ import type { Member, Members } from "./members.ts";
 /** A probe belongs to another request, which may be unable to wake this one. So a socket polls for the verdict. */
 const CHECK_MILLISECONDS = STALL_MILLISECONDS / 4;
 /**
- * A voter that takes a crowd's dials may fall silent for all its work. If it has just accepted their probe, they most
- * likely explain its silence, and silencing yet another voter could cost the quorum. So it may be silent this long.
+ * Probes and spares are subrequests, of which a request on the free plan has 50. After so many of both, a socket
+ * leaves the probes to other sockets, and then sends no more spares.
  */
-const PROBED_VOTER_MILLISECONDS = 3 * LIMITS.clientConnectMilliseconds;
-/** Probes are subrequests, of which a request on the free plan has 50. After this many, other sockets send them. */
-const PROBES_MAX = 20;
+const EXTRA_DIALS_MAX = { probes: 20, spares: 35 };
 /** gRPC gives a connect as long. */
 const TURN_MILLISECONDS_MAX = 20_000;
 
@@ -61,15 +58,14 @@ export class DialRace {
   readonly #window: DialWindow;
   readonly #place: Place;
   readonly #waiter: Waiter;
-  /** Each member's dial, and its timeout if its turn has ended with one. */
-  readonly #dials = new Map<MemberDial, DialTimeoutError | undefined>();
+  /** The dials of this turn and the earlier ones. */
+  readonly #dials = new Set<MemberDial>();
   readonly #winner = deferred<Winner>();
-  /** Once a client was told to wait, it relies on the edge's retry, so this stays set. */
-  #isCrowded = false;
+  #wasCrowded = false;
   /** The waits in this turn from which the next report is due, and the next probes are allowed. */
   #reportFrom = 0;
   #probeFrom = 0;
-  #probes = 0;
+  #extraDials = 0;
 
   constructor({ members, health, window, place }: Route, waiter: Waiter) {
     this.#members = members;
@@ -93,7 +89,7 @@ export class DialRace {
       this.#reportCrowd();
       return winner;
     } finally {
-      for (const [loser, timeout] of this.#dials) loser.abort(timeout);
+      for (const loser of this.#dials) loser.abort();
     }
   }
 
@@ -106,17 +102,16 @@ export class DialRace {
     this.#window.renew(this.#place);
     const listen = (socket: SocketLike): void => this.#waiter.listen(member, socket);
     const dial = new MemberDial(member, this.#health.of(member), listen);
-    this.#dials.set(dial, undefined);
+    this.#dials.add(dial);
     this.#reportFrom = this.#probeFrom = STALL_MILLISECONDS;
     dial.open().then((socket) => this.#winner.resolve({ dial, socket }), turn.reject);
     const check = (waited: number): void => {
-      this.#isCrowded ||= this.#window.isCrowded;
       const mustEnd = waited >= this.#millisecondsMax(dial);
-      if (mustEnd || this.#isOutrun(dial, waited)) {
-        const timeout = new DialTimeoutError();
-        this.#dials.set(dial, timeout);
-        if (mustEnd) dial.abort(timeout);
-        return turn.reject(timeout);
+      const isOutrun = dial.health.isOutrun && waited >= LIMITS.clientConnectMilliseconds;
+      if (mustEnd || isOutrun) {
+        dial.isOverdue = true;
+        if (mustEnd) dial.abort();
+        return turn.reject(new DialTimeoutError());
       }
       cancelCheck = runtimeTimer(CHECK_MILLISECONDS, () => check(waited + CHECK_MILLISECONDS));
       this.#keepDialing(dial, waited);
@@ -136,28 +131,35 @@ export class DialRace {
   #keepDialing(dial: MemberDial, waited: number): void {
     // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
     if (dial.health.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#place);
-    if (!this.#isCrowded || waited < STALL_MILLISECONDS) return;
+    if (!this.#isCrowded) return;
     if (waited >= this.#reportFrom) {
       this.#reportFrom = waited + STALL_MILLISECONDS;
       this.#reportCrowd();
     }
     const isClosed = this.#waiter.isClosed();
-    if (!isClosed) dial.retryIfOvertaken();
+    if (!isClosed) this.#retryLostDials(dial);
     // If all clients have short timeouts, only the first probes for one that has left can move the isolate on.
     if (isClosed && waited >= LIMITS.clientConnectMilliseconds) return;
-    if (waited < this.#probeFrom || this.#probes >= PROBES_MAX || !dial.health.claimProbe()) return;
+    const mayProbe = waited >= this.#probeFrom && this.#extraDials < EXTRA_DIALS_MAX.probes;
+    if (!mayProbe || !dial.health.claimProbe()) return;
     // A request may have only six connections pending, so a socket lets its probes end before it sends more.
     this.#probeFrom = waited + LIMITS.clientConnectMilliseconds;
-    this.#probes += this.#members.count;
+    this.#extraDials += this.#members.count;
     for (const target of endpointsOf(this.#members)) void this.#probe(target, dial);
   }
 
-  #isOutrun({ member, health, milliseconds }: MemberDial, waited: number): boolean {
-    if (!health.isOutrun || waited < LIMITS.clientConnectMilliseconds) return false;
-    const hasMovedHere = this.#dials.size > 1;
-    const wasProbed = health.hasAcceptedWithin(milliseconds + LIMITS.clientConnectMilliseconds);
-    const fellSilent = hasMovedHere && wasProbed && !health.hasAcceptedWithin(milliseconds);
-    return member.isServerless !== true || !fellSilent || waited >= PROBED_VOTER_MILLISECONDS;
+  /** A whole crowd's spares could keep all members busy at once. So only its last sockets repeat earlier turns' dials. */
+  #retryLostDials(newest: MemberDial): void {
+    for (const dial of this.#window.isCrowded ? [newest] : this.#dials) {
+      if (this.#extraDials >= EXTRA_DIALS_MAX.spares) return;
+      if (dial.retryIfOvertaken()) this.#extraDials += 1;
+    }
+  }
+
+  /** Once a client was told to wait, it relies on the edge's retry. So a socket never leaves a crowd. */
+  get #isCrowded(): boolean {
+    this.#wasCrowded ||= this.#window.isCrowded;
+    return this.#wasCrowded;
   }
 
   #millisecondsMax({ member, health }: MemberDial): number {
@@ -168,7 +170,6 @@ export class DialRace {
   }
 
   #reportCrowd(): void {
-    this.#isCrowded ||= this.#window.isCrowded;
     if (this.#isCrowded && !this.#waiter.isClosed()) this.#waiter.stillQueued();
   }
 

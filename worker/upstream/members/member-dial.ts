@@ -4,9 +4,8 @@
  * a later one has overtaken it. The older attempt goes on, because it may only be at a slower relay.
  */
 import { deferred } from "../../../shared/base/deferred.ts";
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
-import type { HealthRecord } from "./member-health.ts";
+import { STALL_MILLISECONDS, type HealthRecord } from "./member-health.ts";
 import type { Member } from "./members.ts";
 
 /** A dial that is aborted for this reason counts against its member, unlike one that has lost a race. */
@@ -19,12 +18,14 @@ export class DialTimeoutError extends Error {
 export class MemberDial {
   readonly member: Member;
   readonly health: HealthRecord;
+  /** Whether its turn has ended with a timeout. */
+  isOverdue = false;
   readonly #listen: ((socket: SocketLike) => void) | undefined;
   readonly #outcome = deferred<SocketLike>();
   /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
   readonly #attempts = new Set<AbortController>();
   readonly #beganAt = Date.now();
-  #retriedAt = -Infinity;
+  #attemptedAt = -Infinity;
 
   /** `listen` gets each socket before it opens, so that it misses no message. */
   constructor(member: Member, health: HealthRecord, listen?: (socket: SocketLike) => void) {
@@ -44,28 +45,31 @@ export class MemberDial {
     return this.#outcome.promise;
   }
 
-  retryIfOvertaken(): void {
-    if (!this.health.hasOvertaken(this.#beganAt)) return;
-    const spareAge = Date.now() - this.#retriedAt;
-    if (spareAge < LIMITS.clientConnectMilliseconds) return;
+  /** Returns whether it has made a new attempt. A dial that has failed or was aborted makes none. */
+  retryIfOvertaken(): boolean {
+    if (this.#attempts.size === 0) return false;
+    const newestAge = Date.now() - this.#attemptedAt;
+    if (newestAge < STALL_MILLISECONDS || !this.health.hasOvertaken(this.#beganAt)) return false;
     const [, spare] = this.#attempts;
     if (spare !== undefined) {
       // A spare may be lost too. But if the member is silent, or takes as long for others, it is only in the backlog.
-      if (!this.health.hasAcceptedFasterThan(spareAge)) return;
+      if (!this.health.hasAcceptedFasterThan(newestAge)) return false;
       this.#drop(spare);
     }
-    this.#retriedAt = Date.now();
     this.#attempt();
+    return true;
   }
 
   /** Ends the attempts, and closes the socket if it has opened. */
-  abort(reason?: unknown): void {
+  abort(): void {
+    const reason = this.isOverdue ? new DialTimeoutError() : undefined;
     for (const attempt of this.#attempts) this.#drop(attempt, reason);
   }
 
   #attempt(): void {
     const attempt = new AbortController();
     this.#attempts.add(attempt);
+    this.#attemptedAt = Date.now();
     this.#connect(attempt).catch((error: unknown) => {
       if (attempt.signal.aborted) return;
       this.#drop(attempt, error);

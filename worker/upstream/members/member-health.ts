@@ -135,7 +135,7 @@ export class HealthRecord implements EndpointHealth {
   /** Whether it has just accepted a dial in clearly less than this time. */
   hasAcceptedFasterThan(milliseconds: number): boolean {
     const isFaster = FASTER_FACTOR * this.#acceptedMilliseconds < milliseconds;
-    return isFaster && this.hasAcceptedWithin(LIMITS.clientConnectMilliseconds);
+    return isFaster && this.hasAcceptedWithin(STALL_MILLISECONDS);
   }
 
   dialAccepted(dialedAt: number): void {

@@ -221,11 +221,11 @@ test("a far member keeps the full window after a dial that reused a connection",
 });
 
 test.each([
-  { fastest: 1, later: 400, probes: 0 },
-  { fastest: 500, later: 1100, probes: 1 },
+  { fastest: 1, later: 400, probes: 0, allProbes: 0 },
+  { fastest: 500, later: 1100, probes: 1, allProbes: 4 },
 ])(
   "dials that slow from $fastest to $later ms shrink the window",
-  async ({ fastest, later, probes }) => {
+  async ({ fastest, later, probes, allProbes }) => {
     const { near, open } = await edgeWith(0);
     near.openMilliseconds = fastest;
     open();
@@ -235,9 +235,8 @@ test.each([
     Array.from({ length: 20 }, () => open());
     expect(near.sockets).toHaveLength(64 + probes + 8);
     await vi.advanceTimersByTimeAsync(20_000);
-    const before = near.sockets.length;
     Array.from({ length: 100 }, () => open());
-    expect(near.sockets).toHaveLength(before + 64);
+    expect(near.sockets).toHaveLength(64 + 20 + allProbes + 64);
   },
 );
 
@@ -343,16 +342,20 @@ test("a crowd's dials go on beside those to the next member, and may still win",
   expect(end).not.toHaveBeenCalled();
 });
 
-test("a crowd moves on again if the next member fails just after its probe", async () => {
-  const third = fakeMember();
-  const { near, other, open } = await edgeWith(0, [third]);
-  near.isSilent = true;
-  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
-  await vi.advanceTimersByTimeAsync(1900);
-  other.isSilent = true;
-  await vi.advanceTimersByTimeAsync(2200);
-  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([third]));
-});
+test.for([{ isServerless: false }, { isServerless: true }])(
+  "a crowd moves on again if the next member fails just after its probe (voter: $isServerless)",
+  async (kind) => {
+    const third = fakeMember();
+    const { near, other, open } = await edgeWith(0, [third]);
+    Object.assign(other, kind);
+    near.isSilent = true;
+    const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+    await vi.advanceTimersByTimeAsync(1900);
+    other.isSilent = true;
+    await vi.advanceTimersByTimeAsync(2200);
+    expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([third]));
+  },
+);
 
 test("a crowd passes each silent member in two seconds, as a lone dial does", async () => {
   const further = [fakeMember(), fakeMember(), fakeMember()];
@@ -452,24 +455,35 @@ test("dials keep their places while their member accepts others", async () => {
 });
 
 test.for([
-  { isServerless: false, milliseconds: 2000 },
-  { isServerless: true, milliseconds: 6000 },
+  { waiting: 20, repeated: 0 },
+  { waiting: 5, repeated: 5 },
 ])(
-  "a member that accepts a probe and falls silent keeps the crowd for $milliseconds ms (voter: $isServerless)",
-  async ({ isServerless, milliseconds }) => {
-    const third = fakeMember();
-    const { near, other, open } = await edgeWith(0, [third]);
-    Object.assign(other, { isServerless });
+  "of $waiting sockets that have moved on, $repeated repeat the dial that the earlier member has lost",
+  async ({ waiting, repeated }) => {
+    const { near, other, health, open } = await edgeWith(0);
     near.isSilent = true;
-    const [socket] = Array.from({ length: 20 }, () => open({ watches: false }));
+    const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
     await vi.advanceTimersByTimeAsync(1900);
     other.isSilent = true;
-    await vi.advanceTimersByTimeAsync(milliseconds);
-    expect(socket?.member).toBeUndefined();
     await vi.advanceTimersByTimeAsync(200);
-    expect(socket?.member).toBe(third);
+    for (const socket of sockets.slice(waiting)) socket.close();
+    near.isSilent = false;
+    health.of(near).dialAccepted(Date.now());
+    await vi.advanceTimersByTimeAsync(250);
+    expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(repeated);
   },
 );
+
+test("a socket whose spares are all lost keeps within its subrequests", async () => {
+  const { near, other, health, open } = await edgeWith(0);
+  near.isSilent = other.isSilent = true;
+  const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(500);
+  for (const socket of sockets.slice(1)) socket.close();
+  setInterval(() => [near, other].map((each) => health.of(each).dialAccepted(Date.now())), 250);
+  await vi.advanceTimersByTimeAsync(45_000);
+  expect(near.sockets.length + other.sockets.length).toBe(20 + 1 + 35);
+});
 
 test("a socket sends probes every two seconds at most, and keeps within its subrequests", async () => {
   const { near, other, open } = await edgeWith(0);

@@ -27,7 +27,7 @@ function slowDial() {
     health.dialAccepted(isOvertaken ? Date.now() : began);
     dial.retryIfOvertaken();
   };
-  return { dial, attempts, socket: dial.open(), waitOneSecond };
+  return { dial, health, attempts, socket: dial.open(), waitOneSecond };
 }
 
 test("a dial is not repeated while its member accepts only dials that began with it", async () => {
@@ -36,11 +36,26 @@ test("a dial is not repeated while its member accepts only dials that began with
   expect(attempts).toHaveLength(1);
 });
 
-test("an overtaken dial is repeated every two seconds while others are accepted, one spare at a time", async () => {
+test("an overtaken dial is repeated each second while others are accepted, one spare at a time", async () => {
   const { attempts, waitOneSecond } = slowDial();
-  for (let second = 0; second < 7; second += 1) await waitOneSecond();
-  expect(attempts.map(({ at }) => at)).toEqual([0, 1000, 3000, 5000, 7000]);
+  for (let second = 0; second < 4; second += 1) await waitOneSecond();
+  expect(attempts.map(({ at }) => at)).toEqual([0, 1000, 2000, 3000, 4000]);
   expect(attempts.map(({ signal }) => signal.aborted)).toEqual([false, true, true, true, false]);
+});
+
+test("an overtaken dial has a second, because it may only be at a slower relay", async () => {
+  const { dial, health, attempts } = slowDial();
+  await vi.advanceTimersByTimeAsync(900);
+  health.dialAccepted(Date.now());
+  dial.retryIfOvertaken();
+  expect(attempts).toHaveLength(1);
+});
+
+test("a dial that was aborted is not repeated", async () => {
+  const { dial, attempts, waitOneSecond } = slowDial();
+  dial.abort();
+  await waitOneSecond();
+  expect(attempts).toHaveLength(1);
 });
 
 test("a spare is not replaced while its member works through a backlog", async () => {
@@ -53,7 +68,7 @@ test("a spare is not replaced while its member works through a backlog", async (
 test("a spare is not replaced while its member is silent", async () => {
   const { dial, attempts, waitOneSecond } = slowDial();
   await waitOneSecond();
-  await vi.advanceTimersByTimeAsync(5000);
+  await vi.advanceTimersByTimeAsync(1250);
   dial.retryIfOvertaken();
   expect(attempts).toHaveLength(2);
 });
