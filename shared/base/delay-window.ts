@@ -154,7 +154,7 @@ export class DelayWindow {
   }
 
   /**
-   * Reports the oldest call in flight, if no later one has had a response. A saturated server responds in ever longer
+   * Reports the oldest call in flight that no later one has overtaken. A saturated server responds in ever longer
    * convoys, and seconds of work would be sent before the next one. So this call's age may be a climb's last step.
    */
   waiting(startedAt: number, inFlight: number, now: number): void {

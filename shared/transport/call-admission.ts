@@ -91,9 +91,8 @@ class CallWindow {
         const isOvertaken = ticket.startedAt < this.servedUpTo - OVERTAKEN_MILLISECONDS;
         if (isOvertaken || ticket.expiresAt < now - REPORT_MILLISECONDS) tickets.delete(ticket);
       }
-      const [oldest] = tickets;
-      if (oldest && oldest.startedAt >= this.servedUpTo)
-        this.limit.waiting(oldest.startedAt, tickets.size, now);
+      const oldest = [...tickets].find(({ startedAt }) => startedAt >= this.servedUpTo);
+      if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, now);
     }
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);

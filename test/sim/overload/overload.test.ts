@@ -70,6 +70,16 @@ test("seven of ten POST clients send less to their member once it refuses all th
   expect(phases[1]?.goodput).toBeGreaterThan(0.8);
 });
 
+test("the edge's windows close in time, although a voter's convoys overtake each other", async () => {
+  const setting = {
+    servers: "voters",
+    count: 1,
+    callers: "one post each",
+    readShare: 0.5,
+  } as const;
+  expect((await simulatePeak(setting, 8_800_403)).leasesLost).toBe(0);
+});
+
 // With three members, the first attempts have only a share of the timeout, so each share still gets one.
 test.for([
   { servers: "members", count: 1, readShare: 0.1, refusalsMax: 1.1 },

@@ -126,13 +126,17 @@ test("a steady load is limited once the store has lost most of its capacity", as
   expect(latency).toBeLessThan(1250);
 });
 
-test("the window closes between two convoys of responses", async () => {
+test.for([
+  { name: "in order", missesConvoy: () => false },
+  { name: "of which some miss their convoy", missesConvoy: (now: number) => now % 100 === 0 },
+])("the window closes between two convoys of responses, $name", async ({ missesConvoy }) => {
   // The store responds to all the calls that it has read at once, and each convoy takes three times as long.
   const ends = [1300, 1900, 3700, 9100];
-  const { waited } = await offer(
-    (now) => (now < 1000 ? 5 : (ends.find((end) => end > 3 * now - 2000) ?? 9000) - now),
-    3.5,
-  );
+  const { waited } = await offer((now) => {
+    if (now < 1000) return 5;
+    const later = ends.filter((end) => end > 3 * now - 2000);
+    return (later[missesConvoy(now) ? 1 : 0] ?? 9000) - now;
+  }, 3.5);
   expect(waited).toBeGreaterThan(0);
 });
 
