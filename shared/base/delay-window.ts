@@ -163,7 +163,10 @@ export class DelayWindow {
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
-    if (isClimb && inFlight >= QUEUE_CALLS_MIN) this.#close(target, latency, inFlight, now);
+    // Under a steady load, such an age may only be two uneven flushes of a slow disk.
+    const isLikely = this.#trend.isRising || latency > LONG_CLIMB_MILLISECONDS;
+    if (isClimb && isLikely && inFlight >= QUEUE_CALLS_MIN)
+      this.#close(target, latency, inFlight, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */

@@ -20,6 +20,7 @@ import { isRelease } from "../wire/is-release.ts";
 import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
 import {
   CHECK_MILLISECONDS,
+  CONVOY_GAP_MILLISECONDS,
   GROUP_FACTOR,
   IDLE_MILLISECONDS,
   LINK_RESERVE,
@@ -61,9 +62,10 @@ class CallWindow {
   readonly tickets = new Set<Ticket>();
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly kind: CallKind;
-  /** The start of the newest call that has had a response. */
-  servedUpTo = -Infinity;
   started = 0;
+  /** The start of the newest call that has had a response, and the time of the last response. */
+  #servedUpTo = -Infinity;
+  #servedAt = -Infinity;
   #prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   isUnanswered = false;
@@ -83,15 +85,23 @@ class CallWindow {
     return this.#health.get(name);
   }
 
+  responded(startedAt: number, now: number): void {
+    this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
+    this.#servedAt = now;
+    this.limit.responded(startedAt, now);
+  }
+
   update(now: number): void {
     const { tickets, queue, started } = this;
     if (now - this.#prunedAt >= PRUNE_MILLISECONDS) {
       this.#prunedAt = now;
       for (const ticket of tickets) {
-        const isOvertaken = ticket.startedAt < this.servedUpTo - OVERTAKEN_MILLISECONDS;
+        const isOvertaken = ticket.startedAt < this.#servedUpTo - OVERTAKEN_MILLISECONDS;
         if (isOvertaken || ticket.expiresAt < now - REPORT_MILLISECONDS) tickets.delete(ticket);
       }
-      const oldest = [...tickets].find(({ startedAt }) => startedAt >= this.servedUpTo);
+      const oldest =
+        now - this.#servedAt >= CONVOY_GAP_MILLISECONDS &&
+        [...tickets].find(({ startedAt }) => startedAt >= this.#servedUpTo);
       if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, now);
     }
     if (this.limit.isDue(now)) {
@@ -176,10 +186,7 @@ export class CallAdmission {
     if (window.isUnanswered) window.limit.failed(startedAt, window.tickets.size, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     // A function may rightly take any time, and its server has its own queue.
-    if (error === undefined && window.kind !== "function") {
-      window.servedUpTo = Math.max(window.servedUpTo, startedAt);
-      window.limit.responded(startedAt, now);
-    }
+    if (error === undefined && window.kind !== "function") window.responded(startedAt, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 

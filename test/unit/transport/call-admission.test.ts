@@ -26,6 +26,19 @@ function queueOf(perSecond: number): Model {
   return (now) => (busyUntil = Math.max(busyUntil, now) + 1000 / perSecond) - now;
 }
 
+/** From 12 s on, a write waits for the next whole flush. The flushes take these times in turn. */
+function flushesOf(times: readonly number[]): Model {
+  let flush = 0;
+  let [thisEnd, nextEnd] = [12_000, 12_000];
+  return (now) => {
+    if (now < 12_000) return 5;
+    for (; now >= thisEnd; flush += 1) {
+      [thisEnd, nextEnd] = [nextEnd, nextEnd + (times[flush % times.length] as number)];
+    }
+    return nextEnd - now;
+  };
+}
+
 /** Starts 50 puts a second. */
 async function offer(model: Model, seconds = 30) {
   const admission = new CallAdmission(Date.now);
@@ -61,6 +74,11 @@ test.for<[string, Model]>([
   ["a route that gets longer twice", (now) => [5, 200][Math.floor(now / 3000)] ?? 700],
   ["an election", (now) => (now < 5000 ? 5 : Math.max(5, 9000 - now))],
   ["a disk whose flushes begin to take 2.5 s", (now) => (now < 5000 ? 5 : 5000 - (now % 2500))],
+  ["a disk with uneven flushes", flushesOf([300, 300, 500, 900, 900, 400])],
+  [
+    "responses that overtake each other on a longer route",
+    (now) => [5, 300][Math.floor(now / 2000)] ?? 950 + (now % 200),
+  ],
   ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
 ])("no call waits because of %s", async ([, model]) => {
   expect(await offer(model)).toMatchObject({ waited: 0, failed: 0 });
