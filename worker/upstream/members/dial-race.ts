@@ -148,7 +148,7 @@ export class DialRace {
     for (const target of endpointsOf(this.#members)) void this.#probe(target, dial);
   }
 
-  /** A whole crowd's spares could keep all members busy at once. So only its last sockets repeat earlier turns' dials. */
+  /** A crowd's spares could keep all members busy at once. So earlier turns get none while the window is crowded. */
   #retryLostDials(newest: MemberDial): void {
     for (const dial of this.#window.isCrowded ? [newest] : this.#dials) {
       if (this.#extraDials >= EXTRA_DIALS_MAX.spares) return;
