@@ -68,7 +68,7 @@ class CallWindow {
   #servedAt = -Infinity;
   #prunedAt = -Infinity;
   /** Whether the last call has had no response. */
-  isUnanswered = false;
+  #isUnanswered = false;
   #usedAt = -Infinity;
   readonly #health = new Map<string, WindowHealth>();
   readonly #now: () => number;
@@ -85,7 +85,12 @@ class CallWindow {
     return this.#health.get(name);
   }
 
-  responded(startedAt: number, now: number): void {
+  ended(startedAt: number, error: unknown, now: number): void {
+    this.#isUnanswered = isOutage(error);
+    if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
+    // Any other error may have come from a check on the way, and so says nothing about the store's queue.
+    // A function may rightly take any time, and its server has its own queue.
+    if (error !== undefined || this.kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
     this.limit.responded(startedAt, now);
@@ -99,9 +104,11 @@ class CallWindow {
         const isOvertaken = ticket.startedAt < this.#servedUpTo - OVERTAKEN_MILLISECONDS;
         if (isOvertaken || ticket.expiresAt < now - REPORT_MILLISECONDS) tickets.delete(ticket);
       }
-      const oldest =
-        now - this.#servedAt >= CONVOY_GAP_MILLISECONDS &&
-        [...tickets].find(({ startedAt }) => startedAt >= this.#servedUpTo);
+      // Overtaken calls mean jitter, unless no response flows. Then they have only missed their convoy.
+      const hasGap = now - this.#servedAt >= CONVOY_GAP_MILLISECONDS;
+      const oldest = [...tickets].find(
+        ({ startedAt }, place) => startedAt >= this.#servedUpTo && (hasGap || !place),
+      );
       if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, now);
     }
     if (this.limit.isDue(now)) {
@@ -114,7 +121,7 @@ class CallWindow {
   }
 
   refusal(): RpcError {
-    if (this.isUnanswered) {
+    if (this.#isUnanswered) {
       const text = "the store has not responded to earlier calls, so this one was not sent";
       return unreachableError(text);
     }
@@ -182,11 +189,7 @@ export class CallAdmission {
     window.update(now);
     window.tickets.delete(ticket);
     this.#calls -= 1;
-    window.isUnanswered = isOutage(error);
-    if (window.isUnanswered) window.limit.failed(startedAt, window.tickets.size, now);
-    // Any other error may have come from a check on the way, and so says nothing about the store's queue.
-    // A function may rightly take any time, and its server has its own queue.
-    if (error === undefined && window.kind !== "function") window.responded(startedAt, now);
+    window.ended(startedAt, error, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 

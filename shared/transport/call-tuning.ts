@@ -16,7 +16,7 @@ export const GROUP_FACTOR = 1.2;
 /** A timeout is reported within this time. If its place were free sooner, a whole new window would be sent first. */
 export const REPORT_MILLISECONDS = 1000;
 export const PRUNE_MILLISECONDS = 100;
-/** After this time without a response, a store is between two convoys. While responses flow, they show its latency. */
+/** After this time without a response, a store is between two convoys. */
 export const CONVOY_GAP_MILLISECONDS = 300;
 /** A waiting call looks at the queue at least this often, in case no call in flight reports its end. */
 export const CHECK_MILLISECONDS = 3000;

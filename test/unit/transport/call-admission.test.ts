@@ -77,7 +77,7 @@ test.for<[string, Model]>([
   ["a disk with uneven flushes", flushesOf([300, 300, 500, 900, 900, 400])],
   [
     "responses that overtake each other on a longer route",
-    (now) => [5, 300][Math.floor(now / 2000)] ?? 950 + (now % 200),
+    (now) => [5, 300][Math.floor(now / 2000)] ?? (now < 4400 ? 900 : 1100) + (now % 40) * 15,
   ],
   ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
 ])("no call waits because of %s", async ([, model]) => {
