@@ -163,7 +163,7 @@ export class DelayWindow {
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
-    // Under a steady load, such an age may only be two uneven flushes of a slow disk.
+    // Under a steady load, a shorter age may be just two uneven flushes of a slow disk.
     const isLikely = this.#trend.isRising || latency > LONG_CLIMB_MILLISECONDS;
     if (isClimb && isLikely && inFlight >= QUEUE_CALLS_MIN)
       this.#close(target, latency, inFlight, now);

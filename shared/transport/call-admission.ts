@@ -104,7 +104,8 @@ class CallWindow {
         const isOvertaken = ticket.startedAt < this.#servedUpTo - OVERTAKEN_MILLISECONDS;
         if (isOvertaken || ticket.expiresAt < now - REPORT_MILLISECONDS) tickets.delete(ticket);
       }
-      // Overtaken calls mean jitter, unless no response flows. Then they have only missed their convoy.
+      // While responses flow, an overtaken call means jitter, so no age counts.
+      // In a gap, such calls have only missed their convoy, and are skipped.
       const hasGap = now - this.#servedAt >= CONVOY_GAP_MILLISECONDS;
       const oldest = [...tickets].find(
         ({ startedAt }, place) => startedAt >= this.#servedUpTo && (hasGap || !place),

@@ -26,7 +26,7 @@ function queueOf(perSecond: number): Model {
   return (now) => (busyUntil = Math.max(busyUntil, now) + 1000 / perSecond) - now;
 }
 
-/** From 12 s on, a write waits for the next whole flush. The flushes take these times in turn. */
+/** From 12 s on, when the load counts as steady, a write waits for the next whole flush. Flushes take these times. */
 function flushesOf(times: readonly number[]): Model {
   let flush = 0;
   let [thisEnd, nextEnd] = [12_000, 12_000];
@@ -142,6 +142,17 @@ test("a steady load is limited once the store has lost most of its capacity", as
   expect(highest).toBeLessThan(4000);
   expect(sent).toBeGreaterThanOrEqual(750 + 580);
   expect(latency).toBeLessThan(1250);
+});
+
+test("while responses trickle in order, the oldest call's age closes the window", async () => {
+  const store = queueOf(15);
+  let highest = 0;
+  await offer((now) => {
+    const latency = store(now);
+    highest = Math.max(highest, latency);
+    return latency;
+  }, 10);
+  expect(highest).toBeLessThan(4000);
 });
 
 test.for([
