@@ -157,9 +157,11 @@ export class DelayWindow {
    * Reports the oldest call in flight that no later one has overtaken. A saturated server responds in ever longer
    * convoys, and seconds of work would be sent before the next one. So this call's age may be a climb's last step.
    */
-  waiting(startedAt: number, inFlight: number, now: number): void {
+  waiting(startedAt: number, inFlight: number, started: number, now: number): void {
     const state = this.#state;
     if (state.kind !== "open" || !this.suspectsQueue) return;
+    // If a jump of the load stops all responses, no interval ends that would show it.
+    this.#trend.update(started, now);
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;

@@ -61,7 +61,7 @@ class CallWindow {
   readonly limit = new DelayWindow();
   readonly tickets = new Set<Ticket>();
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
-  readonly kind: CallKind;
+  readonly #kind: CallKind;
   started = 0;
   /** The start of the newest call that has had a response, and the time of the last response. */
   #servedUpTo = -Infinity;
@@ -74,7 +74,7 @@ class CallWindow {
   readonly #now: () => number;
 
   constructor(kind: CallKind, now: () => number) {
-    this.kind = kind;
+    this.#kind = kind;
     this.#now = now;
   }
 
@@ -90,7 +90,7 @@ class CallWindow {
     if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     // A function may rightly take any time, and its server has its own queue.
-    if (error !== undefined || this.kind === "function") return;
+    if (error !== undefined || this.#kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
     this.limit.responded(startedAt, now);
@@ -110,7 +110,7 @@ class CallWindow {
       const oldest = [...tickets].find(
         ({ startedAt }, place) => startedAt >= this.#servedUpTo && (hasGap || !place),
       );
-      if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, now);
+      if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, started, now);
     }
     if (this.limit.isDue(now)) {
       this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);

@@ -169,6 +169,24 @@ test.for([
   expect(waited).toBeGreaterThan(0);
 });
 
+test.for([
+  { perSecond: 50, isLimited: false },
+  { perSecond: 200, isLimited: true },
+])(
+  "if responses stop, and 50 calls a second become $perSecond, the window closes early: $isLimited",
+  ({ perSecond, isLimited }) => {
+    const window = new DelayWindow();
+    let now = 0;
+    for (const latency of [...Array.from({ length: 300 }, () => 50), 200, 500]) {
+      window.responded(now, now + latency);
+      now += latency;
+      window.adjust({ inFlight: 10, hasQueue: false, started: now / 20 }, now);
+    }
+    window.waiting(now - 200, 100, now / 20 + perSecond, now + 1000);
+    expect(window.size < Infinity).toBe(isLimited);
+  },
+);
+
 /** Returns a window that a climb has limited to 20. `respond` is an interval in which all calls take that long. */
 function limitedWindow() {
   const window = new DelayWindow();
