@@ -68,13 +68,6 @@ function targetFor(latency: number): number {
   return TARGET_MILLISECONDS * 2 ** Math.max(0, doublings);
 }
 
-export interface Load {
-  readonly inFlight: number;
-  readonly hasQueue: boolean;
-  /** The number of calls that were ever admitted. */
-  readonly started: number;
-}
-
 export class DelayWindow {
   /** It is infinite exactly while the window is open. */
   #size = Infinity;
@@ -179,7 +172,8 @@ export class DelayWindow {
     return now >= this.#intervalEnd + state.target;
   }
 
-  adjust({ inFlight, hasQueue, started }: Load, now: number): void {
+  /** `started` is the number of calls that were ever admitted. */
+  adjust(inFlight: number, started: number, hasQueue: boolean, now: number): void {
     const state = this.#state;
     const samples = this.#samples.sort((a, b) => a - b);
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;

@@ -112,9 +112,7 @@ class CallWindow {
       );
       if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, started, now);
     }
-    if (this.limit.isDue(now)) {
-      this.limit.adjust({ inFlight: tickets.size, hasQueue: queue.size > 0, started }, now);
-    }
+    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, started, queue.size > 0, now);
     if (queue.load > 0) this.#usedAt = now;
     else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
       this.limit.open();

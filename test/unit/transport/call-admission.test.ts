@@ -180,7 +180,7 @@ test.for([
     for (const latency of [...Array.from({ length: 300 }, () => 50), 200, 500]) {
       window.responded(now, now + latency);
       now += latency;
-      window.adjust({ inFlight: 10, hasQueue: false, started: now / 20 }, now);
+      window.adjust(10, now / 20, false, now);
     }
     window.waiting(now - 200, 100, now / 20 + perSecond, now + 1000);
     expect(window.size < Infinity).toBe(isLimited);
@@ -194,7 +194,7 @@ function limitedWindow() {
     const startedAt = Date.now();
     vi.advanceTimersByTime(latency);
     for (let each = 0; each < count; each += 1) window.responded(startedAt, Date.now());
-    window.adjust({ inFlight: 40, hasQueue: true, started: 0 }, Date.now());
+    window.adjust(40, 0, true, Date.now());
   };
   for (const latency of [10, 200, 600, 1800]) respond(latency);
   return { window, respond };
@@ -321,7 +321,7 @@ test("after a peak, a far store's window doubles while the latency shows no queu
   const sizeAfter = (latency: number): number => {
     for (let call = 0; call < 500; call += 1) window.responded(now, now + latency);
     now += latency;
-    window.adjust({ inFlight: 100, hasQueue: true, started: 0 }, now);
+    window.adjust(100, 0, true, now);
     return window.size;
   };
   expect([600, 1500, 4000].map(sizeAfter)).toEqual([Infinity, Infinity, 25]);

@@ -57,7 +57,7 @@ export class ReadWindow {
     const queue = this.#queue;
     if (this.#limit.isDue(now)) {
       const hasQueue = queue.load > this.#limit.size;
-      this.#limit.adjust({ inFlight: this.#running.size, hasQueue, started: this.#started }, now);
+      this.#limit.adjust(this.#running.size, this.#started, hasQueue, now);
     }
     queue.reserveMilliseconds = this.#limit.finishMilliseconds;
     while (queue.size > 0 && this.#running.size < this.#limit.size) {
