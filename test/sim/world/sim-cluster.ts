@@ -221,6 +221,23 @@ export class SimCluster {
     });
   }
 
+  /**
+   * Whether a voter that was added but never started has cost the quorum. The faults damage a minority of the first
+   * voters. With the absent one, those without a log may be half of all, and then only an operator could help.
+   */
+  get lacksQuorumForAbsentVoter(): boolean {
+    const known = new Set(this.members.map(({ id }) => id.toString()));
+    const withLog = this.members.filter(({ disk }) => !disk.lacksLog);
+    const mayVote = new Set(withLog.map(({ id }) => id.toString()));
+    const lacksQuorum = ({ peer }: SimMember): boolean => {
+      const voters = [...(peer?.raftStatus().membership.voters ?? [])];
+      const present = voters.filter((id) => known.has(id));
+      const votes = voters.filter((id) => mayVote.has(id)).length;
+      return 2 * votes <= voters.length && 2 * votes > present.length;
+    };
+    return withLog.length > 0 && withLog.length < this.members.length && withLog.every(lacksQuorum);
+  }
+
   /** Whether every whole database is behind all damaged members' logs, so that no current copy exists or can arise. */
   get hasNoDonor(): boolean {
     const left = this.members.filter(({ id }) => !this.#former.has(id));
