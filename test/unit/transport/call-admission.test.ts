@@ -42,7 +42,7 @@ function flushesOf(times: readonly number[]): Model {
 /** Starts 50 puts a second. */
 async function offer(model: Model, seconds = 30) {
   const admission = new CallAdmission(Date.now);
-  const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0 };
+  const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
     const deadline = Date.now() + BOUNDS.timeoutMilliseconds;
     const entering = admission.enter(PUT, BOUNDS);
@@ -52,6 +52,7 @@ async function offer(model: Model, seconds = 30) {
     counts.sent += 1;
     if (latency === Infinity) return;
     counts.latency = latency;
+    counts.highest = Math.max(counts.highest, latency);
     if (Date.now() + latency > deadline) {
       counts.failed += 1;
       counts.late += 1;
@@ -132,12 +133,7 @@ test.for([
 
 test("a steady load is limited once the store has lost most of its capacity", async () => {
   const store = queueOf(20);
-  let highest = 0;
-  const { sent, latency } = await offer((now) => {
-    const next = now < 15_000 ? 5 : store(now);
-    highest = Math.max(highest, next);
-    return next;
-  }, 45);
+  const { sent, latency, highest } = await offer((now) => (now < 15_000 ? 5 : store(now)), 45);
   // A renewal waits behind these calls.
   expect(highest).toBeLessThan(4000);
   expect(sent).toBeGreaterThanOrEqual(750 + 580);
@@ -145,13 +141,7 @@ test("a steady load is limited once the store has lost most of its capacity", as
 });
 
 test("while responses trickle in order, the oldest call's age closes the window", async () => {
-  const store = queueOf(15);
-  let highest = 0;
-  await offer((now) => {
-    const latency = store(now);
-    highest = Math.max(highest, latency);
-    return latency;
-  }, 10);
+  const { highest } = await offer(queueOf(15), 10);
   expect(highest).toBeLessThan(4000);
 });
 
