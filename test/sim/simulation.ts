@@ -262,7 +262,7 @@ function repeatedly(world: World, run: () => void): void {
 
 /**
  * The liveness phase, for all remaining members. Returns true if the cluster is stuck as
- * `isOrphaned`, `hasNoDonor` or `lacksQuorumForAbsentVoter` describes.
+ * `isOrphaned` or `hasNoDonor` describes.
  */
 async function demandProgress(
   cluster: SimCluster,
@@ -297,8 +297,7 @@ async function demandProgress(
   };
   demand().catch((error: unknown) => world.fail(textOfError(error)));
   await world.run(until, () => done);
-  if (!done && (cluster.isOrphaned || cluster.hasNoDonor || cluster.lacksQuorumForAbsentVoter))
-    return true;
+  if (!done && (cluster.isOrphaned || cluster.hasNoDonor)) return true;
   if (!done) world.fail(`no progress after everything had healed: ${missing}`);
   return false;
 }

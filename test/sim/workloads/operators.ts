@@ -35,7 +35,9 @@ export class Operators {
   async add(prng: Prng, options: { isLearner: boolean }): Promise<SimMember | undefined> {
     const { members } = this.#cluster;
     if (members.length >= MEMBERS_MAX) return undefined;
+    if (!options.isLearner && !this.#cluster.toleratesAbsentVoter) return undefined;
     const name = this.#newName();
+    if (!options.isLearner) this.#cluster.requestedVoters.add(name);
     const added = await this.#ask(prng, `add ${name}`, (cluster) =>
       cluster.memberAdd({ ...options, peerUrls: [urlOf(name)] }, OWN_CALL),
     );

@@ -106,6 +106,8 @@ export class SimCluster {
   repairs = 0;
   /** The peers whose graceful shutdown has begun. */
   readonly stoppingPeers = new WeakSet<Peer>();
+  /** Names that an operator has asked to add as voters. Any of them may count for the quorum before it first starts. */
+  readonly requestedVoters = new Set<string>();
   /** Ids of members that have left. */
   readonly #former = new Set<bigint>();
   /** Reads under the leader lease, counted before members restarted. */
@@ -221,23 +223,6 @@ export class SimCluster {
     });
   }
 
-  /**
-   * Whether a voter that was added but never started has cost the quorum. The faults damage a minority of the first
-   * voters. With the absent one, those without a log may be half of all, and then only an operator could help.
-   */
-  get lacksQuorumForAbsentVoter(): boolean {
-    const known = new Set(this.members.map(({ id }) => id.toString()));
-    const withLog = this.members.filter(({ disk }) => !disk.lacksLog);
-    const mayVote = new Set(withLog.map(({ id }) => id.toString()));
-    const lacksQuorum = ({ peer }: SimMember): boolean => {
-      const voters = [...(peer?.raftStatus().membership.voters ?? [])];
-      const present = voters.filter((id) => known.has(id));
-      const votes = voters.filter((id) => mayVote.has(id)).length;
-      return 2 * votes <= voters.length && 2 * votes > present.length;
-    };
-    return withLog.length > 0 && withLog.length < this.members.length && withLog.every(lacksQuorum);
-  }
-
   /** Whether every whole database is behind all damaged members' logs, so that no current copy exists or can arise. */
   get hasNoDonor(): boolean {
     const left = this.members.filter(({ id }) => !this.#former.has(id));
@@ -258,14 +243,24 @@ export class SimCluster {
 
   /** Whether this member runs, and the healthy voters are a majority without it. */
   toleratesDamageAt(member: SimMember): boolean {
-    const damaged = this.members.filter((each) => each === member || each.disk.isDamaged);
     const isKnown = this.members.every(({ disk, joins }) => joins || disk.knowsOthers);
-    return (
-      member.peer !== undefined &&
-      member.disk.knowsOthers &&
-      isKnown &&
-      2 * damaged.length < this.#options.size
+    const margin = this.#quorumMargin - (member.disk.isDamaged ? 0 : 2);
+    return member.peer !== undefined && member.disk.knowsOthers && isKnown && margin > 0;
+  }
+
+  /** Whether the healthy voters stay a majority beside one more voter that never starts. */
+  get toleratesAbsentVoter(): boolean {
+    return this.#options.hasBadDisks !== true || this.#quorumMargin > 1;
+  }
+
+  /** A lower bound of the healthy voters minus the others. It holds for runs that remove no member. */
+  get #quorumMargin(): number {
+    const damaged = this.members.filter(({ disk }) => disk.isDamaged);
+    const admitted = new Set(
+      this.members.filter(({ disk }) => disk.takesPart).map(({ name }) => name),
     );
+    const absent = [...this.requestedVoters].filter((name) => !admitted.has(name));
+    return this.#options.size - 2 * damaged.length - absent.length;
   }
 
   /** Whether this member runs, no log is lost, and another member has a whole database and all committed entries. */
