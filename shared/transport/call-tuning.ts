@@ -29,8 +29,9 @@ export const TURN_MILLISECONDS_MIN = 1500;
 export const PROBE_DELAY_FACTOR = 1.5;
 export const PROBE_DELAY_DECAY = 0.9;
 
-/** The first backoff before a retry. */
+/** The first and the longest backoff before a retry. */
 export const BACKOFF_MILLISECONDS = 25;
+export const BACKOFF_MILLISECONDS_MAX = 2000;
 /** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
 export const BACKPRESSURE_DOUBLINGS = 3;
 
@@ -51,6 +52,8 @@ export const BATCH_ITEM_BYTES = 64;
 export const SHARED_TIMER_TOLERANCE = 0.02;
 /** A batch leaves after this many microtasks without a new call. Methods differ in their number of `await`s. */
 export const QUIET_MICROTASKS = 12;
+/** The calls of a page that may share one turn, and so be in flight together. */
+export const SHARING_CALLS_MAX = 256;
 /** Write lanes that a client keeps for reuse. More concurrent writes than this are rare. */
 export const LANES_MAX = 1024;
 /** After a failover, one new client in this time starts at the first endpoint, which is the preferred one. */

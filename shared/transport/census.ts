@@ -17,17 +17,12 @@ import { isWorkerd } from "../base/is-workerd.ts";
 import { settledWithin } from "../base/time/timers.ts";
 import { urlTag } from "../wire/cluster-identity.ts";
 import type { LinkWelcome } from "../wire/link.ts";
-
-/** How long a member's welcome counts as its vote, and how long a choice without a majority holds. */
-export const VOTE_MILLISECONDS = 5000;
-/**
- * How long a call waits for a first count, and for a recount. The lost members of a forced cluster stay silent.
- * If the wait outlasted an attempt's turn (`attempt-timeout.ts`), the call would leave the only member that responds.
- */
-const COUNT_MILLISECONDS = 1000;
-const RECOUNT_MILLISECONDS = 250;
-/** The outvoted clusters that are remembered. A machine may found a new one at each start. */
-const OUTVOTED_MAX = 64;
+import {
+  COUNT_MILLISECONDS,
+  OUTVOTED_MAX,
+  RECOUNT_MILLISECONDS,
+  VOTE_MILLISECONDS,
+} from "./census-tuning.ts";
 
 /** Resolves to a member's welcome, which it doesn't validate. It must end within a timeout. */
 export type AskMember = (name: string) => Promise<LinkWelcome>;

@@ -8,7 +8,8 @@
 import type { RpcError } from "../api/errors.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
 import { runtimeTimer } from "../base/time/timers.ts";
-import { VOTE_MILLISECONDS, type Standing } from "./census.ts";
+import { VOTE_MILLISECONDS } from "./census-tuning.ts";
+import type { Standing } from "./census.ts";
 import { WORKER_PAUSE_GROWTH } from "./link-tuning.ts";
 
 export class ClusterGuard {

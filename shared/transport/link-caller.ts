@@ -23,14 +23,10 @@ import type {
   LinkWelcome,
   PresentedToken,
 } from "../wire/link.ts";
-import {
-  BACKOFF_MILLISECONDS_MAX,
-  ConnectTimeoutError,
-  backoff,
-  callWithRetries,
-} from "./retry-loop.ts";
+import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
 import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { linkAdmission, type CallAdmission } from "./call-admission.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "./call-tuning.ts";
 import { closedError, deadlineError, isClosed } from "./caller.ts";
 import { reportFailure, type FailureKind } from "./endpoint-health.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";

@@ -8,18 +8,17 @@ import { limit, runtimeTimer } from "../base/time/timers.ts";
 import { isKeyWrite } from "../wire/link.ts";
 import type { LinkMethod, LinkRequest, LinkRequestOf, LinkResponseOf } from "../wire/link.ts";
 import { isOutage, joinSignals } from "./signals.ts";
+import { BACKOFF_MILLISECONDS_MAX, SHARING_CALLS_MAX } from "./call-tuning.ts";
 import { cancelledError, closedError, deadlineError } from "./caller.ts";
 import type { CallOptions, Caller, InTurn } from "./caller.ts";
 import type { CallerOptions } from "./link-caller.ts";
-import { BACKOFF_MILLISECONDS_MAX, type SendOptions } from "./retry-loop.ts";
+import type { SendOptions } from "./retry-loop.ts";
 
 /**
  * A transaction that makes no request for this long loses its turn, because its body may be waiting
  * for a call that is queued behind it. No backoff after a conflict is longer.
  */
 const IDLE_MILLISECONDS = BACKOFF_MILLISECONDS_MAX;
-/** The calls that may share one turn, and so be in flight together. */
-const SHARING_CALLS_MAX = 256;
 
 /** The transaction whose turn it is. */
 interface Transaction {

@@ -13,14 +13,15 @@ import { isRelease } from "../wire/is-release.ts";
 import { isLinkWrite } from "../wire/link.ts";
 import type { LinkResponse, LinkRequest } from "../wire/link.ts";
 import type { CallAdmission, Ticket } from "./call-admission.ts";
-import { BACKOFF_MILLISECONDS, BACKPRESSURE_DOUBLINGS } from "./call-tuning.ts";
+import {
+  BACKOFF_MILLISECONDS,
+  BACKOFF_MILLISECONDS_MAX,
+  BACKPRESSURE_DOUBLINGS,
+} from "./call-tuning.ts";
 import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
 import type { CallOptions } from "./caller.ts";
 import type { ClientPlatform } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
-
-/** The client's longest backoff before it retries a call. */
-export const BACKOFF_MILLISECONDS_MAX = 2000;
 
 /** The options of a call that only transports and proxies set. */
 export interface SendOptions extends CallOptions {

@@ -9,7 +9,7 @@ import { stayPresent } from "../client/coordination/session.ts";
 import type { Session, SessionOptions } from "../client/coordination/session.ts";
 import { isOutage, isTransient } from "../../transport/signals.ts";
 import type { Store } from "../client/store/store.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../transport/call-tuning.ts";
 
 /**
  * A closed page revokes its lease, so the TTL only bounds how long a crashed or offline page stays

@@ -17,7 +17,7 @@ import { KV } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { connect, type Store } from "../../../shared/sdk/client/index.ts";
-import { VOTE_MILLISECONDS } from "../../../shared/transport/census.ts";
+import { VOTE_MILLISECONDS } from "../../../shared/transport/census-tuning.ts";
 import { openStore } from "../../../worker/api/binding/open-store.ts";
 import { signToken } from "../../../worker/auth/sign-token.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";

@@ -1,6 +1,7 @@
 /** shared/transport/census: which cluster a list of members stands for. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Census, VOTE_MILLISECONDS } from "../../../shared/transport/census.ts";
+import { VOTE_MILLISECONDS } from "../../../shared/transport/census-tuning.ts";
+import { Census } from "../../../shared/transport/census.ts";
 import { turnMilliseconds } from "../../../shared/transport/attempt-timeout.ts";
 import { urlTag } from "../../../shared/wire/cluster-identity.ts";
 import type { LinkWelcome } from "../../../shared/wire/link.ts";

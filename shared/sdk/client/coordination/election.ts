@@ -12,7 +12,7 @@ import type { Confirmable } from "../store/confirm.ts";
 import { WaitQueue, runHolding } from "./wait-queue.ts";
 import type { Holding } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 import { Opaque } from "../data/opaque.ts";
 
 /** The leader of an election, as observers see it. */

@@ -15,7 +15,7 @@ import type { Codec } from "../data/values.ts";
 import { onPage, revokeOnExit } from "./page-exit.ts";
 import { atScopeEnd } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 import { Opaque } from "../data/opaque.ts";
 
 /** A store with any codec. Recipes that take one choose their own codec. */

@@ -34,7 +34,7 @@ import {
   boundedWait,
 } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 import { Opaque } from "../data/opaque.ts";
 
 /** A lock, permit or leadership that is held. `await using` releases it at the end of the scope. */

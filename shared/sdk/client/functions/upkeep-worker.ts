@@ -18,7 +18,7 @@ import { PERMANENT } from "../jobs/job-worker.ts";
 import type { Schedule } from "../jobs/schedule.ts";
 import { isFull, joinSignals, uniqueName } from "../../../transport/signals.ts";
 import type { Store } from "../store/store.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 import { PLANNED, PLAN_IS_HELD } from "./index-upkeep.ts";
 import type { IndexUpkeep } from "./index-upkeep.ts";
 

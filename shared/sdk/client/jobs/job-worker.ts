@@ -48,7 +48,7 @@ import type { Session } from "../coordination/session.ts";
 import { cleanUp } from "../store/clean-up.ts";
 import { isFull, isOutage, joinSignals } from "../../../transport/signals.ts";
 import { untilChanged } from "../coordination/wait-queue.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 
 /** Jobs that one worker runs at once: each holds its value in memory. */
 const JOBS_RUNNING_MAX = 1000;

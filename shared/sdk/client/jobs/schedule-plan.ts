@@ -24,7 +24,7 @@ import { MemberClock } from "./member-clock.ts";
 import { openSession, stayPresent } from "../coordination/session.ts";
 import type { Presence, Session, SessionOptions } from "../coordination/session.ts";
 import { isFull } from "../../../transport/signals.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 
 /** The times of a schedule: a `Cron` of the package croner, or any object with this method. */
 export interface Ticks {

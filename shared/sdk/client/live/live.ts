@@ -22,7 +22,7 @@ import { WindowFeed } from "./window-feed.ts";
 import type { FedQuery, ShownWindow } from "./window-feed.ts";
 import { joinSignals, isTransient } from "../../../transport/signals.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
-import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
 import { Opaque } from "../data/opaque.ts";
 import { sortOf } from "../data/order.ts";
 import type { OrderOptions } from "../data/order.ts";

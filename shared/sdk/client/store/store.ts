@@ -48,6 +48,7 @@ import { Watch, checkWatchOptions } from "./watch.ts";
 import type { WatchOptions } from "./watch.ts";
 import { Opaque } from "../data/opaque.ts";
 import { sortOf } from "../data/order.ts";
+import { LIST_ATTEMPTS_MAX, SHAPED_PAGE_KEYS } from "./store-tuning.ts";
 
 export type { Listing, ReadOptions };
 
@@ -731,12 +732,6 @@ export class Store<Value> extends Opaque implements AsyncDisposable {
     return new Entry(kv, this.#view.space, this.#view.codec);
   }
 }
-
-/** A listing that takes longer than the store keeps its history would start again for ever. */
-const LIST_ATTEMPTS_MAX = 5;
-
-/** A page's keys in a listing with a limit or an order. Most such listings thus take one request. */
-const SHAPED_PAGE_KEYS = 10_000;
 
 /** A page that was shrunk to fit its response grows back step by step. */
 function doubledPage(previous?: readonly KeyValue[]): number {

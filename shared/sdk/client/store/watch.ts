@@ -17,7 +17,8 @@ import * as LIMITS from "../../../base/link-limits.ts";
 import { limit, pause } from "../../../base/time/timers.ts";
 import type { LinkWatchResponse, WatchCreate, WatchedEvent } from "../../../wire/link.ts";
 import { checkOptions, nameFrom, refuse } from "../../../api/arguments.ts";
-import { ConnectTimeoutError, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
+import { ConnectTimeoutError } from "../../../transport/retry-loop.ts";
 import { isClosed, mayRepeat } from "../../../transport/caller.ts";
 import type { Caller, WatchHandle, WatchListener } from "../../../transport/caller.ts";
 import type { Connection } from "../../../transport/connection.ts";
@@ -28,15 +29,10 @@ import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
 import { Opaque } from "../data/opaque.ts";
+import { WATCH_RETRY_MILLISECONDS } from "./store-tuning.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */
 type Watched = KeyRange & Pick<WatchCreate, "call">;
-
-/**
- * The minimum delay before a disconnected watch retries. Jitter of up to as much again spreads the
- * clients out.
- */
-const RETRY_MILLISECONDS = 100;
 
 /** Options of `Store.watch`. */
 export interface WatchOptions {
@@ -320,7 +316,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
         // Transports throw only `RpcError`s.
         if (!mayRepeat(error)) return this.#end(error as RpcError);
         this.#lastError = error;
-        await pause(RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
+        await pause(WATCH_RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
       }
     }
   }
@@ -460,7 +456,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
    * later.
    */
   async #resume(): Promise<void> {
-    await pause(RETRY_MILLISECONDS * Math.random(), this.#options.signal);
+    await pause(WATCH_RETRY_MILLISECONDS * Math.random(), this.#options.signal);
     if (this.#queuedBytes === 0) await this.#open();
   }
 

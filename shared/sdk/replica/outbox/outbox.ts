@@ -46,7 +46,8 @@ import type { KeyValue } from "../../../base/key-value.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { messageOf } from "../../../base/message-of.ts";
 import { bytesFrom, checkOptions, invalid, refuse } from "../../../api/arguments.ts";
-import { backoff, BACKOFF_MILLISECONDS_MAX } from "../../../transport/retry-loop.ts";
+import { BACKOFF_MILLISECONDS_MAX } from "../../../transport/call-tuning.ts";
+import { backoff } from "../../../transport/retry-loop.ts";
 import {
   cancelledError,
   closedError,

@@ -1,0 +1,9 @@
+/** The parameters of listings and watches. This file imports nothing, so that bundlers inline them. */
+
+/** A listing that takes longer than the store keeps its history would start again for ever. */
+export const LIST_ATTEMPTS_MAX = 5;
+/** A page's keys in a listing with a limit or an order. Most such listings thus take one request. */
+export const SHAPED_PAGE_KEYS = 10_000;
+
+/** The minimum delay before a disconnected watch retries. Jitter of up to as much again spreads the clients out. */
+export const WATCH_RETRY_MILLISECONDS = 100;
