@@ -1,4 +1,4 @@
-/** The parameters of `delay-window.ts`. This file imports nothing, so that bundlers inline them. */
+/** The parameters of `delay-window.ts` and its parts. This file imports nothing, so that bundlers inline them. */
 
 export const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
@@ -28,3 +28,12 @@ export const GROW_MAX = 2;
 /** A slow call counts less with each interval. A stall says little about the next call, so its time is capped. */
 export const SWING_MILLISECONDS_MAX = 2000;
 export const SWING_DECAY = 0.95;
+/** A load counts as carried up to this multiple of the known rate. */
+export const CARRIED_FACTOR = 1.4;
+/** Bursts may exceed that by so many calls, plus the usual calls of this time. */
+export const CARRIED_SLACK_CALLS = 8;
+export const CARRIED_SLACK_MILLISECONDS = 250;
+/** That rate is an average over about this time. */
+export const CARRIED_SPAN_MILLISECONDS = 8000;
+/** The average starts as if this time had passed without calls, so that a first burst doesn't set it. */
+export const CARRIED_PRIOR_MILLISECONDS = 400;

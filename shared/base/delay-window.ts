@@ -6,8 +6,8 @@
  *
  * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
- * so that one slow call among fast ones counts for nothing. If the calls start no faster than before, the likely
- * cause is a bad network or another caller's peak, so the latency must climb for longer.
+ * so that one slow call among fast ones counts for nothing. If the store has carried this load before, the likely
+ * cause is a bad network, a bad disk or another caller's peak, so the latency must climb for longer.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
  * median of a whole window of calls.
@@ -18,6 +18,7 @@
  * targets they would outbid each other without end.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
+import { CarriedLoad } from "./carried-load.ts";
 import {
   GROW_MAX,
   GROW_MIN,
@@ -38,7 +39,6 @@ import {
   TOLERANCE,
   TRIAL_MILLISECONDS,
 } from "./delay-tuning.ts";
-import { RateTrend } from "./rate-trend.ts";
 
 interface Open {
   readonly kind: "open";
@@ -93,8 +93,8 @@ export class DelayWindow {
   #swing = 0;
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
-  /** It covers only the time since the window has opened, so that a peak never becomes the usual load. */
-  #trend = new RateTrend();
+  /** It covers only the time since the window has opened, so that a peak never counts as carried. */
+  #load = new CarriedLoad();
 
   /**
    * The time to allow for a call that starts now. If latency swings, the last interval's is too short. A whole window
@@ -154,13 +154,12 @@ export class DelayWindow {
     const state = this.#state;
     if (state.kind !== "open" || !this.suspectsQueue) return;
     // If a jump of the load stops all responses, no interval ends that would show it.
-    this.#trend.update(started, now);
+    this.#load.update(started, now);
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
-    // Under a steady load, a shorter age may be just two uneven flushes of a slow disk.
-    const isLikely = this.#trend.isRising || latency > LONG_CLIMB_MILLISECONDS;
-    if (isClimb && isLikely && inFlight >= QUEUE_CALLS_MIN)
+    // An age may be just two uneven flushes of a slow disk, so it doesn't complete a row of steps.
+    if (isClimb && this.#mayBeOwnQueue(latency, inFlight, 0))
       this.#close(target, latency, inFlight, now);
   }
 
@@ -187,11 +186,12 @@ export class DelayWindow {
     this.#floor = Math.min(this.#floor, latency);
     this.#startInterval();
     if (state.kind === "open") {
-      this.#trend.update(started, now);
+      this.#load.update(started, now);
+      if (latency < state.base + STEP_MILLISECONDS) this.#load.served(inFlight, now - latency);
       return this.#watchForClimb(state, latency, inFlight, now);
     }
     const { target, trial } = state;
-    if (trial !== undefined && latency <= Math.max(target, trial.latency / TOLERANCE)) {
+    if (trial && latency <= Math.max(target, trial.latency / TOLERANCE)) {
       state.provenAt = now;
       state.trial = undefined;
     }
@@ -207,7 +207,7 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    if (this.#state.kind === "limited") this.#trend = new RateTrend();
+    if (this.#state.kind === "limited") this.#load = new CarriedLoad();
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
     this.#swing = 0;
@@ -232,9 +232,7 @@ export class DelayWindow {
     const target = targetFor(base);
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
-    const isLong = steps + 1 >= LONG_CLIMB_STEPS || latency > LONG_CLIMB_MILLISECONDS;
-    const mayBeOwnQueue = inFlight >= QUEUE_CALLS_MIN && (isLong || this.#trend.isRising);
-    if (isClimb && latency > target && mayBeOwnQueue) {
+    if (isClimb && latency > target && this.#mayBeOwnQueue(latency, inFlight, steps + 1)) {
       this.#close(target, latency, inFlight, now);
     } else {
       this.#state = {
@@ -247,6 +245,11 @@ export class DelayWindow {
     }
   }
 
+  #mayBeOwnQueue(latency: number, inFlight: number, steps: number): boolean {
+    if (inFlight < QUEUE_CALLS_MIN) return false;
+    return steps >= LONG_CLIMB_STEPS || latency > LONG_CLIMB_MILLISECONDS || this.#load.isExceeded;
+  }
+
   #close(target: number, latency: number, inFlight: number, now: number): void {
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
@@ -256,7 +259,7 @@ export class DelayWindow {
   #shrink(state: Limited, latency: number, now: number): void {
     const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
-    if (state.trial === undefined || latency > 2 * state.trial.latency) {
+    if (!state.trial || latency > 2 * state.trial.latency) {
       state.trial = { at: now, size: this.#size, latency };
     }
     const { trial } = state;

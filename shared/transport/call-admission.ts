@@ -107,10 +107,11 @@ class CallWindow {
       // While responses flow, an overtaken call means jitter, so no age counts.
       // In a gap, such calls have only missed their convoy, and are skipped.
       const hasGap = now - this.#servedAt >= CONVOY_GAP_MILLISECONDS;
-      const oldest = [...tickets].find(
-        ({ startedAt }, place) => startedAt >= this.#servedUpTo && (hasGap || !place),
-      );
-      if (oldest) this.limit.waiting(oldest.startedAt, tickets.size, started, now);
+      for (const { startedAt } of tickets) {
+        const isOldest = startedAt >= this.#servedUpTo;
+        if (isOldest) this.limit.waiting(startedAt, tickets.size, started, now);
+        if (isOldest || !hasGap) break;
+      }
     }
     if (this.limit.isDue(now)) this.limit.adjust(tickets.size, started, queue.size > 0, now);
     if (queue.load > 0) this.#usedAt = now;

@@ -26,12 +26,12 @@ function queueOf(perSecond: number): Model {
   return (now) => (busyUntil = Math.max(busyUntil, now) + 1000 / perSecond) - now;
 }
 
-/** From 12 s on, when the load counts as steady, a write waits for the next whole flush. Flushes take these times. */
-function flushesOf(times: readonly number[]): Model {
+/** After a calm start, a write waits for the next whole flush. Flushes take these times. */
+function flushesOf(times: readonly number[], from: number): Model {
   let flush = 0;
-  let [thisEnd, nextEnd] = [12_000, 12_000];
+  let [thisEnd, nextEnd] = [from, from];
   return (now) => {
-    if (now < 12_000) return 5;
+    if (now < from) return 5;
     for (; now >= thisEnd; flush += 1) {
       [thisEnd, nextEnd] = [nextEnd, nextEnd + (times[flush % times.length] as number)];
     }
@@ -39,8 +39,8 @@ function flushesOf(times: readonly number[]): Model {
   };
 }
 
-/** Starts 50 puts a second. */
-async function offer(model: Model, seconds = 30) {
+/** Starts 50 puts a second, and a fifth of that before `jumpAt`. */
+async function offer(model: Model, seconds = 30, jumpAt = 0) {
   const admission = new CallAdmission(Date.now);
   const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
@@ -59,7 +59,9 @@ async function offer(model: Model, seconds = 30) {
     }
     setTimeout(() => admission.leave(ticket), latency);
   };
-  const starting = setInterval(() => void call().catch(() => (counts.failed += 1)), 20);
+  const starting = setInterval(() => {
+    if (Date.now() >= jumpAt || Date.now() % 100 === 0) call().catch(() => (counts.failed += 1));
+  }, 20);
   for (let elapsed = 0; elapsed < seconds * 1000; elapsed += 10) {
     vi.advanceTimersByTime(10);
     // An admitted call continues three microtasks later.
@@ -75,7 +77,11 @@ test.for<[string, Model]>([
   ["a route that gets longer twice", (now) => [5, 200][Math.floor(now / 3000)] ?? 700],
   ["an election", (now) => (now < 5000 ? 5 : Math.max(5, 9000 - now))],
   ["a disk whose flushes begin to take 2.5 s", (now) => (now < 5000 ? 5 : 5000 - (now % 2500))],
-  ["a disk with uneven flushes", flushesOf([300, 300, 500, 900, 900, 400])],
+  ["a disk with uneven flushes", flushesOf([300, 300, 500, 900, 900, 400], 12_000)],
+  [
+    "such a disk, under a load that is two seconds old",
+    flushesOf([300, 300, 500, 900, 900, 400], 2000),
+  ],
   [
     "responses that overtake each other on a longer route",
     (now) => [5, 300][Math.floor(now / 2000)] ?? (now < 4400 ? 900 : 1100) + (now % 40) * 15,
@@ -149,13 +155,17 @@ test.for([
   { name: "in order", missesConvoy: () => false },
   { name: "of which some miss their convoy", missesConvoy: (now: number) => now % 100 === 0 },
 ])("the window closes between two convoys of responses, $name", async ({ missesConvoy }) => {
-  // The store responds to all the calls that it has read at once, and each convoy takes three times as long.
+  // After the jump, the store responds to all the calls that it has read at once. Each convoy triples in time.
   const ends = [1300, 1900, 3700, 9100];
-  const { waited } = await offer((now) => {
-    if (now < 1000) return 5;
-    const later = ends.filter((end) => end > 3 * now - 2000);
-    return (later[missesConvoy(now) ? 1 : 0] ?? 9000) - now;
-  }, 3.5);
+  const { waited } = await offer(
+    (now) => {
+      if (now < 1000) return 5;
+      const later = ends.filter((end) => end > 3 * now - 2000);
+      return (later[missesConvoy(now) ? 1 : 0] ?? 9000) - now;
+    },
+    3.5,
+    1000,
+  );
   expect(waited).toBeGreaterThan(0);
 });
 
