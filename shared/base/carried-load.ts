@@ -1,6 +1,6 @@
 /**
- * The rate of calls that a store has served without a queue, and whether the load exceeds it. As in a leaky bucket,
- * the calls above that rate add up. So a jump shows at once, and the chance clusters of a light load don't count.
+ * The rate at which a store has recently finished calls, and whether the load exceeds it. As in a leaky bucket, the
+ * calls above that rate add up. So a jump shows at once, and the chance clusters of a light load don't count.
  */
 import {
   CARRIED_FACTOR,
@@ -15,36 +15,25 @@ export class CarriedLoad {
   #rate = 0;
   /** The time that the rate covers. Older time counts less. */
   #span = CARRIED_PRIOR_MILLISECONDS;
-  /** The calls above that rate. At first, all count. */
+  /** The calls in flight that started above that rate. At first, all count. */
   #excess = Infinity;
-  /** The last report of each kind. */
-  #started = 0;
-  #startedAt = 0;
-  #served = 0;
-  #servedAt = Infinity;
+  #last: { readonly started: number; readonly inFlight: number; readonly at: number } | undefined;
 
   get isExceeded(): boolean {
     return this.#excess > CARRIED_SLACK_CALLS + this.#rate * CARRIED_SLACK_MILLISECONDS;
   }
 
   /** `started` is the number of calls that have ever started. */
-  update(started: number, now: number): void {
-    this.#excess += started - this.#started - CARRIED_FACTOR * this.#rate * (now - this.#startedAt);
-    this.#excess = Math.max(0, this.#excess);
-    this.#started = started;
-    this.#startedAt = now;
-  }
-
-  /** Reports, after `update`, that a call which started at this time has found no queue. */
-  served(inFlight: number, startedAt: number): void {
-    const served = this.#started - inFlight;
-    const elapsed = startedAt - this.#servedAt;
-    if (elapsed > 0) {
-      this.#span = this.#span * Math.exp(-elapsed / CARRIED_SPAN_MILLISECONDS) + elapsed;
-      this.#rate += (served - this.#served - this.#rate * elapsed) / this.#span;
-    }
-    this.#served = served;
-    this.#servedAt = startedAt;
-    this.#excess = Math.min(this.#excess, inFlight);
+  update(started: number, inFlight: number, now: number): void {
+    const last = this.#last;
+    this.#last = { started, inFlight, at: now };
+    if (!last) return;
+    const elapsed = Math.max(0, now - last.at);
+    const calls = started - last.started;
+    const expected = this.#rate * elapsed;
+    const excess = this.#excess + calls - CARRIED_FACTOR * expected;
+    this.#excess = Math.min(inFlight, Math.max(0, excess));
+    this.#span = this.#span * Math.exp(-elapsed / CARRIED_SPAN_MILLISECONDS) + elapsed;
+    this.#rate += (calls + last.inFlight - inFlight - expected) / this.#span;
   }
 }

@@ -154,7 +154,7 @@ export class DelayWindow {
     const state = this.#state;
     if (state.kind !== "open" || !this.suspectsQueue) return;
     // If a jump of the load stops all responses, no interval ends that would show it.
-    this.#load.update(started, now);
+    this.#load.update(started, inFlight, now);
     const latency = now - startedAt;
     const target = targetFor(state.base);
     const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
@@ -186,8 +186,7 @@ export class DelayWindow {
     this.#floor = Math.min(this.#floor, latency);
     this.#startInterval();
     if (state.kind === "open") {
-      this.#load.update(started, now);
-      if (latency < state.base + STEP_MILLISECONDS) this.#load.served(inFlight, now - latency);
+      this.#load.update(started, inFlight, now);
       return this.#watchForClimb(state, latency, inFlight, now);
     }
     const { target, trial } = state;

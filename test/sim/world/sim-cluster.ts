@@ -106,7 +106,10 @@ export class SimCluster {
   repairs = 0;
   /** The peers whose graceful shutdown has begun. */
   readonly stoppingPeers = new WeakSet<Peer>();
-  /** Names that an operator has asked to add as voters. Any of them may count for the quorum before it first starts. */
+  /**
+   * Names that an operator has asked to add as voters. Any of them may count for the quorum before it first starts.
+   * A name stays after an error, because the change may still take effect.
+   */
   readonly requestedVoters = new Set<string>();
   /** Ids of members that have left. */
   readonly #former = new Set<bigint>();

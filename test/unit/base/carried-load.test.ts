@@ -13,38 +13,33 @@ const calm = (seconds: number, perSecond: number) => ({ seconds, perSecond, isSe
 
 function isExceededAfter(phases: readonly Phase[]): boolean {
   const load = new CarriedLoad();
-  let [started, now] = [0, 0];
+  let [started, inFlight, now] = [0, 0, 0];
   for (const { seconds, perSecond, isServed } of phases) {
     for (let interval = 0; interval < 10 * seconds; interval += 1) {
       now += 100;
       started += perSecond / 10;
-      load.update(started, now);
-      if (isServed) load.served(0, now);
+      inFlight = isServed ? 0 : inFlight + perSecond / 10;
+      load.update(started, inFlight, now);
     }
   }
   return load.isExceeded;
 }
 
 test.for<[string, readonly Phase[]]>([
-  ["the load of the last two seconds", [calm(2, 200), { seconds: 60, perSecond: 200 }]],
-  ["a third more than the usual load", [calm(30, 300), { seconds: 60, perSecond: 400 }]],
+  ["the load of the last two seconds", [calm(2, 200), { seconds: 1, perSecond: 200 }]],
+  ["a fifth more than the usual load", [calm(30, 300), { seconds: 2, perSecond: 360 }]],
   ["a cluster in a light load", [calm(30, 2), { seconds: 0.5, perSecond: 14 }]],
-  [
-    "a load that has grown with the store",
-    [calm(30, 10), calm(20, 90), { seconds: 5, perSecond: 90 }],
-  ],
-  [
-    "a load after a jump",
-    [calm(30, 100), { seconds: 1, perSecond: 400 }, { seconds: 9, perSecond: 100 }],
-  ],
+  ["a load that has grown", [calm(30, 10), calm(20, 90), { seconds: 2, perSecond: 90 }]],
+  ["a load after a burst", [calm(30, 100), calm(1, 4000), { seconds: 1, perSecond: 100 }]],
 ])("%s counts as carried", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(false);
 });
 
 test.for<[string, readonly Phase[]]>([
-  ["a load that was never served", [{ seconds: 0.1, perSecond: 10 }]],
+  ["a load that has just begun", [{ seconds: 0.1, perSecond: 10 }]],
+  ["a steady load that is never served", [{ seconds: 60, perSecond: 10 }]],
   ["the start of a jump", [calm(5, 100), { seconds: 0.2, perSecond: 400 }]],
-  ["the rate of a first burst", [calm(0.2, 1000), { seconds: 1, perSecond: 1000 }]],
+  ["the rate of a first burst", [calm(0.3, 1000), { seconds: 0.5, perSecond: 1000 }]],
   ["the load of a minute ago", [calm(30, 100), calm(60, 10), { seconds: 1, perSecond: 100 }]],
 ])("%s is too much", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(true);

@@ -82,13 +82,21 @@ test.for<[string, Model]>([
     "such a disk, under a load that is two seconds old",
     flushesOf([300, 300, 500, 900, 900, 400], 2000),
   ],
-  [
-    "responses that overtake each other on a longer route",
-    (now) => [5, 300][Math.floor(now / 2000)] ?? (now < 4400 ? 900 : 1100) + (now % 40) * 15,
-  ],
   ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
 ])("no call waits because of %s", async ([, model]) => {
   expect(await offer(model)).toMatchObject({ waited: 0, failed: 0 });
+});
+
+test("no call of a rising load waits because responses overtake each other on a longer route", async () => {
+  const model: Model = (now) =>
+    [5, 300][Math.floor(now / 2000)] ?? (now < 4400 ? 900 : 1100) + (now % 40) * 15;
+  expect(await offer(model, 30, 3000)).toMatchObject({ waited: 0, failed: 0 });
+});
+
+test("a load that has risen on a longer route counts as carried there", async () => {
+  const disk = flushesOf([300, 300, 500, 900, 900, 400], 24_000);
+  const model: Model = (now) => (now < 2000 ? 5 : Math.max(120, disk(now)));
+  expect(await offer(model, 30, 3000)).toMatchObject({ waited: 0, failed: 0 });
 });
 
 test.for<[string, Model]>([
@@ -199,6 +207,20 @@ function limitedWindow() {
   for (const latency of [10, 200, 600, 1800]) respond(latency);
   return { window, respond };
 }
+
+test("after a peak, no load counts as carried at first", () => {
+  const window = new DelayWindow();
+  let now = 0;
+  const sizeAfter = (latency: number): number => {
+    window.responded(now, now + latency);
+    now += latency;
+    window.adjust(40, now / 20, false, now);
+    return window.size;
+  };
+  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
+  expect([400, 1200, 1800].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
+  expect([50, 400, 1200].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
+});
 
 test("the front of a convoy doesn't double a window", () => {
   const { window, respond } = limitedWindow();
