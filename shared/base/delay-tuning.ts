@@ -3,7 +3,7 @@
 export const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 export const TARGET_MILLISECONDS = 1000;
-/** A load that was carried before needs so many steps in a row, or this latency, as when the store has lost a part of its capacity. */
+/** A load that was carried needs so many steps in a row, or this latency, as when the store has lost capacity. */
 export const LONG_CLIMB_STEPS = 3;
 export const LONG_CLIMB_MILLISECONDS = 2500;
 /** Latencies that differ by less than this factor count as equal. */
