@@ -3,6 +3,15 @@
 export const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 export const TARGET_MILLISECONDS = 1000;
+/** A lenient target is so many strict ones. A lease of 10 s still survives that, and a step of growth beyond it. */
+export const LENIENT_FACTOR = 4;
+/** Near its target, a lenient window must still catch up before its queue refuses calls. */
+export const LENIENT_GROW_MIN = 1.25;
+/**
+ * If the latency at which a jump of the load shows a queue is no higher than this, the window stays open until then.
+ * The clients of one peak then turn strict together, and none takes the others' queue for a steady delay.
+ */
+export const AWAITED_MILLISECONDS_MAX = 1600;
 /** A load that was carried needs so many steps in a row, or this latency, as when the store has lost capacity. */
 export const LONG_CLIMB_STEPS = 3;
 export const LONG_CLIMB_MILLISECONDS = 2500;
@@ -33,7 +42,9 @@ export const CARRIED_FACTOR = 1.4;
 /** Bursts may exceed that by so many calls, plus the usual calls of this time. */
 export const CARRIED_SLACK_CALLS = 8;
 export const CARRIED_SLACK_MILLISECONDS = 250;
-/** That rate is an average over about this time. */
+/** A delay up to this multiple of the usual one is no news, and so doesn't show a queue. */
+export const CARRIED_LATENCY_FACTOR = 4;
+/** The rate and the latency are averages over about this time. */
 export const CARRIED_SPAN_MILLISECONDS = 8000;
-/** The average starts as if this time had passed without calls, so that a first burst doesn't set it. */
+/** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;

@@ -2,27 +2,35 @@
  * The number of calls that may be in flight, sized by their latency. It serves a client's calls to a store, and a
  * member's long reads. It has no clock or timer.
  *
- *     open --latency climbs--> limited --nothing waits, and latency is low--> open
+ *     open --latency climbs with a rise of the load--> strict
+ *     open --latency climbs for another reason-------> lenient --latency passes the lenient target--> strict
+ *     strict --half the window doesn't lower it------> lenient
+ *     either --nothing waits, and latency is low-----> open
  *
  * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
- * so that one slow call among fast ones counts for nothing. If the store has carried this load before, the likely
- * cause is a bad network, a bad disk or another caller's peak, so the latency must climb for longer.
+ * so that one slow call among fast ones counts for nothing.
+ *
+ * If the store has carried this load before, or was often as slow, the likely cause is a bad network, a bad disk or
+ * another caller's peak. Sending less would then only fail calls. But the store may also have lost capacity, which
+ * looks the same. So a lenient window grows with its load, up to a latency at which leases would be in danger.
+ *
+ * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
+ * two, so that the clients of one store arrive at the same one. And a lenient window always returns to the strict
+ * target, or clients that take each other's queue for a steady delay would outbid each other without end.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
  * median of a whole window of calls.
- *
- * A limited window shrinks while the latency exceeds its target, and grows otherwise. If half the window doesn't
- * lower the latency, these calls are not its cause. The window then takes its size back, and doubles its target.
- * Targets differ only by factors of two, so that the clients of one store arrive at the same one. With nearly equal
- * targets they would outbid each other without end.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import { CarriedLoad } from "./carried-load.ts";
 import {
+  AWAITED_MILLISECONDS_MAX,
   GROW_MAX,
   GROW_MIN,
   INTERVAL_MILLISECONDS,
+  LENIENT_FACTOR,
+  LENIENT_GROW_MIN,
   LONG_CLIMB_MILLISECONDS,
   LONG_CLIMB_STEPS,
   PROOF_MILLISECONDS,
@@ -51,8 +59,8 @@ interface Open {
 }
 
 interface Limited {
-  readonly kind: "limited";
-  target: number;
+  readonly kind: "lenient" | "strict";
+  readonly target: number;
   /** When a smaller window last brought the latency down. That shows a queue, whoever holds the latency up later. */
   provenAt: number;
   /** The interval since which the latency has stayed above the target, and has not fallen. */
@@ -80,8 +88,8 @@ export class DelayWindow {
   };
   /** Calls that started before this time don't show the effect of the current size. */
   #resizedAt = -Infinity;
-  /** The calls that have failed within the target since the last response or resize. */
-  #quickFailures = 0;
+  /** The calls that have failed since the last response or resize. */
+  #failures = 0;
   /** An interval starts with its first sample. Both are infinite until then. */
   #intervalEnd = Infinity;
   #lowest = Infinity;
@@ -93,7 +101,7 @@ export class DelayWindow {
   #swing = 0;
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
-  /** It covers only the time since the window has opened, so that a peak never counts as carried. */
+  /** It covers only the time since the window was strict, so that a peak never counts as carried. */
   #load = new CarriedLoad();
 
   /**
@@ -111,12 +119,12 @@ export class DelayWindow {
 
   /** Whether the window is limited, or one more step of the latency would limit it. */
   get suspectsQueue(): boolean {
-    return this.#state.kind === "limited" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
+    return this.#state.kind !== "open" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
-    this.#quickFailures = 0;
+    this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
     if (this.#size < Infinity) this.#samples.push(now - startedAt);
     this.#lowest = Math.min(this.#lowest, now - startedAt);
@@ -126,23 +134,27 @@ export class DelayWindow {
   /**
    * Reports a call that the store has refused or not answered. A far too large window gets no other signal.
    *
-   * A quick refusal may be due to one caller's short timeout or limit. But a store also refuses calls quickly once
-   * they have spent their time before the window. So quick refusals count if a whole window of them has no success.
+   * A quick failure may be due to one caller's short timeout or limit. But a store also refuses calls quickly once
+   * they have spent their time before the window. So quick failures count if a whole window of them has no success.
+   * Until the window is strict, any failure within the lenient target is quick.
    */
   failed(startedAt: number, inFlight: number, now: number): void {
     const state = this.#state;
-    const target = state.kind === "open" ? targetFor(state.base) : state.target;
+    const target = targetFor(state.kind === "open" ? state.base : this.#floor);
     if (startedAt < this.#resizedAt) return;
-    if (now - startedAt <= target) {
-      this.#quickFailures += 1;
-      if (this.#quickFailures >= this.#size) this.#resize(this.#size / 2, now);
+    const latency = now - startedAt;
+    this.#failures += 1;
+    if (latency <= target) {
+      if (this.#failures >= this.#size) this.#resize(this.#size / 2, now);
       return;
     }
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
     if (state.kind === "open" && state.level <= target) return;
-    this.#state = { kind: "limited", target, provenAt: now, trial: undefined };
+    const isTolerable = state.kind !== "strict" && latency <= LENIENT_FACTOR * target;
+    if (isTolerable && this.#failures < inFlight) return;
+    this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
-    const factor = Math.min(SHRINK_MIN, target / (now - startedAt));
+    const factor = Math.min(SHRINK_MIN, target / latency);
     this.#resize(Math.min(this.#size, inFlight) * factor, now);
   }
 
@@ -154,13 +166,12 @@ export class DelayWindow {
     const state = this.#state;
     if (state.kind !== "open" || !this.suspectsQueue) return;
     // If a jump of the load stops all responses, no interval ends that would show it.
-    this.#load.update(started, inFlight, now);
+    this.#load.update(started, inFlight, this.#latency, now);
     const latency = now - startedAt;
-    const target = targetFor(state.base);
-    const isClimb = latency > Math.max(target, state.level) && startedAt <= state.steppedAt;
+    const isClimb =
+      latency > Math.max(targetFor(state.base), state.level) && startedAt <= state.steppedAt;
     // An age may be just two uneven flushes of a slow disk, so it doesn't complete a row of steps.
-    if (isClimb && this.#mayBeOwnQueue(latency, inFlight, 0))
-      this.#close(target, latency, inFlight, now);
+    if (isClimb) this.#checkClimb(latency, inFlight, false, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -178,6 +189,7 @@ export class DelayWindow {
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
     // An interval that has run out of time may have seen only the front of a convoy.
     const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
+    if (state.kind === "open") this.#load.update(started, inFlight, this.#latency, now);
     this.#latency = latency;
     this.#swing = Math.min(
       SWING_MILLISECONDS_MAX,
@@ -185,19 +197,17 @@ export class DelayWindow {
     );
     this.#floor = Math.min(this.#floor, latency);
     this.#startInterval();
-    if (state.kind === "open") {
-      this.#load.update(started, inFlight, now);
-      return this.#watchForClimb(state, latency, inFlight, now);
-    }
+    if (state.kind === "open") return this.#watchForClimb(state, latency, inFlight, now);
     const { target, trial } = state;
     if (trial && latency <= Math.max(target, trial.latency / TOLERANCE)) {
       state.provenAt = now;
       state.trial = undefined;
     }
-    if (latency > target) return this.#shrink(state, latency, now);
-    // By Little's law, a queue's latency is proportional to the window. The root damps clients that all grow at once.
-    const isQueued = state.provenAt > -Infinity && latencyMax > this.#floor * TOLERANCE;
-    const factor = isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latencyMax)) : GROW_MAX;
+    if (latency > target) {
+      if (state.kind === "lenient") return this.#beStrict(latency, inFlight, now);
+      return this.#shrink(state, latency, now);
+    }
+    const factor = this.#growth(state, latencyMax);
     // A factor alone would leave a window that others have crowded out at its minimum for many round trips.
     const grown = Math.max(this.#size + 1, this.#size * Math.min(GROW_MAX, factor));
     if (hasQueue) this.#resize(grown, now);
@@ -206,7 +216,7 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    if (this.#state.kind === "limited") this.#load = new CarriedLoad();
+    if (this.#state.kind === "strict") this.#load = new CarriedLoad();
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
     this.#swing = 0;
@@ -231,28 +241,47 @@ export class DelayWindow {
     const target = targetFor(base);
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
     const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
-    if (isClimb && latency > target && this.#mayBeOwnQueue(latency, inFlight, steps + 1)) {
-      this.#close(target, latency, inFlight, now);
-    } else {
-      this.#state = {
-        kind: "open",
-        base,
-        level: latency,
-        steppedAt: now,
-        steps: hasFallen ? 0 : steps + 1,
-      };
-    }
+    this.#state = {
+      kind: "open",
+      base,
+      level: latency,
+      steppedAt: now,
+      steps: hasFallen ? 0 : steps + 1,
+    };
+    if (isClimb && latency > target)
+      this.#checkClimb(latency, inFlight, steps + 1 >= LONG_CLIMB_STEPS, now);
   }
 
-  #mayBeOwnQueue(latency: number, inFlight: number, steps: number): boolean {
-    if (inFlight < QUEUE_CALLS_MIN) return false;
-    return steps >= LONG_CLIMB_STEPS || latency > LONG_CLIMB_MILLISECONDS || this.#load.isExceeded;
+  /** Closes the window if this climb is high enough for its likely cause. */
+  #checkClimb(latency: number, inFlight: number, hasManySteps: boolean, now: number): void {
+    const isLong = hasManySteps || latency > LONG_CLIMB_MILLISECONDS;
+    if (inFlight < QUEUE_CALLS_MIN || !(isLong || this.#load.isExceeded)) return;
+    const queuedFrom = this.#load.queuedFrom(this.#floor);
+    if (latency > queuedFrom) this.#beStrict(latency, inFlight, now);
+    else if (queuedFrom > AWAITED_MILLISECONDS_MAX)
+      this.#beLenient(inFlight * LENIENT_GROW_MIN, 0, now);
   }
 
-  #close(target: number, latency: number, inFlight: number, now: number): void {
+  /** By Little's law, a queue's latency is proportional to the window. */
+  #beStrict(latency: number, inFlight: number, now: number): void {
+    const target = targetFor(this.#floor);
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
-    this.#state = { kind: "limited", target, provenAt: -Infinity, trial };
+    this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
+  }
+
+  /** `delay` is a latency that a smaller window has not lowered. The target is above it. */
+  #beLenient(size: number, delay: number, now: number): void {
+    const target = Math.max(LENIENT_FACTOR * targetFor(this.#floor), targetFor(1.5 * delay));
+    this.#resize(size, now);
+    this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
+  }
+
+  #growth({ kind, target, provenAt }: Limited, latency: number): number {
+    if (kind === "lenient") return Math.max(LENIENT_GROW_MIN, target / latency);
+    const isQueued = provenAt > -Infinity && latency > this.#floor * TOLERANCE;
+    // The root damps clients that all grow at once.
+    return isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latency)) : GROW_MAX;
   }
 
   #shrink(state: Limited, latency: number, now: number): void {
@@ -272,9 +301,8 @@ export class DelayWindow {
       this.#resize(half, now);
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {
       // A pause of the store may have made one of the two latencies far too high.
-      const raised = Math.max(2 * target, targetFor(Math.min(latency, trial.latency)));
-      this.#state = { kind: "limited", target: raised, provenAt: -Infinity, trial: undefined };
-      this.#resize((trial.size * raised) / target, now);
+      const delay = Math.min(latency, trial.latency);
+      this.#beLenient(trial.size * Math.max(2, delay / target), delay, now);
     }
   }
 
@@ -282,6 +310,6 @@ export class DelayWindow {
     this.#startInterval();
     this.#size = Math.max(SIZE_MIN, size);
     this.#resizedAt = now;
-    this.#quickFailures = 0;
+    this.#failures = 0;
   }
 }

@@ -19,7 +19,7 @@ function isExceededAfter(phases: readonly Phase[]): boolean {
       now += 100;
       started += perSecond / 10;
       inFlight = isServed ? 0 : inFlight + perSecond / 10;
-      load.update(started, inFlight, now);
+      load.update(started, inFlight, 0, now);
     }
   }
   return load.isExceeded;
@@ -28,6 +28,7 @@ function isExceededAfter(phases: readonly Phase[]): boolean {
 test.for<[string, readonly Phase[]]>([
   ["the load of the last two seconds", [calm(2, 200), { seconds: 1, perSecond: 200 }]],
   ["a fifth more than the usual load", [calm(30, 300), { seconds: 2, perSecond: 360 }]],
+  ["a young load whose responses are late", [calm(2, 50), { seconds: 4, perSecond: 50 }]],
   ["a cluster in a light load", [calm(30, 2), { seconds: 0.5, perSecond: 14 }]],
   ["a load that has grown", [calm(30, 10), calm(20, 90), { seconds: 2, perSecond: 90 }]],
   ["a load after a burst", [calm(30, 100), calm(1, 4000), { seconds: 1, perSecond: 100 }]],
@@ -43,4 +44,16 @@ test.for<[string, readonly Phase[]]>([
   ["the load of a minute ago", [calm(30, 100), calm(60, 10), { seconds: 1, perSecond: 100 }]],
 ])("%s is too much", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(true);
+});
+
+test.for([
+  { store: "a near store", floor: 5, usual: 10, queuedFrom: 25 },
+  { store: "a far store", floor: 300, usual: 320, queuedFrom: 1500 },
+  { store: "a store that has become slow", floor: 5, usual: 505, queuedFrom: 2005 },
+])("after a jump at $store, latency shows a queue from $queuedFrom ms", (expected) => {
+  const load = new CarriedLoad();
+  for (let now = 0; now <= 100_000; now += 100) load.update(now / 10, 0, expected.usual, now);
+  expect(load.queuedFrom(expected.floor)).toBe(Infinity);
+  load.update(10_500, 500, expected.usual, 100_100);
+  expect(load.queuedFrom(expected.floor)).toBeCloseTo(expected.queuedFrom, 1);
 });

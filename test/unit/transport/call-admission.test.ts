@@ -107,6 +107,18 @@ test.for<[string, Model]>([
   expect((await offer(model, 60)).failed).toBe(0);
 });
 
+const ERRATIC_FLUSHES = [150, 400, 1900, 1700, 200, 900, 1500, 2000, 120, 700, 1300];
+
+test.for<[string, Model, number]>([
+  ["flushes begin to vary up to 2 s", flushesOf(ERRATIC_FLUSHES, 12_000), 0],
+  ["they do so under a load that is two seconds old", flushesOf(ERRATIC_FLUSHES, 2000), 0],
+  ["the load jumps while they do so", flushesOf(ERRATIC_FLUSHES, 2000), 15_000],
+  ["the load begins while they do so", flushesOf(ERRATIC_FLUSHES.slice(1), 0), 0],
+  ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
+])("no call fails if %s", async ([, model, jumpAt]) => {
+  expect((await offer(model, 50, jumpAt)).failed).toBe(0);
+});
+
 test("no call of a steady load waits because latency jumps up twice, and falls again", async () => {
   const latencies = [600, 1800, 1800, 1800, 50, 50];
   const counts = await offer((now) =>
@@ -148,8 +160,8 @@ test.for([
 test("a steady load is limited once the store has lost most of its capacity", async () => {
   const store = queueOf(20);
   const { sent, latency, highest } = await offer((now) => (now < 15_000 ? 5 : store(now)), 45);
-  // A renewal waits behind these calls.
-  expect(highest).toBeLessThan(4000);
+  // A renewal waits behind these calls, and has two thirds of a lease of 10 s.
+  expect(highest).toBeLessThan(6000);
   expect(sent).toBeGreaterThanOrEqual(750 + 580);
   expect(latency).toBeLessThan(1250);
 });
@@ -218,7 +230,8 @@ test("after a peak, no load counts as carried at first", () => {
     return window.size;
   };
   for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
-  expect([400, 1200, 1800].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
+  expect([400, 1200, 1800].map(sizeAfter)).toEqual([Infinity, Infinity, 50]);
+  expect(sizeAfter(5000)).toBe(8);
   expect([50, 400, 1200].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
 });
 
@@ -259,6 +272,25 @@ test.for([
   expect(window.size).toBe(size);
 });
 
+test.for([
+  { failing: "one caller in ten", served: 9, size: Infinity },
+  { failing: "every caller", served: 0, size: 20 },
+])(
+  "if $failing times out after two seconds, an open window gets size $size",
+  ({ served, size }) => {
+    const window = new DelayWindow();
+    window.responded(0, 5);
+    window.adjust(40, 0, false, 5);
+    window.responded(5, 1800);
+    window.adjust(40, 0, false, 1800);
+    for (let call = 0; call < 40; call += 1) {
+      window.failed(2000, 40, 4000);
+      for (let each = 0; each < served; each += 1) window.responded(2000, 4000);
+    }
+    expect(window.size).toBe(size);
+  },
+);
+
 test("a timeout just past the target still shrinks a window", () => {
   const { window } = limitedWindow();
   window.failed(Date.now(), 20, Date.now() + 1010);
@@ -292,6 +324,22 @@ test("a steady delay just after a peak doesn't shrink a window to nothing", () =
   respond(900);
   for (let interval = 0; interval < 5; interval += 1) respond(1600);
   expect(window.size).toBeGreaterThan(20);
+});
+
+test("a window that has taken others' queue for a delay returns to its target once it adds to it", () => {
+  const { window, respond } = limitedWindow();
+  for (let interval = 0; interval < 5; interval += 1) respond(1600, 400);
+  expect(window.size).toBeGreaterThan(40);
+  respond(5000, 400);
+  expect(window.size).toBe(8);
+  respond(1200, 400);
+  expect(window.size).toBeLessThan(8);
+});
+
+test("a window grows at a steady delay above the lenient target", () => {
+  const { window, respond } = limitedWindow();
+  for (let interval = 0; interval < 8; interval += 1) respond(4500, 400);
+  expect(window.size).toBeGreaterThan(100);
 });
 
 test("a window that opens forgets its slow calls", () => {
@@ -346,8 +394,8 @@ test("after a peak, a far store's window doubles while the latency shows no queu
     window.adjust(100, 0, true, now);
     return window.size;
   };
-  expect([600, 1500, 4000].map(sizeAfter)).toEqual([Infinity, Infinity, 25]);
-  expect([600, 600, 900].map(sizeAfter)).toEqual([50, 100, 110]);
+  expect([600, 1500, 5000].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
+  expect([600, 600, 900].map(sizeAfter)).toEqual([40, 80, 88]);
 });
 
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {

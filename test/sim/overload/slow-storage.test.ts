@@ -1,0 +1,45 @@
+/** Slow storage raises the latency by seconds at an idle store. Clients that sent less would only fail their calls. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { outcomeOf } from "../../support/open-loop.ts";
+import { runScenario } from "../serverless/run.ts";
+import { startVoters } from "./deployments.ts";
+
+test.for([
+  { flush: 300, perSecond: 400, seconds: 20 },
+  { flush: 300, perSecond: 500, seconds: 15 },
+  { flush: 1000, perSecond: 130, seconds: 30 },
+])(
+  "at three voters whose flushes take $flush ms, all of $perSecond puts a second succeed",
+  async ({ flush, perSecond, seconds }) => {
+    const outcomes: Promise<string>[] = [];
+    const { failure } = await runScenario(
+      {
+        faultMilliseconds: 0,
+        async play(run) {
+          run.faults.fateOf = () => ({
+            request: { milliseconds: 2 },
+            response: { milliseconds: 2 },
+          });
+          run.faults.flushMilliseconds = () => (outcomes.length > 0 ? flush : 2);
+          const deployment = await startVoters(run, 3, { call: 0, entry: 0, handshake: 0 });
+          const clients = Array.from({ length: 10 }, () => deployment.connect("socket"));
+          await Promise.all(clients.map((client) => client.get("k")));
+          for (let tenths = 0; tenths < 10 * seconds; tenths += 1) {
+            for (let put = 0; put < perSecond / 10; put += 1) {
+              const client = clients[outcomes.length % clients.length];
+              if (client) outcomes.push(outcomeOf(client.put(`${outcomes.length}`, "v")));
+            }
+            await sleep(100);
+          }
+          await Promise.all(outcomes);
+          for (const client of clients) client.close();
+        },
+      },
+      { seed: 1 },
+    );
+    expect(failure).toBeUndefined();
+    expect(outcomes).toHaveLength(perSecond * seconds);
+    expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
+  },
+);
