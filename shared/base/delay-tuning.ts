@@ -3,14 +3,16 @@
 export const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 export const TARGET_MILLISECONDS = 1000;
-/** A lenient target is so many strict ones. A lease of 10 s still survives that, and a step of growth beyond it. */
+/** A lenient target is so many strict ones. A step of growth beyond that still leaves a lease of 10 s its renewal. */
 export const LENIENT_FACTOR = 4;
+/** At the lowest target, it is at most this share of the timeout, or calls would fail before they show the queue. */
+export const LENIENT_SHARE = 0.5;
+/** That timeout starts as the default one, and counts less with each call that has a shorter one. */
+export const FIRST_TIMEOUT_MILLISECONDS = 10_000;
+export const TIMEOUT_DECAY = 0.99;
 /** Near its target, a lenient window must still catch up before its queue refuses calls. */
 export const LENIENT_GROW_MIN = 1.25;
-/**
- * If the latency at which a jump of the load shows a queue is no higher than this, the window stays open until then.
- * The clients of one peak then turn strict together, and none takes the others' queue for a steady delay.
- */
+/** If a jump of the load will show a queue at this latency or less, the window stays open until then. */
 export const AWAITED_MILLISECONDS_MAX = 1600;
 /** A load that was carried needs so many steps in a row, or this latency, as when the store has lost capacity. */
 export const LONG_CLIMB_STEPS = 3;

@@ -5,7 +5,8 @@
  *     open --latency climbs with a rise of the load--> strict
  *     open --latency climbs for another reason-------> lenient --latency passes the lenient target--> strict
  *     strict --half the window doesn't lower it------> lenient
- *     either --nothing waits, and latency is low-----> open
+ *     any --slow calls fail in a row-----------------> strict
+ *     any --nothing waits, and latency is low--------> open
  *
  * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
@@ -13,7 +14,7 @@
  *
  * If the store has carried this load before, or was often as slow, the likely cause is a bad network, a bad disk or
  * another caller's peak. Sending less would then only fail calls. But the store may also have lost capacity, which
- * looks the same. So a lenient window grows with its load, up to a latency at which leases would be in danger.
+ * looks the same. So a lenient window grows with its load, until its latency puts leases or its calls in danger.
  *
  * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
  * two, so that the clients of one store arrive at the same one. And a lenient window always returns to the strict
@@ -26,11 +27,13 @@ import { FINISH_FACTOR } from "./admission-tuning.ts";
 import { CarriedLoad } from "./carried-load.ts";
 import {
   AWAITED_MILLISECONDS_MAX,
+  FIRST_TIMEOUT_MILLISECONDS,
   GROW_MAX,
   GROW_MIN,
   INTERVAL_MILLISECONDS,
   LENIENT_FACTOR,
   LENIENT_GROW_MIN,
+  LENIENT_SHARE,
   LONG_CLIMB_MILLISECONDS,
   LONG_CLIMB_STEPS,
   PROOF_MILLISECONDS,
@@ -44,6 +47,7 @@ import {
   SWING_DECAY,
   SWING_MILLISECONDS_MAX,
   TARGET_MILLISECONDS,
+  TIMEOUT_DECAY,
   TOLERANCE,
   TRIAL_MILLISECONDS,
 } from "./delay-tuning.ts";
@@ -101,6 +105,8 @@ export class DelayWindow {
   #swing = 0;
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
+  /** The longest timeout of recent calls. */
+  #timeout = FIRST_TIMEOUT_MILLISECONDS;
   /** It covers only the time since the window was strict, so that a peak never counts as carried. */
   #load = new CarriedLoad();
 
@@ -122,6 +128,11 @@ export class DelayWindow {
     return this.#state.kind !== "open" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
+  /** Reports a new call's timeout. */
+  arrived(timeoutMilliseconds: number): void {
+    this.#timeout = Math.max(timeoutMilliseconds, this.#timeout * TIMEOUT_DECAY);
+  }
+
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
     this.#failures = 0;
@@ -136,11 +147,10 @@ export class DelayWindow {
    *
    * A quick failure may be due to one caller's short timeout or limit. But a store also refuses calls quickly once
    * they have spent their time before the window. So quick failures count if a whole window of them has no success.
-   * Until the window is strict, any failure within the lenient target is quick.
    */
   failed(startedAt: number, inFlight: number, now: number): void {
     const state = this.#state;
-    const target = targetFor(state.kind === "open" ? state.base : this.#floor);
+    const target = targetFor(this.#floor);
     if (startedAt < this.#resizedAt) return;
     const latency = now - startedAt;
     this.#failures += 1;
@@ -149,9 +159,10 @@ export class DelayWindow {
       return;
     }
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
-    if (state.kind === "open" && state.level <= target) return;
-    const isTolerable = state.kind !== "strict" && latency <= LENIENT_FACTOR * target;
-    if (isTolerable && this.#failures < inFlight) return;
+    if (state.kind === "open" && state.level <= targetFor(state.base)) return;
+    // While no queue is known, a lost call or a few impatient callers must not cost the others their calls.
+    const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
+    if (state.kind !== "strict" && this.#failures < needed) return;
     this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     const factor = Math.min(SHRINK_MIN, target / latency);
@@ -257,9 +268,10 @@ export class DelayWindow {
     const isLong = hasManySteps || latency > LONG_CLIMB_MILLISECONDS;
     if (inFlight < QUEUE_CALLS_MIN || !(isLong || this.#load.isExceeded)) return;
     const queuedFrom = this.#load.queuedFrom(this.#floor);
-    if (latency > queuedFrom) this.#beStrict(latency, inFlight, now);
-    else if (queuedFrom > AWAITED_MILLISECONDS_MAX)
-      this.#beLenient(inFlight * LENIENT_GROW_MIN, 0, now);
+    if (latency > queuedFrom) return this.#beStrict(latency, inFlight, now);
+    // The clients of one peak should turn strict together, or the first would take the others' queue for a delay.
+    if (queuedFrom <= AWAITED_MILLISECONDS_MAX) return;
+    this.#beLenient(inFlight * Math.min(LENIENT_GROW_MIN, this.#lenientTarget / latency), 0, now);
   }
 
   /** By Little's law, a queue's latency is proportional to the window. */
@@ -270,9 +282,14 @@ export class DelayWindow {
     this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
   }
 
+  get #lenientTarget(): number {
+    const factorMax = (LENIENT_SHARE * this.#timeout) / TARGET_MILLISECONDS;
+    return targetFor(this.#floor) * Math.min(LENIENT_FACTOR, factorMax);
+  }
+
   /** `delay` is a latency that a smaller window has not lowered. The target is above it. */
   #beLenient(size: number, delay: number, now: number): void {
-    const target = Math.max(LENIENT_FACTOR * targetFor(this.#floor), targetFor(1.5 * delay));
+    const target = Math.max(this.#lenientTarget, targetFor(1.5 * delay));
     this.#resize(size, now);
     this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
   }

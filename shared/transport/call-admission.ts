@@ -170,6 +170,7 @@ export class CallAdmission {
     }
     const now = this.#now();
     const expiresAt = now + bounds.timeoutMilliseconds;
+    window.limit.arrived(bounds.timeoutMilliseconds);
     this.#admit(window, now);
     if (this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
     return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);

@@ -40,12 +40,12 @@ function flushesOf(times: readonly number[], from: number): Model {
 }
 
 /** Starts 50 puts a second, and a fifth of that before `jumpAt`. */
-async function offer(model: Model, seconds = 30, jumpAt = 0) {
+async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
   const admission = new CallAdmission(Date.now);
   const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
-    const deadline = Date.now() + BOUNDS.timeoutMilliseconds;
-    const entering = admission.enter(PUT, BOUNDS);
+    const deadline = Date.now() + bounds.timeoutMilliseconds;
+    const entering = admission.enter(PUT, bounds);
     if (entering instanceof Promise) counts.waited += 1;
     const ticket = await entering;
     const latency = model(Date.now());
@@ -291,6 +291,26 @@ test.for([
   },
 );
 
+test("one lost call doesn't limit a window at a slow store, but four in a row do", () => {
+  const window = new DelayWindow();
+  window.responded(0, 5);
+  window.adjust(40, 0, false, 5);
+  window.responded(5, 1800);
+  window.adjust(40, 0, false, 1800);
+  const sizes = Array.from({ length: 4 }, () => {
+    window.failed(2000, 40, 12_000);
+    return window.size;
+  });
+  expect(sizes).toEqual([Infinity, Infinity, Infinity, 4]);
+});
+
+test("a store that has lost capacity is limited before calls with a short timeout fail", async () => {
+  const store = queueOf(40);
+  const model: Model = (now) => (now < 15_000 ? 5 : store(now));
+  const { highest } = await offer(model, 45, 0, { ...BOUNDS, timeoutMilliseconds: 4000 });
+  expect(highest).toBeLessThan(4000);
+});
+
 test("a timeout just past the target still shrinks a window", () => {
   const { window } = limitedWindow();
   window.failed(Date.now(), 20, Date.now() + 1010);
@@ -436,14 +456,18 @@ test.for([
   { name: "fast responses are an outage, and leave it open", latency: 5, waits: false },
 ])("timeouts after $name", async ({ latency, waits }) => {
   const admission = new CallAdmission(Date.now);
-  const call = async (milliseconds: number, error?: RpcError): Promise<void> => {
+  const call = async (milliseconds: number): Promise<void> => {
     const ticket = await admission.enter(PUT, BOUNDS);
     vi.advanceTimersByTime(milliseconds);
     for (let others = 0; others < 3; others += 1) void admission.enter(PUT, BOUNDS);
-    admission.leave(ticket, error);
+    admission.leave(ticket);
   };
   await call(5);
   await call(latency);
-  await call(10_000, new RpcError("deadlineExceeded", "", { code: "deadlineExceeded" }));
+  const timeout = new RpcError("deadlineExceeded", "", { code: "deadlineExceeded" });
+  const tickets = await Promise.all([1, 2, 3, 4].map(async () => admission.enter(PUT, BOUNDS)));
+  vi.advanceTimersByTime(10_000);
+  for (let others = 0; others < 3; others += 1) void admission.enter(PUT, BOUNDS);
+  for (const ticket of tickets) admission.leave(ticket, timeout);
   expect(admission.enter(PUT, BOUNDS) instanceof Promise).toBe(waits);
 });

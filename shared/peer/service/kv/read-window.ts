@@ -24,6 +24,7 @@ export class ReadWindow {
   #started = 0;
 
   add(read: LongRead): void {
+    this.#limit.arrived(read.expiresAt - read.queuedAt);
     this.#queue.add(read);
     this.#admit(read.queuedAt);
   }
