@@ -84,7 +84,7 @@ export class DialRace {
       if (winner === undefined) return undefined;
       const { dial } = winner;
       this.#dials.delete(dial);
-      this.#window.dialAccepted(dial.member.name, dial.milliseconds);
+      this.#window.dialAccepted(dial.member.name, dial.acceptedMilliseconds);
       // The hello now goes to the end of the same backlog.
       this.#reportCrowd();
       return winner;

@@ -20,6 +20,8 @@ export class MemberDial {
   readonly health: HealthRecord;
   /** Whether its turn has ended with a timeout. */
   isOverdue = false;
+  /** How long the attempt that opened has taken. The wait for a lost attempt says nothing about a queue. */
+  acceptedMilliseconds = 0;
   readonly #listen: ((socket: SocketLike) => void) | undefined;
   readonly #outcome = deferred<SocketLike>();
   /** The oldest attempt, and at most one spare. Aborting one closes its socket. */
@@ -86,6 +88,7 @@ export class MemberDial {
     this.#listen?.(socket);
     await whenOpen(socket);
     if (signal.aborted) return;
+    this.acceptedMilliseconds = Date.now() - dialedAt;
     this.health.dialAccepted(dialedAt);
     for (const other of this.#attempts) if (other !== attempt) this.#drop(other);
     this.#outcome.resolve(socket);

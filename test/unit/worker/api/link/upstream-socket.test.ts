@@ -248,6 +248,18 @@ test("500 sockets reach a far member within a call's default timeout", async () 
   expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
 });
 
+test("lost dials whose spares open at once don't shrink the window", async () => {
+  const { near, open } = await edgeWith(0);
+  open();
+  await vi.advanceTimersByTimeAsync(100);
+  Array.from({ length: 64 }, () => open());
+  for (const lost of near.sockets.slice(1)) lost.isDead = true;
+  await vi.advanceTimersByTimeAsync(1500);
+  const dialsBefore = near.sockets.length;
+  Array.from({ length: 100 }, () => open());
+  expect(near.sockets).toHaveLength(dialsBefore + 64);
+});
+
 test("dials that come one by one don't widen the window for the next burst", async () => {
   const { near, open } = await edgeWith(0);
   for (let dial = 0; dial < 50; dial += 1) {
