@@ -6,6 +6,8 @@
  * dial that has queued, and grows by one for each that hasn't. So for a member that is only far, it doubles with each
  * round of dials while sockets wait. Each burst starts with the initial window.
  *
+ * As in BBR, a delay that remains at the minimum window is no queue, and becomes the member's new baseline.
+ *
  * The other sockets wait in the order of their arrival, and tenants take turns. A client before 0.6.0 adds a spare
  * socket every few seconds and closes it after two, so in a long queue only its first socket is ever dialled.
  *
@@ -27,6 +29,8 @@ const ROUND_TRIPS_MAX = 4;
 const EXCUSED_MILLISECONDS_MAX = LIMITS.clientConnectMilliseconds / 2;
 /** The route to a member may get longer, so its fastest dial counts only for this time. */
 const FASTEST_KEPT_MILLISECONDS = 60_000;
+/** The first round at the minimum window may still be behind the larger one, so only the second sets a baseline. */
+const DRAIN_ROUNDS = 1.5;
 /** The place of a canceled request must expire well within the default timeout of the calls that wait. */
 const PLACE_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
 /** A socket reports its wait whenever that has grown by this factor, which is less than its client allows. */
@@ -63,6 +67,8 @@ function hasQueued(milliseconds: number, fastest: number): boolean {
 export class DialWindow {
   #size = WINDOW.initial;
   #resizedAt = -Infinity;
+  /** When the window was last resized from above its minimum. */
+  #wideAt = -Infinity;
   /** The places are in the order of their last renewals. */
   readonly #places = new Set<Place>();
   readonly #queue = new AdmissionQueue<QueuedDial>();
@@ -144,6 +150,7 @@ export class DialWindow {
   }
 
   dialAccepted(memberName: string, milliseconds: number): void {
+    if (this.#isBaseline(milliseconds)) this.#fastest.delete(memberName);
     const fastest = this.#record(memberName, milliseconds);
     this.#resize(hasQueued(milliseconds, fastest) ? -1 : 1);
   }
@@ -151,6 +158,13 @@ export class DialWindow {
   dialFailed(milliseconds: number): void {
     // A prompt refusal says nothing about a queue.
     if (milliseconds >= QUEUED_MILLISECONDS) this.#resize(-1);
+  }
+
+  /** Whether a dial took this long although the window has drained all that it can. */
+  #isBaseline(milliseconds: number): boolean {
+    // Beyond a lone dial's timeout, the minimum windows of many isolates may be the cause.
+    if (milliseconds >= LIMITS.clientConnectMilliseconds) return false;
+    return this.#size === WINDOW.min && !isRecent(this.#wideAt, DRAIN_ROUNDS * milliseconds);
   }
 
   /** Records a dial's duration, and returns that of the member's fastest recent dial. */
@@ -165,6 +179,7 @@ export class DialWindow {
   }
 
   #resize(change: number): void {
+    if (this.#size > WINDOW.min) this.#wideAt = Date.now();
     // While no socket waits, fast dials don't show that a member could take more of them.
     const max = this.#queue.size > 0 ? WINDOW.max : WINDOW.initial;
     this.#size = Math.min(max, Math.max(WINDOW.min, this.#size + change));

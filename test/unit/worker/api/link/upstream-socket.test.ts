@@ -260,6 +260,24 @@ test("lost dials whose spares open at once don't shrink the window", async () =>
   expect(near.sockets).toHaveLength(dialsBefore + 64);
 });
 
+test("500 sockets open in time if all members hang, and then stay slower than they were", async () => {
+  const { near, other, open } = await edgeWith(1);
+  near.openMilliseconds = other.openMilliseconds = 5000;
+  const sockets = Array.from({ length: 500 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(4900);
+  near.openMilliseconds = other.openMilliseconds = 500;
+  await vi.advanceTimersByTimeAsync(4100);
+  expect(sockets.filter(({ member }) => member === undefined)).toHaveLength(0);
+});
+
+test("dials of over two seconds keep the window at its minimum, because other isolates may cause them", async () => {
+  const { near, other, open } = await edgeWith(1);
+  near.openMilliseconds = other.openMilliseconds = 2500;
+  const sockets = Array.from({ length: 200 }, () => open({ watches: false }));
+  await vi.advanceTimersByTimeAsync(4 * 2500);
+  expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(64 + 3 * 8);
+});
+
 test("dials that come one by one don't widen the window for the next burst", async () => {
   const { near, open } = await edgeWith(0);
   for (let dial = 0; dial < 50; dial += 1) {
