@@ -3,12 +3,13 @@
 export const INTERVAL_MILLISECONDS = 100;
 /** The lowest target. A renewal that waits so long is safe, and the store never runs dry. */
 export const TARGET_MILLISECONDS = 1000;
-/** A lenient target is so many strict ones. A step of growth beyond that still leaves a lease of 10 s its renewal. */
-export const LENIENT_FACTOR = 4;
-/** At the lowest target, it is at most this share of the timeout, or calls would fail before they show the queue. */
+/** The lowest lenient target is this share of the calls' timeout, or calls would fail before they show a queue. */
 export const LENIENT_SHARE = 0.5;
-/** That timeout starts as the default one, and counts less with each call that has a shorter one. */
-export const FIRST_TIMEOUT_MILLISECONDS = 10_000;
+/** But a lenient target is at least so many strict ones. */
+export const LENIENT_FACTOR_MIN = 2;
+/** No longer timeout counts, so that a step of growth beyond the lenient target still lets a lease of 10 s renew. */
+export const TIMEOUT_MILLISECONDS_MAX = 8000;
+/** The longest timeout counts less with each call that has a shorter one. */
 export const TIMEOUT_DECAY = 0.99;
 /** Near its target, a lenient window must still catch up before its queue refuses calls. */
 export const LENIENT_GROW_MIN = 1.25;

@@ -27,11 +27,10 @@ import { FINISH_FACTOR } from "./admission-tuning.ts";
 import { CarriedLoad } from "./carried-load.ts";
 import {
   AWAITED_MILLISECONDS_MAX,
-  FIRST_TIMEOUT_MILLISECONDS,
   GROW_MAX,
   GROW_MIN,
   INTERVAL_MILLISECONDS,
-  LENIENT_FACTOR,
+  LENIENT_FACTOR_MIN,
   LENIENT_GROW_MIN,
   LENIENT_SHARE,
   LONG_CLIMB_MILLISECONDS,
@@ -48,6 +47,7 @@ import {
   SWING_MILLISECONDS_MAX,
   TARGET_MILLISECONDS,
   TIMEOUT_DECAY,
+  TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
 } from "./delay-tuning.ts";
@@ -106,7 +106,7 @@ export class DelayWindow {
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
   /** The longest timeout of recent calls. */
-  #timeout = FIRST_TIMEOUT_MILLISECONDS;
+  #timeout = TIMEOUT_MILLISECONDS_MAX;
   /** It covers only the time since the window was strict, so that a peak never counts as carried. */
   #load = new CarriedLoad();
 
@@ -130,7 +130,8 @@ export class DelayWindow {
 
   /** Reports a new call's timeout. */
   arrived(timeoutMilliseconds: number): void {
-    this.#timeout = Math.max(timeoutMilliseconds, this.#timeout * TIMEOUT_DECAY);
+    const timeout = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX);
+    this.#timeout = Math.max(timeout, this.#timeout * TIMEOUT_DECAY);
   }
 
   /** Reports the store's response to a call. */
@@ -271,7 +272,7 @@ export class DelayWindow {
     if (latency > queuedFrom) return this.#beStrict(latency, inFlight, now);
     // The clients of one peak should turn strict together, or the first would take the others' queue for a delay.
     if (queuedFrom <= AWAITED_MILLISECONDS_MAX) return;
-    this.#beLenient(inFlight * Math.min(LENIENT_GROW_MIN, this.#lenientTarget / latency), 0, now);
+    this.#beLenient(inFlight * LENIENT_GROW_MIN, 0, now);
   }
 
   /** By Little's law, a queue's latency is proportional to the window. */
@@ -283,8 +284,8 @@ export class DelayWindow {
   }
 
   get #lenientTarget(): number {
-    const factorMax = (LENIENT_SHARE * this.#timeout) / TARGET_MILLISECONDS;
-    return targetFor(this.#floor) * Math.min(LENIENT_FACTOR, factorMax);
+    const factor = (LENIENT_SHARE * this.#timeout) / TARGET_MILLISECONDS;
+    return targetFor(this.#floor) * Math.max(LENIENT_FACTOR_MIN, factor);
   }
 
   /** `delay` is a latency that a smaller window has not lowered. The target is above it. */

@@ -311,6 +311,26 @@ test("a store that has lost capacity is limited before calls with a short timeou
   expect(highest).toBeLessThan(4000);
 });
 
+test("no call with a timeout of 3 s fails if latency climbs to 1.8 s", async () => {
+  const model: Model = (now) => Math.min(1800, Math.max(5, 0.6 * (now - 12_000)));
+  expect((await offer(model, 40, 0, { ...BOUNDS, timeoutMilliseconds: 3000 })).failed).toBe(0);
+});
+
+test("one call without a deadline doesn't keep a window lenient for impatient ones", () => {
+  const window = new DelayWindow();
+  window.arrived(Infinity);
+  for (let call = 0; call < 100; call += 1) window.arrived(3000);
+  let now = 0;
+  const sizeAfter = (latency: number): number => {
+    window.responded(now, now + latency);
+    now += latency;
+    window.adjust(40, now / 20, true, now);
+    return window.size;
+  };
+  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
+  expect([400, 1200, 1800, 2500].map(sizeAfter)).toEqual([Infinity, Infinity, 50, 16]);
+});
+
 test("a timeout just past the target still shrinks a window", () => {
   const { window } = limitedWindow();
   window.failed(Date.now(), 20, Date.now() + 1010);

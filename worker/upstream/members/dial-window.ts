@@ -6,7 +6,8 @@
  * dial that has queued, and grows by one for each that hasn't. So for a member that is only far, it doubles with each
  * round of dials while sockets wait. Each burst starts with the initial window.
  *
- * As in BBR, a delay that remains at the minimum window is no queue, and becomes the member's new baseline.
+ * As in BBR, a delay that remains at the minimum window becomes the member's new baseline. If the member is only short
+ * of CPU time, its dials then settle near a second.
  *
  * The other sockets wait in the order of their arrival, and tenants take turns. A client before 0.6.0 adds a spare
  * socket every few seconds and closes it after two, so in a long queue only its first socket is ever dialled.
