@@ -15,12 +15,13 @@ import type { Bytes } from "../../base/bytes.ts";
 import { messageOf } from "../../base/message-of.ts";
 import { isRevisionError } from "./live-port.ts";
 import type { WatchListener } from "../../transport/caller.ts";
+import { isBackpressure } from "../../transport/retry-loop.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../../wire/link.ts";
 import { ReadSet } from "./read-set.ts";
 import { ReadWatch } from "./read-watch.ts";
 import type { WatchSource } from "./read-watch.ts";
 
-/** Failures in a row after which the client is told to subscribe again. */
+/** Failures in a row after which the client is told to subscribe again, unless the store is only busy. */
 const FAILURES_MAX = 8;
 /** A check may depend on the clock or on another service, so it admits a viewer only for this long. */
 const CHECK_MILLISECONDS = 60_000;
@@ -217,10 +218,10 @@ export class Subscription {
   #failed(error: unknown): void {
     if (!(error instanceof RpcError))
       return this.end(new RpcError("internal", messageOf(error), { code: "internal" }));
-    const isBackpressure = error.code === "requestTooManyRequests";
-    if (!isBackpressure && !isRevisionError(error)) return this.end(error);
+    const isBusy = isBackpressure(error);
+    if (!isBusy && !isRevisionError(error)) return this.end(error);
     this.failures += 1;
-    if (this.failures > FAILURES_MAX)
+    if (!isBusy && this.failures > FAILURES_MAX)
       return this.end(new RpcError("unavailable", error.message, { code: "watchInterrupted" }));
     this.#stopFollowing();
     this.#owner.wake();

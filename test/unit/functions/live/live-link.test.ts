@@ -1,5 +1,5 @@
 /** What passes a `LiveLink` in each direction, with a scripted member. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { EMPTY, utf8 } from "../../../../shared/base/bytes.ts";
 import { LiveLink } from "../../../../shared/functions/live/live-link.ts";
 import { RUNTIME_TIMERS } from "../../../../shared/functions/timers.ts";
@@ -49,12 +49,23 @@ test("a store of release 0.2.0 gives no result that would never change", async (
   await expect.poll(() => toClient, WAIT).toMatchObject([{ failure: { status: "unavailable" } }]);
 });
 
-test("a run that gets backpressure is repeated, and the client isn't told", async () => {
-  const { toMember, toClient, id, respond } = await subscribe();
+test("a run is repeated with backoff for as long as it gets backpressure, and the client isn't told", async () => {
+  const { toMember, toClient, respond } = await subscribe();
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
   const busy = { status: "resourceExhausted", code: "requestTooManyRequests", message: "" };
-  respond({ kind: "error", id, failure: { ...busy, outcome: "none", retryable: true } });
-  await expect.poll(() => toMember.length, WAIT).toBe(2);
+  const failure = { ...busy, outcome: "none", retryable: true } as const;
+  for (let refused = 0, ticks = 0; ticks < 600; ticks += 1) {
+    const run = toMember[refused];
+    if (run?.kind === "call") {
+      respond({ kind: "error", id: run.id, failure });
+      refused += 1;
+    }
+    await vi.advanceTimersByTimeAsync(100);
+  }
   expect(toClient).toEqual([]);
+  expect(toMember.length).toBeGreaterThan(25);
+  expect(toMember.length).toBeLessThan(70);
 });
 
 test("a link has at most 100 live functions", async () => {
