@@ -21,6 +21,9 @@ import { Processor, type Costs } from "./processor.ts";
 /** The usual timeout of etcd's clients. */
 const GRPC_TIMEOUT_MILLISECONDS = 5000;
 
+/** Each of these starts an outage of all servers, and returns the function that ends it. */
+export type Outages = Record<"partitioned" | "down", () => () => void>;
+
 export interface Deployment {
   connect(transport: "socket" | "post", sdk?: typeof connect): Store<string>;
   /** Puts without a client of its own: as etcd's clients do at members, and by `openStore` at voters. */
@@ -29,6 +32,7 @@ export interface Deployment {
   dials(): number;
   /** Breaks all of those, as a load balancer does when it restarts. */
   disconnect(): void;
+  readonly outages: Outages;
   stop(): void;
 }
 
@@ -97,13 +101,24 @@ async function startCluster({ world }: Run, count: number, costs: Costs, program
     });
   };
   const stop = (): void => servers.forEach(({ process }) => process.kill());
-  return { urls: members.map(({ url }) => url), servers, platform, putAt, stop };
+  const outages: Outages = {
+    partitioned() {
+      for (const id of ids) network.isolate(String(id));
+      return () => network.heal();
+    },
+    down() {
+      for (const { member, process } of servers) process.enter(() => member.kill());
+      return () => servers.forEach(({ member, process }) => process.enter(() => member.start()));
+    },
+  };
+  return { urls: members.map(({ url }) => url), servers, platform, putAt, outages, stop };
 }
 
 export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
   const { prng } = run;
   const program = currentProcess() as ProgramProcess;
-  const { urls, servers, platform, putAt, stop } = await startCluster(run, count, costs, program);
+  const cluster = await startCluster(run, count, costs, program);
+  const { urls, servers, platform, putAt, outages, stop } = cluster;
   let dials = 0;
   const openSocket: ClientPlatform["openSocket"] = (url) => {
     dials += 1;
@@ -118,6 +133,7 @@ export async function startMembers(run: Run, count: number, costs: Costs): Promi
     put: (key) => putAt(prng.below(count), key),
     dials: () => dials,
     disconnect: () => servers.forEach(({ links }) => links.reset()),
+    outages,
     stop,
   };
 }
@@ -128,13 +144,34 @@ export async function startVoters(run: Run, count: number, costs: Costs): Promis
   platform.onCall = ({ method, to: { instance } }) => {
     if (method === "fetch") instance?.enter(() => Processor.of(instance).spend(costs.handshake));
   };
-  return throughEdge(run);
+  return { ...(await throughEdge(run)), outages: outagesOfVoters(run), stop() {} };
+}
+
+function outagesOfVoters({ faults, platform }: Run): Outages {
+  return {
+    partitioned() {
+      const fateOf = faults.fateOf.bind(faults);
+      faults.fateOf = (call) => ({
+        ...fateOf(call),
+        ...(platform.objects.has(call.from.name) && { request: { milliseconds: 5, isLost: true } }),
+      });
+      return () => void (faults.fateOf = fateOf);
+    },
+    down() {
+      const voters = [...platform.objects.values()];
+      for (const voter of voters) {
+        voter.downUntil = Infinity;
+        voter.crash();
+      }
+      return () => voters.forEach((voter) => (voter.downUntil = 0));
+    },
+  };
 }
 
 /** One isolate of the edge before Node members. It pays for each socket on either side. */
 export async function startEdge(run: Run, count: number, costs: Costs): Promise<Deployment> {
   const isolate = run.platform.newIsolate("edge");
-  const { urls, platform, putAt, stop } = await startCluster(run, count, costs, isolate);
+  const { urls, platform, putAt, outages, stop } = await startCluster(run, count, costs, isolate);
   const fetch = async (url: string, init: Parameters<FetchLike>[1]): Promise<Response> => {
     if (new Headers(init.headers).has("upgrade")) {
       Processor.of(isolate).spend(costs.edgeDial ?? 0);
@@ -152,10 +189,11 @@ export async function startEdge(run: Run, count: number, costs: Costs): Promise<
     return serve(request);
   };
   run.platform.edge = () => edge;
-  return { ...(await throughEdge(run)), put: (key) => putAt(run.prng.below(count), key), stop };
+  const put = (key: string) => putAt(run.prng.below(count), key);
+  return { ...(await throughEdge(run)), put, outages, stop };
 }
 
-async function throughEdge(run: Run): Promise<Deployment> {
+async function throughEdge(run: Run): Promise<Omit<Deployment, "outages" | "stop">> {
   const { platform, prng } = run;
   const put = (key: string) =>
     platform.edge(prng.below(3)).withStore(undefined, (store) => store.put(key, "v"));
@@ -169,7 +207,6 @@ async function throughEdge(run: Run): Promise<Deployment> {
     put,
     dials: () => line.dials,
     disconnect: () => line.connections.forEach((connection) => connection.reset()),
-    stop() {},
   };
 }
 

@@ -29,7 +29,8 @@ import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
 import { Opaque } from "../data/opaque.ts";
-import { WATCH_RETRY_MILLISECONDS } from "./store-tuning.ts";
+import { WATCH_RETRY_MILLISECONDS, WATCH_URGENT_MILLISECONDS } from "./store-tuning.ts";
+import { watchBackoff, watchFailures } from "./watch-backoff.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */
 type Watched = KeyRange & Pick<WatchCreate, "call">;
@@ -110,6 +111,11 @@ type State =
   /** The reader gets `error` after the events that were already received. */
   | { readonly kind: "ended"; readonly error: RpcError | undefined };
 
+function isNear(deadline: number): boolean {
+  const left = deadline - performance.now();
+  return left > 0 && left < WATCH_URGENT_MILLISECONDS;
+}
+
 /** A stream of changes, as `Store.watch` returns it. Iterate over it with `for await`. */
 export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Value>> {
   /**
@@ -157,6 +163,9 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   #cancelOutage: (() => void) | undefined;
   /** The latest failure of this outage. An error's stack retains its callers, so a healthy watch keeps none. */
   #lastError: RpcError | undefined;
+  /** This outage's failed attempts, and when its timers end, by `performance.now`. */
+  #failures = 0;
+  #deadlines: number[] = [];
 
   constructor(
     {
@@ -194,7 +203,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     }
     const milliseconds =
       options.timeoutMilliseconds ?? caller.timeoutMilliseconds ?? LIMITS.clientTimeoutMilliseconds;
-    this.#cancelTimeout = limit({ milliseconds }, () => {
+    this.#cancelTimeout = this.#limit(milliseconds, () => {
       this.#cancelTimeout = undefined;
       this.#settleReady(this.#outageError());
     });
@@ -300,7 +309,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     this.#state = opening;
     const { outageMillisecondsMax: milliseconds, traceparent } = this.#options;
     if (milliseconds)
-      this.#cancelOutage ??= limit({ milliseconds }, () => this.#end(this.#outageError()));
+      this.#cancelOutage ??= this.#limit(milliseconds, () => this.#end(this.#outageError()));
     const listener: WatchListener = {
       response: (response) => this.#take(response),
       end: (error) => this.#lost(error),
@@ -315,10 +324,28 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       } catch (error) {
         // Transports throw only `RpcError`s.
         if (!mayRepeat(error)) return this.#end(error as RpcError);
-        this.#lastError = error;
-        await pause(WATCH_RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
+        await this.#backOff(opening, error, WATCH_RETRY_MILLISECONDS * (1 + Math.random()));
       }
     }
+  }
+
+  /** Records a failure. Then it waits for `milliseconds`, and for the backoff while the watch is in `state`. */
+  async #backOff(state: State, error: RpcError, milliseconds: number): Promise<void> {
+    const paused = pause(milliseconds, this.#options.signal);
+    // A link in its own backoff repeats its last error, without a dial.
+    if (error === this.#lastError) return paused;
+    this.#lastError = error;
+    this.#failures += 1;
+    watchFailures.set(this.#connection, error);
+    await paused;
+    const mayWait = (): boolean =>
+      this.#state === state && !this.#caller.closed && !this.#deadlines.some(isNear);
+    return watchBackoff(this.#connection, this.#failures, mayWait);
+  }
+
+  #limit(milliseconds: number, ended: () => void): () => void {
+    this.#deadlines.push(performance.now() + milliseconds);
+    return limit({ milliseconds }, ended);
   }
 
   #outageError(): RpcError {
@@ -378,6 +405,9 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       this.#cancelOutage?.();
       this.#cancelOutage = undefined;
       this.#lastError = undefined;
+      this.#failures = 0;
+      this.#deadlines = [];
+      watchFailures.delete(this.#connection);
       return;
     }
     let { events } = response;
@@ -443,9 +473,8 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     if (this.#state.kind === "ended") return;
     this.#state = { kind: "detached" };
     if (mayRepeat(error)) {
-      this.#lastError = error;
+      void this.#resume(error);
       this.onLost?.(error);
-      void this.#resume();
     } else {
       this.#end(error);
     }
@@ -455,8 +484,8 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
    * Reopens the watch after a jittered delay. With events still queued, the reader reopens it
    * later.
    */
-  async #resume(): Promise<void> {
-    await pause(WATCH_RETRY_MILLISECONDS * Math.random(), this.#options.signal);
+  async #resume(error: RpcError): Promise<void> {
+    await this.#backOff(this.#state, error, WATCH_RETRY_MILLISECONDS * Math.random());
     if (this.#queuedBytes === 0) await this.#open();
   }
 

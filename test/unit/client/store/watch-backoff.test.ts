@@ -1,0 +1,74 @@
+/** How the watches of one client share their backoff. `test/sim/overload/watch-retries.test.ts` has real outages. */
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { RpcError } from "../../../../shared/api/errors.ts";
+import { textOf } from "../../../../shared/base/bytes.ts";
+import { SessionMark } from "../../../../shared/sdk/client/data/consistency.ts";
+import { KeySpace } from "../../../../shared/sdk/client/data/keys.ts";
+import { text } from "../../../../shared/sdk/client/data/values.ts";
+import { Watch } from "../../../../shared/sdk/client/store/watch.ts";
+import type { Caller, WatchListener } from "../../../../shared/transport/caller.ts";
+import { Connection } from "../../../../shared/transport/connection.ts";
+import type { WatchCreate } from "../../../../shared/wire/link.ts";
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+/** A client whose member refuses the watches of some keys. */
+function scriptedClient(refusal = () => new RpcError("unavailable", "no leader")) {
+  const refused = new Set<string>();
+  const streams = new Map<string, WatchListener>();
+  const caller = {
+    async watch({ key }: WatchCreate, listener: WatchListener) {
+      if (refused.has(textOf(key))) throw refusal();
+      streams.set(textOf(key), listener);
+      listener.response({ created: true, events: [], header: { revision: 1 } } as never);
+      return { close: () => undefined };
+    },
+  } as unknown as Caller;
+  const core = { caller, session: new SessionMark(), endpoints: new Connection() };
+  const space = new KeySpace();
+  const watch = (key: string): void => {
+    const started = new Watch(core, { space, codec: text }, space.range(key), {});
+    onTestFinished(() => started.close());
+  };
+  return { refused, streams, watch };
+}
+
+const KEYS = Array.from({ length: 10 }, (_, key) => `${key}`);
+
+test("once one watch has been created, the others retry within 200 ms", async () => {
+  const { refused, streams, watch } = scriptedClient();
+  for (const key of KEYS) refused.add(key);
+  for (const key of KEYS) watch(key);
+  await vi.advanceTimersByTimeAsync(120_000);
+  refused.clear();
+  watch("new");
+  await vi.advanceTimersByTimeAsync(200);
+  expect(streams.size).toBe(KEYS.length + 1);
+});
+
+test("watches that keep failing don't hold up one that has lost its stream", async () => {
+  const { refused, streams, watch } = scriptedClient();
+  for (const key of KEYS) refused.add(key);
+  for (const key of [...KEYS, "healthy"]) watch(key);
+  for (let losses = 0; losses < 10; losses += 1) {
+    await vi.advanceTimersByTimeAsync(30_000);
+    streams.get("healthy")?.end(new RpcError("unavailable", "the member has restarted"));
+    streams.clear();
+    await vi.advanceTimersByTimeAsync(100);
+    expect([...streams.keys()]).toEqual(["healthy"]);
+  }
+});
+
+test("a watch adds no backoff to that of its link, which repeats its last error", async () => {
+  const lastError = new RpcError("unavailable", "no endpoint is reachable");
+  const { refused, streams, watch } = scriptedClient(() => lastError);
+  for (const key of KEYS) {
+    refused.add(key);
+    watch(key);
+    await vi.advanceTimersByTimeAsync(30_000);
+    refused.clear();
+    await vi.advanceTimersByTimeAsync(200);
+    expect(streams.has(key)).toBe(true);
+  }
+});
