@@ -77,7 +77,7 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
       edge,
       "--backup=s3://backups clock viewers voters listing backup",
     );
-    // A slow machine may miss the lock's renewals.
+    // A slow machine may miss the lock's renewals, and a fast one ends the scans before the lock's TTL.
     expect(out).toMatch(
       /^Platform check .*\nok +clock .*\n(ok|unknown) +lock .*\nskipped +viewers +the Worker declares no functions.*\nok +voters .*\nok +listing +40 of 40 .*\nok +backup .*\n$/,
     );
@@ -141,6 +141,8 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
 
   test("a clock that stands still, too little memory and too few nested calls fail their lines", async () => {
     const edge = await deploy({
+      // However fast the machine is, the scans then outlast the lock's TTL.
+      rules: { timerMilliseconds: 20 },
       without: WITHOUT_CLOCK_RELEASE,
       exempt: {
         clock: "the command must find that the clock is held back",
@@ -153,6 +155,8 @@ describe.concurrent("check platform", { timeout: 300_000 }, () => {
       ({ out } = await check(edge, "clock"));
     }
     expect(out).toMatch(/FAILED +clock +the worst of .*\nFAILED +lock +its holder lost/);
+    await edge.platform.set({ timerMilliseconds: 0 });
+    expect((await check(edge, "clock")).out).toMatch(/\n(FAILED|unknown) +lock /);
     await edge.platform.set({ isClockClamped: false, heldBytesMax: 2 * MIB });
     expect((await check(edge, "listing --command-timeout=5s")).out).toMatch(/FAILED +listing /);
     await edge.platform.set({ heldBytesMax: null, depthMax: 3 });

@@ -37,14 +37,19 @@ export const clockCheck: Check<"clock" | "lock"> = {
     await clock.calibrate();
     const lock = await holdLock(scratch);
     const began = performance.now();
-    await clock.sampleDuring(scanKeys(scratch, store, SCAN_TTLS * lock.ttlMilliseconds));
+    const scanEnd = began + SCAN_TTLS * lock.ttlMilliseconds;
+    await clock.sampleDuring(scanKeys(scratch, store, scanEnd));
+    const hasOutlastedLock = performance.now() >= scanEnd;
     await clock.sampleDuring(deleteAndCompact(scratch, store));
     const during = `${secondsText(performance.now() - began)} of scans, a delete of ${KEYS} keys and a compaction`;
     // A lease that was renewed by a late clock expires when that clock has caught up.
     scratch.step = "holding the lock";
     await scratch.pause(lock.ttlMilliseconds);
     const kind = await describeSqlClock(scratch);
-    return { clock: clock.finding(`during ${during}; ${kind}`), lock: lock.finding() };
+    return {
+      clock: clock.finding(`during ${during}; ${kind}`),
+      lock: lock.finding(hasOutlastedLock),
+    };
   },
 };
 
@@ -57,14 +62,9 @@ async function describeSqlClock(scratch: Scratch): Promise<string> {
   return "SQLite's clock is held by timers, so voters ask a beacon while a function waits";
 }
 
-async function scanKeys(
-  scratch: Scratch,
-  store: Store<string>,
-  scanMilliseconds: number,
-): Promise<void> {
+async function scanKeys(scratch: Scratch, store: Store<string>, deadline: number): Promise<void> {
   scratch.step = "scanning the keys";
   const scans = Array.from({ length: COMPARES }, () => key({ prefix: "keys/" }).exists());
-  const deadline = performance.now() + scanMilliseconds;
   let left = TRANSACTIONS_MAX;
   const scan = async (): Promise<void> => {
     while (left > 0 && performance.now() < deadline) {
@@ -85,7 +85,8 @@ async function deleteAndCompact(scratch: Scratch, store: Store<string>): Promise
 interface HeldLock {
   /** The TTL that the store granted. */
   readonly ttlMilliseconds: number;
-  finding(): Finding;
+  /** If the work was too short, the lock would have been kept even with a clock that stands still. */
+  finding(wasWorkLong: boolean): Finding;
 }
 
 /** One client holds a lock while another waits. */
@@ -121,5 +122,15 @@ async function holdLock(scratch: Scratch): Promise<HeldLock> {
   queue.lock().then(onLost, () => undefined);
   const { ttlSeconds } = session.lease;
   const text = `one client held it throughout with a TTL of ${ttlSeconds} s, while another waited`;
-  return { ttlMilliseconds: ttlSeconds * 1000, finding: () => finding ?? { result: "ok", text } };
+  return {
+    ttlMilliseconds: ttlSeconds * 1000,
+    finding: (wasWorkLong) =>
+      finding ??
+      (wasWorkLong
+        ? { result: "ok", text }
+        : {
+            result: "unknown",
+            text: `${text}, but the store finished its work too soon to test it`,
+          }),
+  };
 }
