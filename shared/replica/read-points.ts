@@ -10,12 +10,15 @@
  * catches up. A round that bypasses the connection (`ReadApart`) requests it only if it finds the
  * watermark behind.
  *
+ * A response also confirms all rounds that had begun before its request. So while a busy cluster
+ * doesn't respond, one repeat serves them all.
+ *
  * Each round also proves freshness: once it is reached, the replica has every write from before it
  * began. The replica's age counts from then, by its own clock. A clock that steps back voids the
  * proof.
  */
 import { monotonicNow } from "../base/monotonic-now.ts";
-import { ReadIndexRounds } from "../peer/consensus/read-index.ts";
+import { RETRY_MILLISECONDS, ReadIndexRounds } from "../peer/consensus/read-index.ts";
 import type { ConfirmationOwner } from "../peer/consensus/read-index.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 
@@ -50,8 +53,9 @@ export class ReadPoints {
   readonly #source: RevisionSource;
   readonly #watermark: () => number;
   #confirmations = new ReadIndexRounds();
-  /** When the last round began. */
+  /** When the last round began, and when the last request was sent. */
   #begunAt = Number.NEGATIVE_INFINITY;
+  #askedAt = Number.NEGATIVE_INFINITY;
   #flushing = false;
   #asking = false;
   #sweeping = false;
@@ -151,6 +155,7 @@ export class ReadPoints {
   #ask(context: number): "noLeader" | undefined {
     const response = this.#source.confirm();
     if (response === undefined) return "noLeader";
+    this.#askedAt = this.#now();
     const confirmations = this.#confirmations;
     const seen = this.#watermark();
     response.then(
@@ -161,7 +166,7 @@ export class ReadPoints {
           return;
         }
         this.#confirmed = Math.max(this.#confirmed, revision);
-        confirmations.answered({ context, index: revision }, this.#watermark());
+        confirmations.answeredUpTo({ context, index: revision }, this.#watermark());
         if (confirmations.hasJoining) this.flushSoon();
         if (revision > this.#watermark()) this.#source.askProgress();
       },
@@ -170,6 +175,11 @@ export class ReadPoints {
     );
     if (this.#source.confirmsOnLink()) this.#askProgressBehind();
     return undefined;
+  }
+
+  /** Repeats an overdue round's request, unless a later one stands for it. */
+  #askAgain(context: number): "noLeader" | undefined {
+    return this.#now() - this.#askedAt < RETRY_MILLISECONDS ? undefined : this.#ask(context);
   }
 
   /** Requests progress in a later event-loop iteration, after the round's request has been sent. */
@@ -187,7 +197,7 @@ export class ReadPoints {
     this.#sweeping = true;
     this.#host.schedule(SWEEP_MILLISECONDS, () => {
       this.#sweeping = false;
-      this.#confirmations.sweep((context) => this.#ask(context), this.#now());
+      this.#confirmations.sweep((context) => this.#askAgain(context), this.#now());
       if (this.#confirmed > this.#watermark()) this.#source.askProgress();
       if (this.#confirmations.waitingCount > 0) this.#sweepLater();
       if (this.#confirmations.hasJoining) this.flushSoon();

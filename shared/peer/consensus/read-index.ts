@@ -52,7 +52,7 @@ interface Confirmed {
 }
 
 /** The value of etcd's readIndexRetryTime. */
-const RETRY_MILLISECONDS = 500;
+export const RETRY_MILLISECONDS = 500;
 
 export class ReadIndexRounds {
   /** The waiters for the next round. */
@@ -147,6 +147,15 @@ export class ReadIndexRounds {
     const confirmed = { index: state.index, waiters, begunAt, isExempt };
     if (state.index <= applied) this.#tell(confirmed);
     else this.#confirmed.push(confirmed);
+  }
+
+  /** Like `answered`, for every round that had begun when this context was requested. */
+  answeredUpTo({ context, index }: ReadState, applied: number): void {
+    for (const round of this.#rounds.values()) {
+      const first = round.contexts[0] as number;
+      if (first > context) return;
+      this.answered({ context: first, index }, applied);
+    }
   }
 
   /** Notifies the waiters whose index is applied by now. */
