@@ -29,7 +29,11 @@ import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
 import { Opaque } from "../data/opaque.ts";
-import { WATCH_RETRY_MILLISECONDS, WATCH_URGENT_MILLISECONDS } from "./store-tuning.ts";
+import {
+  WATCH_RETRY_MILLISECONDS,
+  WATCH_STABLE_MILLISECONDS,
+  WATCH_URGENT_MILLISECONDS,
+} from "./store-tuning.ts";
 import { watchBackoff, watchFailures } from "./watch-backoff.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */
@@ -166,6 +170,8 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   /** This outage's failed attempts, and when its timers end, by `performance.now`. */
   #failures = 0;
   #deadlines: number[] = [];
+  /** From this time on, the current stream has ended that outage. */
+  #stableAt = Infinity;
 
   constructor(
     {
@@ -335,7 +341,8 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     // A link in its own backoff repeats its last error, without a dial.
     if (error === this.#lastError) return paused;
     this.#lastError = error;
-    this.#failures += 1;
+    this.#failures = performance.now() < this.#stableAt ? this.#failures + 1 : 1;
+    this.#stableAt = Infinity;
     watchFailures.set(this.#connection, error);
     await paused;
     const mayWait = (): boolean =>
@@ -405,7 +412,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       this.#cancelOutage?.();
       this.#cancelOutage = undefined;
       this.#lastError = undefined;
-      this.#failures = 0;
+      this.#stableAt = performance.now() + WATCH_STABLE_MILLISECONDS;
       this.#deadlines = [];
       watchFailures.delete(this.#connection);
       return;
@@ -419,6 +426,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       if (events.length === 0) return;
     }
     const last = events.at(-1)?.kv;
+    if (last) this.#stableAt = 0;
     const count = (this.#partial?.count ?? 0) + events.length;
     this.#partial = last && response.fragment ? { count, key: last.key } : undefined;
     // A response without events is a progress notification up to the header's revision.

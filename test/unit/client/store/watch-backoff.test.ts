@@ -1,7 +1,7 @@
 /** How the watches of one client share their backoff. `test/sim/overload/watch-retries.test.ts` has real outages. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { RpcError } from "../../../../shared/api/errors.ts";
-import { textOf } from "../../../../shared/base/bytes.ts";
+import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { SessionMark } from "../../../../shared/sdk/client/data/consistency.ts";
 import { KeySpace } from "../../../../shared/sdk/client/data/keys.ts";
 import { text } from "../../../../shared/sdk/client/data/values.ts";
@@ -29,6 +29,7 @@ function scriptedClient(refusal = () => new RpcError("unavailable", "no leader")
   const space = new KeySpace();
   const watch = (key: string): void => {
     const started = new Watch(core, { space, codec: text }, space.range(key), {});
+    void Array.fromAsync(started);
     onTestFinished(() => started.close());
   };
   return { refused, streams, watch };
@@ -71,4 +72,30 @@ test("a watch adds no backoff to that of its link, which repeats its last error"
     await vi.advanceTimersByTimeAsync(200);
     expect(streams.has(key)).toBe(true);
   }
+});
+
+/** Returns how many streams a watch gets in a minute, if each ends after so many milliseconds. */
+async function streamsPerMinute(lifetime: number, events: readonly object[]): Promise<number> {
+  const { streams, watch } = scriptedClient();
+  watch("k");
+  let count = 0;
+  for (const end = performance.now() + 60_000; performance.now() < end;) {
+    const stream = streams.get("k");
+    streams.clear();
+    await vi.advanceTimersByTimeAsync(stream ? lifetime : 10);
+    if (!stream) continue;
+    count += 1;
+    stream.response({ events, header: { revision: 1 } } as never);
+    // The watch's reader takes the events before the stream ends.
+    await vi.advanceTimersByTimeAsync(0);
+    stream.end(new RpcError("unavailable", "the socket has closed"));
+  }
+  return count;
+}
+
+test("a stream that ends at once counts as a failure, unless it has delivered events", async () => {
+  const event = { type: "put", kv: { key: utf8("k"), value: utf8("v"), modRevision: 1 } };
+  expect(await streamsPerMinute(30, [])).toBeLessThan(80);
+  expect(await streamsPerMinute(30, [event])).toBeGreaterThan(400);
+  expect(await streamsPerMinute(600, [])).toBeGreaterThan(80);
 });
