@@ -24,6 +24,7 @@ import {
   GROUP_FACTOR,
   IDLE_MILLISECONDS,
   LINK_RESERVE,
+  OUTAGE_NEWS_MILLISECONDS,
   OVERTAKEN_MILLISECONDS,
   PRUNE_MILLISECONDS,
   REPORT_MILLISECONDS,
@@ -70,6 +71,8 @@ class CallWindow {
   /** Whether the last call has had no response. */
   #isUnanswered = false;
   #usedAt = -Infinity;
+  /** When a retry last found no leader or no endpoint, unless a call has succeeded since. */
+  #outageAt = -Infinity;
   readonly #health = new Map<string, WindowHealth>();
   readonly #now: () => number;
 
@@ -88,12 +91,23 @@ class CallWindow {
   ended(startedAt: number, error: unknown, now: number): void {
     this.#isUnanswered = isOutage(error);
     if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
+    if (error === undefined) this.#outageAt = -Infinity;
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     // A function may rightly take any time, and its server has its own queue.
     if (error !== undefined || this.#kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
     this.limit.responded(startedAt, now);
+  }
+
+  /**
+   * Reports a call that has found no leader or no endpoint. Returns a test whether another call has just found the same.
+   * Only a retry tells that to the others, because a first round may demand a leader that the next one doesn't need.
+   */
+  foundOutage(isRetry: boolean): () => boolean {
+    const foundAt = this.#now();
+    if (isRetry) this.#outageAt = foundAt;
+    return () => this.#outageAt > Math.max(foundAt, this.#now() - OUTAGE_NEWS_MILLISECONDS);
   }
 
   update(now: number): void {

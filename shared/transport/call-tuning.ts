@@ -32,6 +32,8 @@ export const PROBE_DELAY_DECAY = 0.9;
 /** The first and the longest backoff before a retry. */
 export const BACKOFF_MILLISECONDS = 25;
 export const BACKOFF_MILLISECONDS_MAX = 2000;
+/** A retry that has found an outage stands for those of the other calls for this long. */
+export const OUTAGE_NEWS_MILLISECONDS = 100;
 /** A busy store needs longer than a reconnect does, so the backoff starts this many doublings later. */
 export const BACKPRESSURE_DOUBLINGS = 3;
 

@@ -134,7 +134,18 @@ export async function callWithRetries(
           if (last.code === "deadlineExceeded") last.message += `: ${timeoutMilliseconds} ms`;
           throw last;
         }
-        if (delay > 0) await pause(delay, signal);
+        if (delay === 0) continue;
+        const isInVain = attempts.roundFailed(failure, attempt > round);
+        await pause(delay, signal);
+        // In an outage, one call's retry stands for the others. Only a call's last rounds are always made.
+        while (
+          isInVain() &&
+          platform.now() + BACKOFF_MILLISECONDS_MAX < latest &&
+          !signal?.aborted
+        ) {
+          attempt += round;
+          await pause(backoff(attempt / round, platform.random()), signal);
+        }
       }
     }
   } catch (error) {
@@ -274,6 +285,12 @@ export class Attempts {
     const known = this.#overall(error);
     if (mayRepeat(error) || late || isBackpressure(error)) return known;
     throw known;
+  }
+
+  /** Reports a round of attempts that has failed. Returns a test whether the next one would be in vain. */
+  roundFailed({ code }: RpcError, isRetry: boolean): () => boolean {
+    const isOutage = code === "unreachable" || code === "noLeader";
+    return (isOutage && this.ticket?.window.foundOutage(isRetry)) || (() => false);
   }
 
   /** Adjusts an attempt's error so that its outcome covers the whole call. */
