@@ -31,6 +31,7 @@ import { closedError, deadlineError, isClosed } from "./caller.ts";
 import { reportFailure, type FailureKind } from "./endpoint-health.ts";
 import type { Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { mayFollow, type Connectivity } from "./connectivity.ts";
+import { DialSpacing } from "./dial-spacing.ts";
 import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
@@ -44,7 +45,7 @@ import type { Lanes } from "./write-lanes.ts";
 import type { ClientPlatform, Endpoint, SocketLike } from "./platform.ts";
 import { brokenError } from "./unary-call.ts";
 import { unreachableText, unreachableError } from "./unreachable.ts";
-import { WATCH_DIALS_MAX } from "./link-tuning.ts";
+import { SPACED_TIMEOUT_MILLISECONDS_MIN, WATCH_DIALS_MAX } from "./link-tuning.ts";
 
 export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly token: Token | PresentedToken;
@@ -132,6 +133,12 @@ function keepRejectedToken(error: RpcError): RpcError {
   return error;
 }
 
+/** A serializable read succeeds without a leader, so for that one, a dial is not in vain. */
+function mayBeSpaced(request: LinkRequest, { callMilliseconds = 0 }: Bounds): boolean {
+  const { serializable } = request as { readonly serializable?: boolean };
+  return !serializable && callMilliseconds >= SPACED_TIMEOUT_MILLISECONDS_MIN;
+}
+
 function connectTimeout(): RpcError {
   return new ConnectTimeoutError();
 }
@@ -143,6 +150,7 @@ export class LinkCaller implements Caller {
   #admission: CallAdmission | undefined;
   #state: Connectivity = { kind: "idle" };
   readonly #handshakes = new Handshakes();
+  readonly #spacing = new DialSpacing();
   /** Retired connections that may still carry calls or watches. */
   readonly #draining = new Set<LinkConnection>();
   /** The dials that have failed since the last connection. */
@@ -271,7 +279,9 @@ export class LinkCaller implements Caller {
   async #onSocket(attempts: Attempts, bounds: SocketBounds, place?: Placed): Promise<LinkResponse> {
     // Each round waits or sends, and either fails at the deadline.
     for (;;) {
-      const connection = await this.#connect(this.#timeLeft(bounds), bounds.signal);
+      const connecting = this.#connect(this.#timeLeft(bounds), bounds.signal);
+      if (!mayBeSpaced(attempts.request, bounds)) this.#spacing.hurry();
+      const connection = await connecting;
       const send: WriteAttempt["send"] = (identity) =>
         this.#send(connection, attempts.request, bounds, identity);
       if (!place) return send(attempts.identity(bounds.signal));
@@ -362,6 +372,7 @@ export class LinkCaller implements Caller {
 
   close(): void {
     this.#transition({ kind: "shutdown" });
+    this.#spacing.hurry();
     this.#http?.close();
     this.#handshakes.close();
     this.#options.fallback?.cancel();
@@ -470,9 +481,12 @@ export class LinkCaller implements Caller {
 
   /** Tries each endpoint once, starting with the current one. */
   async #dial(): Promise<LinkConnection> {
-    const { endpoints, platform, fallback } = this.#options;
+    const { endpoints, platform, fallback, schedule } = this.#options;
     const { ring } = endpoints;
     const reasons: string[] = [];
+    const spaced = this.#spacing.wait(platform.now(), schedule);
+    if (spaced) await spaced;
+    if (this.closed) throw closedError();
     const locating = ring.locate?.(this.timeoutMilliseconds);
     if (locating) await locating;
     for (let attempt = 0; attempt < ring.count; attempt += 1) {

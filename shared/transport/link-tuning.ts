@@ -43,3 +43,10 @@ export const WATCH_DIALS_MAX = 5;
 export const PROGRESS_FACTOR = 4;
 /** A census costs subrequests, of which a Worker's socket has a fixed number. So its pauses grow there. */
 export const WORKER_PAUSE_GROWTH = 1.5;
+
+/** After so many dials in quick succession, each is one step further from the last, up to the longest spacing. */
+export const QUICK_DIALS = 4;
+export const SPACING_STEP_MILLISECONDS = 5;
+export const SPACING_MILLISECONDS_MAX = 250;
+/** Only a call with at least this timeout waits for that. */
+export const SPACED_TIMEOUT_MILLISECONDS_MIN = 4000;
