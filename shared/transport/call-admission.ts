@@ -101,7 +101,7 @@ class CallWindow {
   }
 
   /**
-   * Reports a call that has found no leader or no endpoint. Returns a test whether another call has just found the same.
+   * Reports a call that has found no leader or no endpoint. Returns a test whether another has just found the same.
    * Only a retry tells that to the others, because a first round may demand a leader that the next one doesn't need.
    */
   foundOutage(isRetry: boolean): () => boolean {

@@ -22,14 +22,14 @@ function countingClient(deployment: Deployment, transport: "socket" | "post") {
   return { store: deployment.connect(transport, counting), sent };
 }
 
-/** Starts calls at a fixed rate, and returns them without waiting for their ends. */
+/** Starts calls at a fixed rate, and resolves after the last start. `ended` has their results. */
 async function offer<Result>(seconds: number, call: () => Promise<Result>) {
   const calls: Promise<Result>[] = [];
   while (calls.length < seconds * CALLS_PER_SECOND) {
     calls.push(call());
     await sleep(SECOND / CALLS_PER_SECOND);
   }
-  return calls;
+  return { ended: Promise.all(calls) };
 }
 
 const getFrom = (store: Store<string>) => () => outcomeOf(store.get("k"));
@@ -56,7 +56,7 @@ test.for([
 
       const late = await offer(2, both);
       endOutage();
-      expect(new Set((await Promise.all(late)).flat())).toEqual(new Set(["succeeded"]));
+      expect(new Set((await late.ended).flat())).toEqual(new Set(["succeeded"]));
       byPost.close();
       bySocket.close();
     }),
@@ -75,7 +75,7 @@ test.for(["socket", "post"] as const)(
         await store.get("k", { consistency: "serializable" });
         return performance.now() - startedAt;
       });
-      expect(Math.max(...(await Promise.all(reads)))).toBeLessThan(150);
+      expect(Math.max(...(await reads.ended))).toBeLessThan(150);
     }),
 );
 

@@ -1,4 +1,5 @@
 /** How the watches of one client share their backoff. `test/sim/overload/watch-retries.test.ts` has real outages. */
+import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
@@ -29,7 +30,7 @@ function scriptedClient(refusal = () => new RpcError("unavailable", "no leader")
   const space = new KeySpace();
   const watch = (key: string): void => {
     const started = new Watch(core, { space, codec: text }, space.range(key), {});
-    void Array.fromAsync(started);
+    Readable.from(started).resume();
     onTestFinished(() => started.close());
   };
   return { refused, streams, watch };
