@@ -138,11 +138,8 @@ export async function callWithRetries(
         const isInVain = attempts.roundFailed(failure, attempt > round);
         await pause(delay, signal);
         // In an outage, one call's retry stands for the others. Only a call's last rounds are always made.
-        while (
-          isInVain() &&
-          platform.now() + BACKOFF_MILLISECONDS_MAX < latest &&
-          !signal?.aborted
-        ) {
+        while (isInVain() && platform.now() + BACKOFF_MILLISECONDS_MAX < latest) {
+          attempts.check(signal);
           attempt += round;
           await pause(backoff(attempt / round, platform.random()), signal);
         }
