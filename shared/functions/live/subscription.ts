@@ -21,7 +21,7 @@ import { ReadSet } from "./read-set.ts";
 import { ReadWatch } from "./read-watch.ts";
 import type { WatchSource } from "./read-watch.ts";
 
-/** Failures in a row after which the client is told to subscribe again, unless the store is only busy. */
+/** Failures in a row after which the client is told to subscribe again. A busy store's refusals don't count. */
 const FAILURES_MAX = 8;
 /** A check may depend on the clock or on another service, so it admits a viewer only for this long. */
 const CHECK_MILLISECONDS = 60_000;
@@ -58,6 +58,8 @@ export class Subscription {
   revision = 0;
   /** The failures since the client was last told something. */
   failures = 0;
+  /** Those of them that were a busy store's refusals. */
+  #refusals = 0;
   /** Whether it has run since the last round ended. */
   hasRun = false;
   readonly #call: LinkRequestOf<"run">;
@@ -130,6 +132,7 @@ export class Subscription {
     this.#unpublished = undefined;
     this.#publishedRevision = this.revision;
     this.failures = 0;
+    this.#refusals = 0;
   }
 
   requestProgress(): void {
@@ -218,10 +221,10 @@ export class Subscription {
   #failed(error: unknown): void {
     if (!(error instanceof RpcError))
       return this.end(new RpcError("internal", messageOf(error), { code: "internal" }));
-    const isBusy = isBackpressure(error);
-    if (!isBusy && !isRevisionError(error)) return this.end(error);
+    if (isBackpressure(error)) this.#refusals += 1;
+    else if (!isRevisionError(error)) return this.end(error);
     this.failures += 1;
-    if (!isBusy && this.failures > FAILURES_MAX)
+    if (this.failures - this.#refusals > FAILURES_MAX)
       return this.end(new RpcError("unavailable", error.message, { code: "watchInterrupted" }));
     this.#stopFollowing();
     this.#owner.wake();

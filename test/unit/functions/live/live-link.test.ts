@@ -53,11 +53,14 @@ test("a run is repeated with backoff for as long as it gets backpressure, and th
   const { toMember, toClient, respond } = await subscribe();
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
-  const busy = { status: "resourceExhausted", code: "requestTooManyRequests", message: "" };
-  const failure = { ...busy, outcome: "none", retryable: true } as const;
+  const refusal = { message: "", outcome: "none", retryable: true } as const;
+  const busy = { ...refusal, status: "resourceExhausted", code: "requestTooManyRequests" };
+  const compacted = { ...refusal, status: "outOfRange", code: "compacted" };
   for (let refused = 0, ticks = 0; ticks < 600; ticks += 1) {
     const run = toMember[refused];
     if (run?.kind === "call") {
+      // A compaction may overtake any run, and the refusals before it must not count.
+      const failure = refused === 20 ? compacted : busy;
       respond({ kind: "error", id: run.id, failure });
       refused += 1;
     }
