@@ -206,3 +206,21 @@ test("a misspelt option, or zero members, is rejected", async () => {
     "members must be 1 or more, not 0",
   );
 });
+
+test("under fake timers, calls outlast a restart during which they have dialed often", async () => {
+  await using cluster = await startTestCluster();
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const store = cluster.connect();
+  await store.put("k", "v");
+  cluster.member(0).kill();
+  const values: Promise<string | undefined>[] = [];
+  for (let calls = 0; calls < 40; calls += 1) {
+    values.push(store.get("k").then((entry) => entry?.value, String));
+    await vi.advanceTimersByTimeAsync(10);
+  }
+  cluster.member(0).start();
+  await cluster.ready();
+  await vi.advanceTimersByTimeAsync(12_000);
+  expect(new Set(await Promise.all(values))).toEqual(new Set(["v"]));
+});
