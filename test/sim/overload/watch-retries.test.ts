@@ -32,8 +32,8 @@ test.for(CASES)(
       await sleep(40 * SECOND);
       const before = deployment.dials();
       await sleep(20 * SECOND);
-      // One attempt may dial all three members. By POST, the attempts within one round trip each have a socket.
-      const perSecondMax = transport === "post" && watches > 1 ? 10 : 3;
+      // Each of many watches retries every five seconds. By POST, each such attempt may dial all three members.
+      const perSecondMax = watches === 1 ? 3 : { socket: 5, post: 15 }[transport];
       expect((deployment.dials() - before) / 20).toBeLessThan(perSecondMax);
 
       endOutage();

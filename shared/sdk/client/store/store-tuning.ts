@@ -11,6 +11,8 @@ export const WATCH_RETRY_MILLISECONDS = 100;
 export const WATCH_QUICK_RETRIES = 3;
 /** Each further failure adds one such delay, up to this many. */
 export const WATCH_PAUSES_MAX = 6;
+/** The failures of other watches can prolong a wait to this many, which is about five seconds. */
+export const WATCH_PAUSES_TOTAL_MAX = 32;
 /** A watch ignores the backoff this close to a deadline, so that it survives an outage that ends just before. */
 export const WATCH_URGENT_MILLISECONDS = 1500;
 /** A stream that ends sooner, and without an event, counts as a failed attempt. */

@@ -309,7 +309,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
   }
 
   /** Opens a detached watch at `#next`, retrying until it succeeds or fails permanently. */
-  async #open(): Promise<void> {
+  async #open(failuresBefore = 0): Promise<void> {
     if (this.#state.kind !== "detached") return;
     const opening: State = { kind: "opening" };
     this.#state = opening;
@@ -321,6 +321,9 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       end: (error) => this.#lost(error),
       hasDeadline: () => (this.#cancelTimeout ?? this.#cancelOutage) !== undefined,
     };
+    const mayWait = (): boolean =>
+      this.#state === opening && !this.#caller.closed && !this.#deadlines.some(isNear);
+    if (failuresBefore > 0) await watchBackoff(this.#connection, failuresBefore, mayWait);
     while (this.#state === opening) {
       try {
         const handle = await this.#caller.watch(this.#create(), listener, traceparent);
@@ -330,24 +333,22 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       } catch (error) {
         // Transports throw only `RpcError`s.
         if (!mayRepeat(error)) return this.#end(error as RpcError);
-        await this.#backOff(opening, error, WATCH_RETRY_MILLISECONDS * (1 + Math.random()));
+        const failures = this.#failed(error);
+        await pause(WATCH_RETRY_MILLISECONDS * (1 + Math.random()), this.#options.signal);
+        await watchBackoff(this.#connection, failures, mayWait);
       }
     }
   }
 
-  /** Records a failure. Then it waits for `milliseconds`, and for the backoff while the watch is in `state`. */
-  async #backOff(state: State, error: RpcError, milliseconds: number): Promise<void> {
-    const paused = pause(milliseconds, this.#options.signal);
+  /** Records a failure, and returns the number of failures for which the next attempt must back off. */
+  #failed(error: RpcError): number {
     // A link in its own backoff repeats its last error, without a dial.
-    if (error === this.#lastError) return paused;
+    if (error === this.#lastError) return 0;
     this.#lastError = error;
     this.#failures = performance.now() < this.#stableAt ? this.#failures + 1 : 1;
     this.#stableAt = Infinity;
     watchFailures.set(this.#connection, error);
-    await paused;
-    const mayWait = (): boolean =>
-      this.#state === state && !this.#caller.closed && !this.#deadlines.some(isNear);
-    return watchBackoff(this.#connection, this.#failures, mayWait);
+    return this.#failures;
   }
 
   #limit(milliseconds: number, ended: () => void): () => void {
@@ -481,7 +482,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
     if (this.#state.kind === "ended") return;
     this.#state = { kind: "detached" };
     if (mayRepeat(error)) {
-      void this.#resume(error);
+      void this.#resume(this.#failed(error));
       this.onLost?.(error);
     } else {
       this.#end(error);
@@ -492,9 +493,9 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
    * Reopens the watch after a jittered delay. With events still queued, the reader reopens it
    * later.
    */
-  async #resume(error: RpcError): Promise<void> {
-    await this.#backOff(this.#state, error, WATCH_RETRY_MILLISECONDS * Math.random());
-    if (this.#queuedBytes === 0) await this.#open();
+  async #resume(failures: number): Promise<void> {
+    await pause(WATCH_RETRY_MILLISECONDS * Math.random(), this.#options.signal);
+    if (this.#queuedBytes === 0) await this.#open(failures);
   }
 
   #end(error: RpcError | undefined): void {

@@ -6,7 +6,7 @@ import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import { SessionMark } from "../../../../shared/sdk/client/data/consistency.ts";
 import { KeySpace } from "../../../../shared/sdk/client/data/keys.ts";
 import { text } from "../../../../shared/sdk/client/data/values.ts";
-import { Watch } from "../../../../shared/sdk/client/store/watch.ts";
+import { Watch, type WatchOptions } from "../../../../shared/sdk/client/store/watch.ts";
 import type { Caller, WatchListener } from "../../../../shared/transport/caller.ts";
 import { Connection } from "../../../../shared/transport/connection.ts";
 import type { WatchCreate } from "../../../../shared/wire/link.ts";
@@ -28,10 +28,10 @@ function scriptedClient(refusal = () => new RpcError("unavailable", "no leader")
   } as unknown as Caller;
   const core = { caller, session: new SessionMark(), endpoints: new Connection() };
   const space = new KeySpace();
-  const watch = (key: string): void => {
-    const started = new Watch(core, { space, codec: text }, space.range(key), {});
-    Readable.from(started).resume();
+  const watch = (key: string, options: WatchOptions = {}): Readable => {
+    const started = new Watch(core, { space, codec: text }, space.range(key), options);
     onTestFinished(() => started.close());
+    return Readable.from(started).resume();
   };
   return { refused, streams, watch };
 }
@@ -99,4 +99,34 @@ test("a stream that ends at once counts as a failure, unless it has delivered ev
   expect(await streamsPerMinute(30, [])).toBeLessThan(80);
   expect(await streamsPerMinute(30, [event])).toBeGreaterThan(400);
   expect(await streamsPerMinute(600, [])).toBeGreaterThan(80);
+});
+
+test("a watch resumes within seconds after an outage, even while fifty others keep failing", async () => {
+  const { refused, streams, watch } = scriptedClient();
+  const keys = Array.from({ length: 60 }, (_, key) => `${key}`);
+  for (const key of keys) refused.add(key);
+  for (const key of keys) watch(key);
+  await vi.advanceTimersByTimeAsync(120_000);
+  for (const key of KEYS) {
+    refused.delete(key);
+    await vi.advanceTimersByTimeAsync(7000);
+    expect(streams.has(key)).toBe(true);
+  }
+});
+
+test("the time of an outage counts during the backoff", async () => {
+  const { refused, streams, watch } = scriptedClient();
+  for (const key of KEYS) refused.add(key);
+  for (const key of KEYS) watch(key);
+  const limited = watch("limited", { outageMillisecondsMax: 3000 }).on("error", () => undefined);
+  for (let losses = 0; losses < 12; losses += 1) {
+    for (let ticks = 0; ticks < 1000 && !streams.has("limited"); ticks += 1)
+      await vi.advanceTimersByTimeAsync(20);
+    expect(streams.has("limited")).toBe(true);
+    if (losses === 11) refused.add("limited");
+    streams.get("limited")?.end(new RpcError("unavailable", "the socket has closed"));
+    streams.clear();
+  }
+  await vi.advanceTimersByTimeAsync(3100);
+  expect(limited.errored).toMatchObject({ status: "unavailable" });
 });

@@ -85,7 +85,7 @@ async function deleteAndCompact(scratch: Scratch, store: Store<string>): Promise
 interface HeldLock {
   /** The TTL that the store granted. */
   readonly ttlMilliseconds: number;
-  /** If the work was too short, the lock would have been kept even with a clock that stands still. */
+  /** If the work was too short, the lock might have been kept even with a clock that stands still. */
   finding(wasWorkLong: boolean): Finding;
 }
 
