@@ -12,6 +12,7 @@ import type { Caller, WatchHandle } from "../transport/caller.ts";
 import { backoff } from "../transport/retry-loop.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../wire/link.ts";
 import type { LinkWelcome, WatchCreate } from "../wire/link.ts";
+import { WATCH_STABLE_MILLISECONDS } from "../wire/stable-watch.ts";
 import { probeRead } from "./probe-read.ts";
 import type { ReplicaHost, ReplicaTiming } from "./replica-host.ts";
 
@@ -216,7 +217,7 @@ export class ReplicaFeed {
     }
   }
 
-  /** Runs one connection until it ends. Returns whether its watch was established. */
+  /** Runs one connection until it ends. Returns whether its watch has lasted or made progress. */
   async #followNext(): Promise<boolean> {
     const session = new FeedConnection();
     this.#session = session;
@@ -233,7 +234,11 @@ export class ReplicaFeed {
       // An aborted copy must clean up before the next one starts.
       await session.copying?.catch(() => undefined);
     }
-    return session.followed;
+    if (session.hasProgressed) return true;
+    if (session.createdAt === undefined) return false;
+    const lifetime = this.#options.host.now() - session.createdAt;
+    // If the clock has stepped back, the lifetime is unknown, and the stream may have been healthy.
+    return lifetime >= WATCH_STABLE_MILLISECONDS || lifetime < 0;
   }
 
   /** Whether the feed should keep running. `stop` can be called during any `await`. */
@@ -309,13 +314,14 @@ export class ReplicaFeed {
     const { host, fed } = this.#options;
     session.heardAt = host.now();
     this.#raftTerm = response.header.raftTerm;
+    if (response.events.length > 0 || response.compactRevision > 0) session.hasProgressed = true;
     try {
       const before = fed.revision;
       const taken = fed.take(response, host.now());
       if (taken.kind === "lost") return this.lose(taken.reason, taken.compacted);
       if (taken.kind === "ended") return session.fail(taken.reason);
       if (response.created) {
-        session.followed = true;
+        session.createdAt = host.now();
         this.#state = "following";
         this.#listener.following();
         // The member lags, or the store was put back. A round tells which, before new writes hide it.
@@ -373,7 +379,10 @@ class FeedConnection {
   handle: WatchHandle | undefined;
   clusterId: bigint | undefined;
   heardAt = 0;
-  followed = false;
+  /** When the source created its watch; undefined until then. */
+  createdAt: number | undefined;
+  /** Whether the watch has brought an event, or a compaction, after which the next watch starts later. */
+  hasProgressed = false;
   copying: Promise<void> | undefined;
   cancelTimer: (() => void) | undefined;
   /** Rejects with `LinkLost` when the connection ends. */

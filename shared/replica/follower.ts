@@ -152,7 +152,7 @@ export abstract class Follower<
   }
 
   protected feedChanged(isFollowing: boolean): void {
-    if (isFollowing) this.points.flushSoon();
+    if (isFollowing) this.points.connected();
   }
 
   /** See `FeedListener.replaced`. */

@@ -120,6 +120,16 @@ export class ReadPoints {
     else this.#host.schedule(wait, flush);
   }
 
+  /**
+   * Handles a new connection. It may break before the next sweep, and a backoff may follow, so the
+   * rounds that wait are repeated now, with one request for all.
+   */
+  connected(): void {
+    this.#askedAt = Number.NEGATIVE_INFINITY;
+    this.#confirmations.askAgain((context) => this.#askAgain(context), this.#now(), "all");
+    this.flushSoon();
+  }
+
   /** Handles an advance of the watermark. */
   reached(): void {
     this.#confirmations.appliedTo(this.#watermark());

@@ -15,5 +15,3 @@ export const WATCH_PAUSES_MAX = 6;
 export const WATCH_PAUSES_TOTAL_MAX = 32;
 /** A watch ignores the backoff this close to a deadline, so that it survives an outage that ends just before. */
 export const WATCH_URGENT_MILLISECONDS = 1500;
-/** A stream that ends sooner, and without an event, counts as a failed attempt. */
-export const WATCH_STABLE_MILLISECONDS = 500;

@@ -29,11 +29,8 @@ import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
 import { Opaque } from "../data/opaque.ts";
-import {
-  WATCH_RETRY_MILLISECONDS,
-  WATCH_STABLE_MILLISECONDS,
-  WATCH_URGENT_MILLISECONDS,
-} from "./store-tuning.ts";
+import { WATCH_STABLE_MILLISECONDS } from "../../../wire/stable-watch.ts";
+import { WATCH_RETRY_MILLISECONDS, WATCH_URGENT_MILLISECONDS } from "./store-tuning.ts";
 import { watchBackoff, watchFailures } from "./watch-backoff.ts";
 
 /** The keys to watch. With `call`, the events are a live function's outcomes, and `key` is only read. */
