@@ -20,6 +20,7 @@ import type {
 } from "../../../shared/peer/services.ts";
 import { backoff } from "../../../shared/transport/retry-loop.ts";
 import type { LinkWatchResponse } from "../../../shared/wire/link.ts";
+import { WATCH_STABLE_MILLISECONDS } from "../../../shared/wire/stable-watch.ts";
 import { etcdErrorOf } from "./link-errors.ts";
 import type { Link } from "./links.ts";
 import { ProxiedWatch } from "./proxied-watch.ts";
@@ -61,7 +62,10 @@ export class ProxyWatchStream implements WatchStream {
   /** If there is a feed, it has every watch. There is none during a backoff or backpressure. */
   #feed: LinkFeed | undefined;
   #backoff: NodeJS.Timeout | undefined;
+  /** The feeds that have broken since one lasted, or delivered a new event. */
   #failures = 0;
+  /** When the feed's first response arrived, by `performance.now`; undefined without a feed or a response. */
+  #respondedAt: number | undefined;
   #compactRevision = 0;
   /** Responses that the sink has no room for. It is empty unless `#isFull`. */
   readonly #unsent: WatchResponse[] = [];
@@ -221,6 +225,9 @@ export class ProxyWatchStream implements WatchStream {
   }
 
   #closeFeed(): void {
+    const lifetime = this.#respondedAt === undefined ? 0 : performance.now() - this.#respondedAt;
+    if (lifetime >= WATCH_STABLE_MILLISECONDS) this.#failures = 0;
+    this.#respondedAt = undefined;
     this.#feed?.close();
     this.#feed = undefined;
   }
@@ -267,7 +274,7 @@ export class ProxyWatchStream implements WatchStream {
   }
 
   #receive(watch: ProxiedWatch, response: LinkWatchResponse, header: Header): void {
-    this.#failures = 0;
+    this.#respondedAt ??= performance.now();
     // The cancellation of a compacted watch has no revision.
     if (header.revision > 0) this.#options.upstream.latest = header;
     if (this.#watches.get(watch.id) !== watch) return;
@@ -330,6 +337,8 @@ export class ProxyWatchStream implements WatchStream {
   }
 
   #deliver(watch: ProxiedWatch, response: LinkWatchResponse, header: Header): void {
+    // A resumed watch starts one revision early, so even a feed that breaks at once may repeat an event.
+    if (response.events.some(({ kv }) => kv.modRevision > watch.revision)) this.#failures = 0;
     for (const part of watch.take(response)) this.#send(watch.id, header, part);
     if (watch.heldBytes <= REVISION_BYTES_MAX) return;
     this.#cancelAsCompacted(
