@@ -97,7 +97,7 @@ export class SimObject {
     const context = {
       id: { name },
       storage: storage.open(instance),
-      getWebSockets: () => [],
+      getWebSockets: () => instance.openSockets.filter(({ canHibernate }) => canHibernate),
       setWebSocketAutoResponse: () => undefined,
       acceptWebSocket: (socket: SimSocket) => {
         socket.canHibernate = true;
