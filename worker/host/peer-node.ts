@@ -15,6 +15,7 @@ import { createDurableHost } from "./durable-host.ts";
 import { ObjectTimers } from "./object-timers.ts";
 import { OutputGate, type SyncedStorage } from "./output-gate.ts";
 import { CapacitySql } from "../sql/capacity-sql.ts";
+import { ClosableSql } from "../sql/closable-sql.ts";
 import { Fence } from "../sql/fence.ts";
 import { type RowCounts, RowMeter } from "../sql/row-meter.ts";
 import type { MemberLimits } from "./member-limits.ts";
@@ -70,6 +71,8 @@ export interface PeerNode extends ServedPeer {
   /** A restore replaces the backend's content while the member is stopped. */
   readonly backend: SqlBackend;
   readonly app?: PeerConfig["app"];
+  /** Makes all later statements of the stopped member fail, so that its storage can be erased. */
+  closeStorage(): void;
 }
 
 /**
@@ -93,7 +96,8 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
   const own = voters.members.find((member) => member.name === name);
   if (own === undefined) throw new Error(`${name} is none of the cluster's voters`);
   const object = `${voters.clusterId} ${name}`;
-  const meter = new RowMeter(options.sql, object);
+  const closable = new ClosableSql(options.sql);
+  const meter = new RowMeter(closable, object);
   const sql = new CapacitySql(meter, { object, quotaBytes: storage.quotaBytes });
   const fence = new Fence(sql, options.onFatal);
   const { timers = new ObjectTimers() } = options;
@@ -148,5 +152,6 @@ export function startPeerNode(options: PeerNodeOptions): PeerNode {
     receiver: transport.receiver,
     backend: host.backend,
     app: options.app,
+    closeStorage: () => closable.close(),
   };
 }

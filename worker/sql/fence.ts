@@ -37,7 +37,7 @@ export class Fence {
 
   /**
    * Must be called before an output leaves, in the same turn. Writes at most one row per turn.
-   * If it throws SQLite's error, the output must not leave.
+   * If it throws, the output must not leave. `onFault` has then been told why.
    *
    * @param since The value of `writes` at or after the arrival of the latest input that the output
    *   may respond to. Without it, only a write in this turn spares the row.

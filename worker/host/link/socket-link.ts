@@ -131,7 +131,8 @@ export class SocketLink implements RoomLink {
     // Sending on a closed socket throws, and the caller may be the state machine.
     if (!this.#isOpen) return false;
     // A welcome says nothing that a successor could make wrong, and a client's first read waits for it.
-    if (this.#hasSent || !isSoleWelcome(batch)) this.#node.fence.pass(this.#writes);
+    const needsFence = this.#hasSent || !isSoleWelcome(batch);
+    if (needsFence && !this.#passFence()) return false;
     this.#hasSent = true;
     this.#queuedBytes = 0;
     this.#socket.send(batch);
@@ -141,6 +142,17 @@ export class SocketLink implements RoomLink {
       this.#pollLater();
     }
     return !this.#isFull;
+  }
+
+  /** If the fence fails, the object is about to restart and nothing may be sent, so the link closes. */
+  #passFence(): boolean {
+    try {
+      this.#node.fence.pass(this.#writes);
+      return true;
+    } catch {
+      this.close(CLOSE_RESTART, "the store restarts");
+      return false;
+    }
   }
 
   #pollLater(): void {

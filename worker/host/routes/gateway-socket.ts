@@ -21,6 +21,7 @@ const MESSAGE_BYTES_MAX = 32 * 1024 * 1024;
 /** Close codes (RFC 6455 section 7.4 and the IANA registry). */
 const NORMAL = 1000;
 const TOO_BIG = 1009;
+const RESTART = 1012;
 const TRY_AGAIN = 1013;
 
 export class ObjectGatewaySocket implements GatewaySocket {
@@ -73,7 +74,7 @@ export class ObjectGatewaySocket implements GatewaySocket {
       return false;
     }
     if (!isLastPart) return true;
-    this.#fence.pass();
+    if (!this.#passFence()) return false;
     this.#socket.send(this.#outgoing);
     this.#room.add(this.#outgoing.length);
     this.#outgoing = "";
@@ -128,6 +129,17 @@ export class ObjectGatewaySocket implements GatewaySocket {
     this.#incomingBytes += message.length;
     if (this.#incomingBytes > LIMITS.linkUnsentBytesSlow) {
       this.#close(TRY_AGAIN, "the client sends faster than it reads");
+    }
+  }
+
+  /** If the fence fails, the object is about to restart and nothing may be sent, so the socket closes. */
+  #passFence(): boolean {
+    try {
+      this.#fence.pass();
+      return true;
+    } catch {
+      this.#close(RESTART, "the store restarts");
+      return false;
     }
   }
 

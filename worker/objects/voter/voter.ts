@@ -97,6 +97,8 @@ export class Voter {
   readonly #objects: StoreObjects;
   #record: VoterRecord | undefined;
   #state: MemberState = { kind: "idle" };
+  /** The member, also after it has stopped or lost its data: its calls and sockets last until the restart. */
+  #started: PeerNode | undefined;
   /** The tail of the queue of membership changes, which run one at a time. */
   #queue: Promise<unknown> = Promise.resolve();
   #opening: Promise<PeerNode> | undefined;
@@ -266,6 +268,7 @@ export class Voter {
       },
       onFatal: (error) => this.#peerEnded(error),
     });
+    this.#started = node;
     this.#state = { kind, node };
   }
 
@@ -281,7 +284,7 @@ export class Voter {
   }
 
   #peerEnded(error: Error): void {
-    // A late response of a stopped member fails at the fence, whose table is gone. The restart is due anyway.
+    // A late response of a stopped member fails at the fence, whose storage is closed. The restart is due anyway.
     if (this.#state.kind === "stopped") return;
     if (error instanceof MemberRemovedError) {
       void this.#retire(this.#record?.roster);
@@ -445,6 +448,7 @@ export class Voter {
       await node?.peer.stop();
       await context.storage.deleteAlarm();
       if (how.erase) {
+        this.#started?.closeStorage();
         await context.storage.deleteAll();
         this.#record = undefined;
       }
