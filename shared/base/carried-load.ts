@@ -33,6 +33,11 @@ export class CarriedLoad {
     return this.isExceeded ? floor + CARRIED_LATENCY_FACTOR * usualDelay : Infinity;
   }
 
+  /** Returns the number of calls in flight that the known rate has at this latency, by Little's law. */
+  callsAt(latency: number): number {
+    return this.#rate * latency;
+  }
+
   /** `started` is the number of calls that have ever started. `latency` has held since the last update. */
   update(started: number, inFlight: number, latency: number, now: number): void {
     const last = this.#last;

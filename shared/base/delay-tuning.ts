@@ -15,9 +15,8 @@ export const TIMEOUT_DECAY = 0.99;
 export const LENIENT_GROW_MIN = 1.25;
 /** If a jump of the load will show a queue at this latency or less, the window stays open until then. */
 export const AWAITED_MILLISECONDS_MAX = 1600;
-/** A load that was carried needs so many steps in a row, or this latency, as when the store has lost capacity. */
+/** A load that was carried needs so many steps in a row, or the lenient target, as when the store has lost capacity. */
 export const LONG_CLIMB_STEPS = 3;
-export const LONG_CLIMB_MILLISECONDS = 2500;
 /** Latencies that differ by less than this factor count as equal. */
 export const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */

@@ -33,7 +33,6 @@ import {
   LENIENT_FACTOR_MIN,
   LENIENT_GROW_MIN,
   LENIENT_SHARE,
-  LONG_CLIMB_MILLISECONDS,
   LONG_CLIMB_STEPS,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
@@ -266,7 +265,7 @@ export class DelayWindow {
 
   /** Closes the window if this climb is high enough for its likely cause. */
   #checkClimb(latency: number, inFlight: number, hasManySteps: boolean, now: number): void {
-    const isLong = hasManySteps || latency > LONG_CLIMB_MILLISECONDS;
+    const isLong = hasManySteps || latency > this.#lenientTarget;
     if (inFlight < QUEUE_CALLS_MIN || !(isLong || this.#load.isExceeded)) return;
     const queuedFrom = this.#load.queuedFrom(this.#floor);
     if (latency > queuedFrom) return this.#beStrict(latency, inFlight, now);
@@ -291,7 +290,8 @@ export class DelayWindow {
   /** `delay` is a latency that a smaller window has not lowered. The target is above it. */
   #beLenient(size: number, delay: number, now: number): void {
     const target = Math.max(this.#lenientTarget, targetFor(1.5 * delay));
-    this.#resize(size, now);
+    // At a delay of seconds, a window that had to grow back to its former load would refuse calls for half a minute.
+    this.#resize(Math.max(size, LENIENT_GROW_MIN * this.#load.callsAt(delay)), now);
     this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
   }
 

@@ -114,6 +114,7 @@ test.for<[string, Model, number]>([
   ["they do so under a load that is two seconds old", flushesOf(ERRATIC_FLUSHES, 2000), 0],
   ["the load jumps while they do so", flushesOf(ERRATIC_FLUSHES, 2000), 15_000],
   ["the load begins while they do so", flushesOf(ERRATIC_FLUSHES.slice(1), 0), 0],
+  ["flushes begin to vary up to 3 s", flushesOf([2900, 300, 1500, 2900], 12_000), 0],
   ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
 ])("no call fails if %s", async ([, model, jumpAt]) => {
   expect((await offer(model, 50, jumpAt)).failed).toBe(0);
@@ -380,6 +381,22 @@ test("a window grows at a steady delay above the lenient target", () => {
   const { window, respond } = limitedWindow();
   for (let interval = 0; interval < 8; interval += 1) respond(4500, 400);
   expect(window.size).toBeGreaterThan(100);
+});
+
+test("a window that has taken a steady delay for a queue gets room for its former load at once", () => {
+  const window = new DelayWindow();
+  let now = 0;
+  const sizeAfter = (latency: number): number => {
+    window.responded(now, now + latency);
+    now += latency;
+    window.adjust(Math.min(window.size, latency / 20), now / 20, true, now);
+    return window.size;
+  };
+  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
+  const [limited, halved, restored] = [400, 1200, 3000, 5000, 5000, 5000].map(sizeAfter).slice(-3);
+  expect([limited, halved]).toEqual([37, 18]);
+  // At this delay, 50 calls a second need 250 places.
+  expect(restored).toBeGreaterThanOrEqual(250);
 });
 
 test("a window that opens forgets its slow calls", () => {
