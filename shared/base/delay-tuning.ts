@@ -50,3 +50,7 @@ export const CARRIED_LATENCY_FACTOR = 4;
 export const CARRIED_SPAN_MILLISECONDS = 8000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
+/** A store's rate of writes is an average over about this time, which is longer than a strict window's convoy. */
+export const WRITE_RATE_SPAN_MILLISECONDS = 1500;
+/** The rate of a saturated store swings by less than this factor. */
+export const WRITE_RATE_FALL_MAX = 1.7;

@@ -5,6 +5,7 @@
  *     open --latency climbs with a rise of the load--> strict
  *     open --latency climbs for another reason-------> lenient --latency passes the lenient target--> strict
  *     strict --half the window doesn't lower it------> lenient
+ *     strict --the store commits far fewer writes----> lenient
  *     any --slow calls fail in a row-----------------> strict
  *     any --nothing waits, and latency is low--------> open
  *
@@ -19,6 +20,10 @@
  * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
  * two, so that the clients of one store arrive at the same one. And a lenient window always returns to the strict
  * target, or clients that take each other's queue for a steady delay would outbid each other without end.
+ *
+ * An erratic latency sometimes falls by chance after the window has shrunk, which looks like proof of a queue. But a
+ * store with a queue stays saturated. So if its rate of writes has fallen while the latency is still high, the jump of
+ * the load was not the cause.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
  * median of a whole window of calls.
@@ -49,7 +54,9 @@ import {
   TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
+  WRITE_RATE_FALL_MAX,
 } from "./delay-tuning.ts";
+import { WriteRate } from "./write-rate.ts";
 
 interface Open {
   readonly kind: "open";
@@ -68,6 +75,8 @@ interface Limited {
   provenAt: number;
   /** The interval since which the latency has stayed above the target, and has not fallen. */
   trial: { readonly at: number; readonly size: number; readonly latency: number } | undefined;
+  /** The store's highest rate of writes since a jump of the load made the window strict; else 0 or missing. */
+  peakRate?: number;
 }
 
 function isStepAbove(level: number, latency: number): boolean {
@@ -108,6 +117,7 @@ export class DelayWindow {
   #timeout = TIMEOUT_MILLISECONDS_MAX;
   /** It covers only the time since the window was strict, so that a peak never counts as carried. */
   #load = new CarriedLoad();
+  readonly #writes = new WriteRate();
 
   /**
    * The time to allow for a call that starts now. If latency swings, the last interval's is too short. A whole window
@@ -133,8 +143,11 @@ export class DelayWindow {
     this.#timeout = Math.max(timeout, this.#timeout * TIMEOUT_DECAY);
   }
 
-  /** Reports the store's response to a call. */
-  responded(startedAt: number, now: number): void {
+  /** Reports the store's response to a call, with its revision if the call is a write. */
+  responded(startedAt: number, now: number, revision?: number): void {
+    const state = this.#state;
+    if (revision) this.#writes.update(revision, now);
+    if (state.kind === "strict") state.peakRate &&= Math.max(state.peakRate, this.#writes.rate);
     this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
     if (this.#size < Infinity) this.#samples.push(now - startedAt);
@@ -279,7 +292,9 @@ export class DelayWindow {
     const target = targetFor(this.#floor);
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
-    this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
+    // Past the lenient target, the store may have lost capacity, so its former rate says nothing.
+    const peakRate = latency < this.#lenientTarget ? this.#writes.rate : 0;
+    this.#state = { kind: "strict", target, provenAt: -Infinity, trial, peakRate };
   }
 
   get #lenientTarget(): number {
@@ -303,7 +318,9 @@ export class DelayWindow {
   }
 
   #shrink(state: Limited, latency: number, now: number): void {
-    const { target } = state;
+    const { target, peakRate = 0 } = state;
+    const fall = peakRate / this.#writes.rate;
+    if (fall > WRITE_RATE_FALL_MAX) return this.#beLenient(2 * fall * this.#size, latency, now);
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (!state.trial || latency > 2 * state.trial.latency) {
       state.trial = { at: now, size: this.#size, latency };

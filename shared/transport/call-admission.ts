@@ -88,7 +88,7 @@ class CallWindow {
     return this.#health.get(name);
   }
 
-  ended(startedAt: number, error: unknown, now: number): void {
+  ended(startedAt: number, error: unknown, revision: number | undefined, now: number): void {
     this.#isUnanswered = isOutage(error);
     if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
     if (error === undefined) this.#outageAt = -Infinity;
@@ -97,7 +97,7 @@ class CallWindow {
     if (error !== undefined || this.#kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
-    this.limit.responded(startedAt, now);
+    this.limit.responded(startedAt, now, this.#kind === "write" ? revision : undefined);
   }
 
   /**
@@ -195,8 +195,8 @@ export class CallAdmission {
     ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
   }
 
-  /** Reports the end of a call, with its error if it has failed. */
-  leave(ticket: Ticket | undefined, error?: unknown): void {
+  /** Reports the end of a call, with its error if it has failed, or else with its response's revision. */
+  leave(ticket: Ticket | undefined, error?: unknown, revision?: number): void {
     if (ticket === undefined) return;
     const { window, startedAt } = ticket;
     const now = this.#now();
@@ -204,7 +204,7 @@ export class CallAdmission {
     window.update(now);
     window.tickets.delete(ticket);
     this.#calls -= 1;
-    window.ended(startedAt, error, now);
+    window.ended(startedAt, error, revision, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 

@@ -98,6 +98,7 @@ export async function callWithRetries(
   const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
   let finalError: unknown;
+  let response: LinkResponse | undefined;
   try {
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
     attempts.ticket = entering instanceof Promise ? await entering : entering;
@@ -113,7 +114,8 @@ export async function callWithRetries(
           traceparent,
           requireLeader,
         };
-        return await once(attempts, bounds, attempt);
+        response = await once(attempts, bounds, attempt);
+        return response;
       } catch (error) {
         const failure = attempts.failed(error);
         if (last?.outcome !== failure.outcome || !(error instanceof ConnectTimeoutError))
@@ -151,7 +153,7 @@ export async function callWithRetries(
     throw error;
   } finally {
     attempts.end();
-    admission?.leave(attempts.ticket, finalError);
+    admission?.leave(attempts.ticket, finalError, response?.header.revision);
   }
 }
 

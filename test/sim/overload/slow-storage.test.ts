@@ -43,3 +43,38 @@ test.for([
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
   },
 );
+
+test.for([
+  { callers: "socket", flushes: [300, 1000, 2600, 2000, 600, 2400] },
+  { callers: "one post each", flushes: [400, 1200, 2600, 600, 2000, 2400, 1000] },
+])(
+  "if flushes turn erratic just as the load jumps, all puts by $callers succeed",
+  async ({ callers, flushes }) => {
+    const outcomes: Promise<string>[] = [];
+    const { failure } = await runScenario(
+      {
+        faultMilliseconds: 0,
+        async play(run) {
+          let slowFlushes = 0;
+          const deployment = await startVoters(run, 1, { call: 0, entry: 0, handshake: 0 });
+          await using client = deployment.connect("socket");
+          const put = async (key: string): Promise<unknown> => {
+            if (callers === "socket") return client.put(key, "v");
+            await using own = deployment.connect("post");
+            return await own.put(key, "v");
+          };
+          for (let calm = 0; calm < 20; calm += 1) await Promise.all([put("k"), sleep(300)]);
+          run.faults.flushMilliseconds = () => flushes[slowFlushes++ % flushes.length] as number;
+          while (outcomes.length < 2000) {
+            outcomes.push(outcomeOf(put(`${outcomes.length}`)));
+            await sleep(20);
+          }
+          await Promise.all(outcomes);
+        },
+      },
+      { seed: 1 },
+    );
+    expect(failure).toBeUndefined();
+    expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
+  },
+);

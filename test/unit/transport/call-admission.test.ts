@@ -43,6 +43,7 @@ function flushesOf(times: readonly number[], from: number): Model {
 async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
   const admission = new CallAdmission(Date.now);
   const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
+  let revision = 0;
   const call = async (): Promise<void> => {
     const deadline = Date.now() + bounds.timeoutMilliseconds;
     const entering = admission.enter(PUT, bounds);
@@ -57,7 +58,7 @@ async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
       counts.failed += 1;
       counts.late += 1;
     }
-    setTimeout(() => admission.leave(ticket), latency);
+    setTimeout(() => admission.leave(ticket, undefined, (revision += 1)), latency);
   };
   const starting = setInterval(() => {
     if (Date.now() >= jumpAt || Date.now() % 100 === 0) call().catch(() => (counts.failed += 1));
@@ -113,6 +114,11 @@ test.for<[string, Model, number]>([
   ["flushes begin to vary up to 2 s", flushesOf(ERRATIC_FLUSHES, 12_000), 0],
   ["they do so under a load that is two seconds old", flushesOf(ERRATIC_FLUSHES, 2000), 0],
   ["the load jumps while they do so", flushesOf(ERRATIC_FLUSHES, 2000), 15_000],
+  [
+    "the load jumps just as they begin to vary around 0.6 s",
+    flushesOf([150, 400, 900, 1200, 200, 700], 12_000),
+    12_000,
+  ],
   ["the load begins while they do so", flushesOf(ERRATIC_FLUSHES.slice(1), 0), 0],
   ["flushes begin to vary up to 3 s", flushesOf([2900, 300, 1500, 2900], 12_000), 0],
   ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
@@ -397,6 +403,24 @@ test("a window that has taken a steady delay for a queue gets room for its forme
   expect([limited, halved]).toEqual([37, 18]);
   // At this delay, 50 calls a second need 250 places.
   expect(restored).toBeGreaterThanOrEqual(250);
+});
+
+test.for([
+  { store: "stays saturated by others", othersPerSecond: 50, grows: false },
+  { store: "commits far fewer writes", othersPerSecond: 5, grows: true },
+])("if latency stays high and the store $store, a window grows: $grows", (story) => {
+  const window = new DelayWindow();
+  let [now, revision] = [0, 1];
+  const sizeAfter = (latency: number, perSecond = 50): number => {
+    revision += (perSecond * latency) / 1000;
+    window.responded(now, now + latency, revision);
+    now += latency;
+    window.adjust(40, 0, true, now);
+    return window.size;
+  };
+  expect([10, 200, 600, 1800, 900].map((latency) => sizeAfter(latency)).at(-1)).toBe(22);
+  sizeAfter(1400, story.othersPerSecond);
+  expect(sizeAfter(1100, story.othersPerSecond) > 22).toBe(story.grows);
 });
 
 test("a window that opens forgets its slow calls", () => {
