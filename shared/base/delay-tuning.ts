@@ -54,3 +54,7 @@ export const CARRIED_PRIOR_MILLISECONDS = 400;
 export const WRITE_RATE_SPAN_MILLISECONDS = 1500;
 /** The rate of a saturated store swings by less than this factor. */
 export const WRITE_RATE_FALL_MAX = 1.7;
+/** Revisions show a store's work only while they rise by at least this much for each of one caller's writes. */
+export const WRITE_RATE_OWN_SHARE = 0.8;
+/** A window grows by this factor when the rate has fallen. If the store has lost capacity, more would lose leases. */
+export const WRITE_RATE_GROW = 4;

@@ -22,7 +22,7 @@
  * target, or clients that take each other's queue for a steady delay would outbid each other without end.
  *
  * An erratic latency sometimes falls by chance after the window has shrunk, which looks like proof of a queue. But a
- * store with a queue stays saturated. So if its rate of writes has fallen while the latency is still high, the jump of
+ * store with a queue stays saturated. So if its rate of writes soon falls while the latency stays high, the jump of
  * the load was not the cause.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
@@ -54,7 +54,7 @@ import {
   TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
-  WRITE_RATE_FALL_MAX,
+  WRITE_RATE_GROW,
 } from "./delay-tuning.ts";
 import { WriteRate } from "./write-rate.ts";
 
@@ -75,8 +75,6 @@ interface Limited {
   provenAt: number;
   /** The interval since which the latency has stayed above the target, and has not fallen. */
   trial: { readonly at: number; readonly size: number; readonly latency: number } | undefined;
-  /** The store's highest rate of writes since a jump of the load made the window strict; else 0 or missing. */
-  peakRate?: number;
 }
 
 function isStepAbove(level: number, latency: number): boolean {
@@ -145,9 +143,7 @@ export class DelayWindow {
 
   /** Reports the store's response to a call, with its revision if the call is a write. */
   responded(startedAt: number, now: number, revision?: number): void {
-    const state = this.#state;
     if (revision) this.#writes.update(revision, now);
-    if (state.kind === "strict") state.peakRate &&= Math.max(state.peakRate, this.#writes.rate);
     this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
     if (this.#size < Infinity) this.#samples.push(now - startedAt);
@@ -176,6 +172,7 @@ export class DelayWindow {
     // While no queue is known, a lost call or a few impatient callers must not cost the others their calls.
     const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     if (state.kind !== "strict" && this.#failures < needed) return;
+    this.#writes.watchUntil(0);
     this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     const factor = Math.min(SHRINK_MIN, target / latency);
@@ -292,9 +289,9 @@ export class DelayWindow {
     const target = targetFor(this.#floor);
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
-    // Past the lenient target, the store may have lost capacity, so its former rate says nothing.
-    const peakRate = latency < this.#lenientTarget ? this.#writes.rate : 0;
-    this.#state = { kind: "strict", target, provenAt: -Infinity, trial, peakRate };
+    // Past the lenient target, or late in a peak, a falling rate more likely means that the store has lost capacity.
+    this.#writes.watchUntil(latency < this.#lenientTarget ? now + PROOF_MILLISECONDS : 0);
+    this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
   }
 
   get #lenientTarget(): number {
@@ -318,9 +315,8 @@ export class DelayWindow {
   }
 
   #shrink(state: Limited, latency: number, now: number): void {
-    const { target, peakRate = 0 } = state;
-    const fall = peakRate / this.#writes.rate;
-    if (fall > WRITE_RATE_FALL_MAX) return this.#beLenient(2 * fall * this.#size, latency, now);
+    if (this.#writes.hasFallen) return this.#beLenient(WRITE_RATE_GROW * this.#size, latency, now);
+    const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (!state.trial || latency > 2 * state.trial.latency) {
       state.trial = { at: now, size: this.#size, latency };
