@@ -91,6 +91,8 @@ export interface FeedListener {
    * followed the old one.
    */
   replaced(compacted: boolean): void;
+  /** Whether a read waits for a confirmation. */
+  isAwaited(): boolean;
   /** The storage failed or another incarnation took it over, so the replica must stop serving. */
   broken(error: unknown): void;
 }
@@ -112,6 +114,8 @@ export class ReplicaFeed {
   #copies = 0;
   /** Ends the backoff between two connections. */
   #hurry: (() => void) | undefined;
+  /** Whether the backoff is long only because streams were short. Even such a stream can confirm a read. */
+  #mayHurry = false;
 
   constructor(options: FeedOptions, listener: FeedListener) {
     this.#options = options;
@@ -183,6 +187,11 @@ export class ReplicaFeed {
     return host.now() - (this.#session?.heardAt ?? 0) >= timing.askMilliseconds;
   }
 
+  /** Reports a read that needs a connection. */
+  demand(): void {
+    if (this.#mayHurry) this.#hurry?.();
+  }
+
   askProgress(): void {
     this.#followed?.handle?.progress?.();
   }
@@ -209,6 +218,7 @@ export class ReplicaFeed {
         if (await this.#followNext()) attempt = 1;
         if (!this.#isRunning) return;
         this.#state = "connecting";
+        this.#mayHurry = attempt > 1 && this.#session?.createdAt !== undefined;
         await this.#pause(backoff(attempt, this.#options.host.random()));
       }
     } finally {
@@ -217,7 +227,7 @@ export class ReplicaFeed {
     }
   }
 
-  /** Runs one connection until it ends. Returns whether its watch has lasted or made progress. */
+  /** Runs one connection until it ends. Returns whether its watch has lasted, made progress, or left a read waiting. */
   async #followNext(): Promise<boolean> {
     const session = new FeedConnection();
     this.#session = session;
@@ -236,6 +246,7 @@ export class ReplicaFeed {
     }
     if (session.hasProgressed) return true;
     if (session.createdAt === undefined) return false;
+    if (this.#listener.isAwaited()) return true;
     const lifetime = this.#options.host.now() - session.createdAt;
     // If the clock has stepped back, the lifetime is unknown, and the stream may have been healthy.
     return lifetime >= WATCH_STABLE_MILLISECONDS || lifetime < 0;

@@ -79,6 +79,7 @@ export abstract class Follower<
         ended: () => this.feedChanged(false),
         silent: () => this.#prove(),
         replaced: (compacted) => this.replaced(compacted),
+        isAwaited: () => this.points.waitingCount > 0,
         broken: (error) => this.broken(error),
       },
     );
@@ -130,6 +131,7 @@ export abstract class Follower<
     { timeoutMilliseconds = READ_MILLISECONDS }: CallContext,
   ): void {
     this.points.join(owner, Math.min(timeoutMilliseconds, READ_MILLISECONDS));
+    this.feed.demand();
   }
 
   /** Whether the state meets a read's bounds without a round. */

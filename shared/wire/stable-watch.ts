@@ -5,6 +5,6 @@
 
 /**
  * A server may create each watch and then break its stream, so a created response doesn't end an outage. A stream
- * that ends sooner than this after it, and without a new event, counts as a failed attempt.
+ * that lasts less than this time, and brings no new event, counts as a failed attempt.
  */
 export const WATCH_STABLE_MILLISECONDS = 500;

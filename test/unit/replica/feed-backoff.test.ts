@@ -96,16 +96,44 @@ test("a stream counts as lasting if the clock has stepped back since it was crea
   expect(await dialsWithin(replica, FIRST_BACKOFF_MILLISECONDS)).toBe(1);
 });
 
-test("a replica's linearizable reads succeed while its streams end at once", async () => {
+test("a replica's linearizable reads need no more than half a second while its streams end at once", async () => {
   const replica = await followingReplica();
   breakStreams(replica, 30);
   const reads: Promise<boolean>[] = [];
   for (let count = 0; count < 20; count += 1) {
-    const reading = read(replica, {}, LINEARIZABLE).then(() => true);
+    const reading = read(replica, {}, LINEARIZABLE, 500).then(() => true);
     reads.push(reading.catch(() => false));
     await replica.clock.advance(6000);
   }
   expect((await Promise.all(reads)).filter(Boolean)).toHaveLength(20);
+});
+
+test("a read doesn't end the backoff while the source is down", async () => {
+  const replica = await followingReplica();
+  replica.cluster.isDown = true;
+  replica.cluster.cut();
+  await replica.clock.advance(5000);
+  const before = replica.cluster.opened;
+  for (let count = 0; count < 100; count += 1) {
+    read(replica, {}, LINEARIZABLE, 500).catch(() => undefined);
+    await replica.clock.advance(100);
+  }
+  expect(replica.cluster.opened - before).toBeLessThan(12);
+});
+
+test("a store that was put back during an outage is copied at once", async () => {
+  const replica = await followingReplica();
+  const { cluster, clock } = replica;
+  for (const value of ["1", "2", "3"]) cluster.put("p/a", value);
+  await clock.advance(100);
+  const { clusterId } = cluster;
+  await outage(replica, () => {
+    cluster.replace();
+    cluster.clusterId = clusterId;
+  });
+  const { copies } = replica.replica.status;
+  await clock.advance(100);
+  expect(replica.replica.status.copies).toBe(copies + 1);
 });
 
 test("a new connection confirms all waiting reads with one request", async () => {
