@@ -3,7 +3,7 @@
  *
  * A stopped member stays in memory until its object restarts, and a running function or a message on an open
  * socket can still make it run a statement. On erased storage, that would fail with SQLite's "no such
- * table", which no client retries, or would create a table that nobody deletes.
+ * table", an internal error, or would create a table that nobody deletes.
  */
 import { rpcError } from "../../shared/api/errors.ts";
 import type { Sql, SqlCursor, SqlValue } from "./sql.ts";
@@ -20,7 +20,7 @@ export class ClosableSql implements Sql {
     return this.#sql.databaseSize;
   }
 
-  /** After `close`, it throws the error of a stopped member, so that the client retries elsewhere. */
+  /** After `close`, it throws the error of a stopped member, after which a client retries a write elsewhere. */
   exec(query: string, ...bindings: SqlValue[]): SqlCursor {
     // The statement may belong to a call whose write was proposed before the member stopped.
     if (this.#isClosed) throw rpcError("stopped", { outcome: "unknown" });
