@@ -53,6 +53,16 @@ export class Fence {
     this.noteWrite();
   }
 
+  /** Like `pass`, but returns whether the output may leave. If it may not, the object is about to restart. */
+  tryPass(since?: number): boolean {
+    try {
+      this.pass(since);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
   /** Tells the fence that a statement has just changed a row. */
   noteWrite(): void {
     this.#writes += 1;
@@ -66,4 +76,7 @@ export class Fence {
 }
 
 /** The fence of an object whose responses are correct even after it was superseded. */
-export const NO_FENCE: Pick<Fence, "pass"> = { pass: () => undefined };
+export const NO_FENCE: Pick<Fence, "pass" | "tryPass"> = {
+  pass: () => undefined,
+  tryPass: () => true,
+};

@@ -16,7 +16,7 @@ export interface LinkNode {
   /** Undefined at a relay. */
   readonly memberId: bigint | undefined;
   readonly peer: { readonly services: Services; wake?(): void };
-  readonly fence: Pick<Fence, "pass"> & { readonly writes?: number };
+  readonly fence: Pick<Fence, "pass" | "tryPass"> & { readonly writes?: number };
 }
 
 /** The sending side of an accepted socket. */
@@ -132,7 +132,10 @@ export class SocketLink implements RoomLink {
     if (!this.#isOpen) return false;
     // A welcome says nothing that a successor could make wrong, and a client's first read waits for it.
     const needsFence = this.#hasSent || !isSoleWelcome(batch);
-    if (needsFence && !this.#passFence()) return false;
+    if (needsFence && !this.#node.fence.tryPass(this.#writes)) {
+      this.close(CLOSE_RESTART, "the store restarts");
+      return false;
+    }
     this.#hasSent = true;
     this.#queuedBytes = 0;
     this.#socket.send(batch);
@@ -142,17 +145,6 @@ export class SocketLink implements RoomLink {
       this.#pollLater();
     }
     return !this.#isFull;
-  }
-
-  /** If the fence fails, the object is about to restart and nothing may be sent, so the link closes. */
-  #passFence(): boolean {
-    try {
-      this.#node.fence.pass(this.#writes);
-      return true;
-    } catch {
-      this.close(CLOSE_RESTART, "the store restarts");
-      return false;
-    }
   }
 
   #pollLater(): void {

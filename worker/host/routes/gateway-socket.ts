@@ -26,7 +26,7 @@ const TRY_AGAIN = 1013;
 
 export class ObjectGatewaySocket implements GatewaySocket {
   readonly #socket: ServerSocket;
-  readonly #fence: Pick<Fence, "pass">;
+  readonly #fence: Pick<Fence, "tryPass">;
   readonly #room: LinkRoom;
   readonly #onClose: (() => void)[] = [];
   #onMessage: (message: Bytes) => void = () => undefined;
@@ -47,7 +47,7 @@ export class ObjectGatewaySocket implements GatewaySocket {
   };
 
   /** `socket` has been accepted. */
-  constructor(socket: ServerSocket, fence: Pick<Fence, "pass">, room: LinkRoom) {
+  constructor(socket: ServerSocket, fence: Pick<Fence, "tryPass">, room: LinkRoom) {
     this.#socket = socket;
     this.#fence = fence;
     this.#room = room;
@@ -74,7 +74,10 @@ export class ObjectGatewaySocket implements GatewaySocket {
       return false;
     }
     if (!isLastPart) return true;
-    if (!this.#passFence()) return false;
+    if (!this.#fence.tryPass()) {
+      this.#close(RESTART, "the store restarts");
+      return false;
+    }
     this.#socket.send(this.#outgoing);
     this.#room.add(this.#outgoing.length);
     this.#outgoing = "";
@@ -129,17 +132,6 @@ export class ObjectGatewaySocket implements GatewaySocket {
     this.#incomingBytes += message.length;
     if (this.#incomingBytes > LIMITS.linkUnsentBytesSlow) {
       this.#close(TRY_AGAIN, "the client sends faster than it reads");
-    }
-  }
-
-  /** If the fence fails, the object is about to restart and nothing may be sent, so the socket closes. */
-  #passFence(): boolean {
-    try {
-      this.#fence.pass();
-      return true;
-    } catch {
-      this.#close(RESTART, "the store restarts");
-      return false;
     }
   }
 

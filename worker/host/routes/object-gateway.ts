@@ -75,13 +75,8 @@ export class ObjectGateway {
     const now = this.#room.timers.now();
     if (now - this.#checkedAt < CHECK_MILLISECONDS) return;
     this.#checkedAt = now;
-    try {
-      this.#node.fence.pass();
-    } catch {
-      // The fence has aborted the object, which ends its streams.
-      return;
-    }
-    this.#node.peer.wake?.();
+    // A fence that fails has aborted the object, which ends its streams.
+    if (this.#node.fence.tryPass()) this.#node.peer.wake?.();
   }
 
   #upgrade(request: Request, target: string): Response {

@@ -15,6 +15,7 @@ import { LINK_VERSION } from "../../../../../shared/wire/link.ts";
 import { serveSocket } from "../../../../../worker/host/link/durable-link.ts";
 import { DURABLE_LINKS_BYTES_MAX, LinkRoom } from "../../../../../worker/host/link/link-room.ts";
 import type { ServerSocket } from "../../../../../worker/http/workerd.ts";
+import { NO_FENCE } from "../../../../../worker/sql/fence.ts";
 import { startInProcessCluster } from "../../../../support/peers/in-process-cluster.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import { MemoryServices } from "../../../../support/peers/memory-services.ts";
@@ -72,7 +73,7 @@ test.each([
   const services = new MemoryServices();
   const { clusterId, memberId } = services;
   const socket = new Socket();
-  const node = { clusterId, memberId, peer: { services }, fence: { pass: () => undefined } };
+  const node = { clusterId, memberId, peer: { services }, fence: NO_FENCE };
   serveSocket(node, socket as unknown as ServerSocket, new LinkRoom());
   socket.receive(OPENING.slice().buffer);
   await expect.poll(() => socket.sent, PATIENT).toBeGreaterThan(0);
@@ -109,7 +110,7 @@ describe("many links of one object that watch large values", () => {
     stops.push(() => cluster.stop());
     await cluster.ready();
     const { services } = cluster.member(0).peer;
-    const node = { clusterId: 1n, memberId: 1n, peer: { services }, fence: { pass: () => {} } };
+    const node = { clusterId: 1n, memberId: 1n, peer: { services }, fence: NO_FENCE };
     let heldBytesMax = 0;
     const links = Array.from({ length: LINKS }, (_, place) => {
       const socket = new Socket();
