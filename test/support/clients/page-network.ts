@@ -3,7 +3,6 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
 import type { ConnectOptions, Store } from "../../../shared/sdk/client/index.ts";
-import { type SocketLike } from "../../../shared/transport/platform.ts";
 import { simulate, startTestCluster } from "../../../shared/sdk/testing/index.ts";
 import type {
   TestCluster,
@@ -14,6 +13,7 @@ import type { MemorySocket } from "../../../shared/sdk/testing/memory-socket.ts"
 import { memberAt } from "../../../shared/sdk/testing/test-cluster.ts";
 import { decodeCallBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkCallFrame } from "../../../shared/wire/link.ts";
+import { interceptEvents } from "./socket-events.ts";
 
 /** The scenario's own cluster can't be restarted from within, so the body gets another one. */
 export async function inVirtualTime(
@@ -77,21 +77,16 @@ export class PageNetwork {
     if (performance.now() < this.#downUntil) throw new TypeError("the network is down");
   }
 
-  #delayed(socket: MemorySocket): SocketLike {
+  #delayed(socket: MemorySocket): MemorySocket {
     this.#sockets.push(socket);
     const later = (run: () => void): void => void setTimeout(run, this.oneWayMilliseconds);
-    const listen: MemorySocket["addEventListener"] = (type, listener) =>
-      socket.addEventListener(type, (event) => {
-        if (type !== "message") return listener(event);
-        if (event.data instanceof ArrayBuffer) this.receivedBytes += event.data.byteLength;
-        later(() => listener(event));
-      });
-    return {
-      binaryType: "arraybuffer",
-      addEventListener: listen,
-      send: (data) => later(() => socket.send(typeof data === "string" ? data : this.#pass(data))),
-      close: () => socket.close(),
-    };
+    const send = socket.send.bind(socket);
+    socket.send = (data) => later(() => send(typeof data === "string" ? data : this.#pass(data)));
+    return interceptEvents(socket, ({ type, data }, deliver) => {
+      if (data instanceof ArrayBuffer) this.receivedBytes += data.byteLength;
+      if (type === "message") later(deliver);
+      else deliver();
+    });
   }
 
   #pass(batch: Bytes): Bytes {
@@ -111,14 +106,10 @@ export function muteLater(member: TestMember): () => void {
   let muted = 0;
   const open = member.openSocket.bind(member);
   member.openSocket = () => {
-    const socket = open();
-    const listen = socket.addEventListener.bind(socket);
     const number = (opened += 1);
-    socket.addEventListener = (type, listener) =>
-      listen(type, (event) => {
-        if (type !== "message" || number > muted) listener(event);
-      });
-    return socket;
+    return interceptEvents(open(), ({ type }, deliver) => {
+      if (type !== "message" || number > muted) deliver();
+    });
   };
   return () => void (muted = opened);
 }

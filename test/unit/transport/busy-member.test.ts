@@ -3,6 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { rpcError } from "../../../shared/api/errors.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
 import { connect } from "../../../shared/sdk/client/index.ts";
+import { interceptEvents } from "../../support/clients/socket-events.ts";
 import { Endpoint, memoryPlatform } from "../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../support/peers/memory-services.ts";
 import { useVirtualTime } from "../../support/virtual-time.ts";
@@ -17,10 +18,7 @@ function open(endpoints: string) {
   const queue = { milliseconds: 0 };
   const openSocket = vi.fn(async (url: string) => {
     const socket = await near.openSocket(url);
-    const listen = socket.addEventListener.bind(socket) as (type: string, to: unknown) => void;
-    socket.addEventListener = (type: string, listener: (event: object) => void) =>
-      listen(type, (event: object) => void setTimeout(() => listener(event), queue.milliseconds));
-    return socket;
+    return interceptEvents(socket, (_, deliver) => void setTimeout(deliver, queue.milliseconds));
   });
   const store = connect({ endpoints, platform: { ...near, openSocket } });
   onTestFinished(() => store.close());

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { pause } from "../../../../shared/base/time/timers.ts";
 import { connect } from "../../../../shared/sdk/client/index.ts";
 import type { ClientPlatform, ConnectOptions } from "../../../../shared/sdk/client/index.ts";
+import { interceptEvents } from "../../../support/clients/socket-events.ts";
 import { Endpoint, memoryPlatform } from "../../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../../support/peers/memory-services.ts";
 
@@ -39,13 +40,9 @@ function open(roundTrip: number, options: Partial<ConnectOptions>, hasSockets = 
   const platform: Partial<ClientPlatform> = {
     ...near,
     async openSocket(url) {
-      const socket = await near.openSocket(url);
-      const listen = socket.addEventListener.bind(socket) as (type: string, to: unknown) => void;
-      socket.addEventListener = (type: string, listener: (event: object) => void) =>
-        listen(type, (event: object) => {
-          setTimeout(() => listener(event), (type === "message" ? 1 : 3) * roundTrip);
-        });
-      return socket;
+      return interceptEvents(await near.openSocket(url), ({ type }, deliver) => {
+        setTimeout(deliver, (type === "message" ? 1 : 3) * roundTrip);
+      });
     },
     async fetch(url, init) {
       await pause((isWarm ? 1 : 3) * roundTrip, init.signal);
