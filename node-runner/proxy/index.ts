@@ -9,6 +9,7 @@ import { getRequestListener } from "@hono/node-server";
 import { WebSocket, WebSocketServer } from "ws";
 import { assert } from "../../shared/base/assert.ts";
 import { LIMITS } from "../../shared/base/limits.ts";
+import { CLOSE_ABNORMAL, CLOSE_SERVICE_RESTART } from "../../shared/wire/close-codes.ts";
 import { checkSettings, createProxy } from "../../worker/proxy/index.ts";
 import type { ProxyOptions, ProxySettings } from "../../worker/proxy/index.ts";
 import type { AcceptSocket } from "../../worker/proxy/runtimes.ts";
@@ -80,7 +81,7 @@ export async function serveProxy(
       if (protocol !== null) protocols.set(incoming, protocol);
       outgoing.detachSocket(socket);
       // `ws` rejects an invalid handshake by itself, and then doesn't call back.
-      const refused = (): void => pending.closed(1006, "");
+      const refused = (): void => pending.closed(CLOSE_ABNORMAL, "");
       socket.once("close", refused);
       sockets.handleUpgrade(incoming, socket, head, (accepted) => {
         socket.off("close", refused);
@@ -96,7 +97,8 @@ export async function serveProxy(
       const closed = new Promise((resolve) => server.close(resolve));
       h2c.close();
       sockets.close();
-      for (const socket of sockets.clients) socket.close(1012, "the edge is shutting down");
+      for (const socket of sockets.clients)
+        socket.close(CLOSE_SERVICE_RESTART, "the edge is shutting down");
       const timer = setTimeout(() => {
         server.closeAllConnections();
         h2c.destroy();

@@ -4,6 +4,7 @@
  * after the handshake, so the route gets a `PendingSocket`, which queues until then.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { CLOSE_ABNORMAL } from "../../shared/wire/close-codes.ts";
 import type { ServerSocket } from "./workerd.ts";
 
 const upgradable = new WeakSet<Request>();
@@ -91,8 +92,10 @@ export class PendingSocket implements ServerSocket {
   attach(socket: EventSocket, sender: OpenSocket = socket): void {
     socket.binaryType = "arraybuffer";
     socket.addEventListener("message", ({ data }) => this.received(data));
-    socket.addEventListener("close", ({ code, reason }) => this.closed(code ?? 1006, reason ?? ""));
-    socket.addEventListener("error", () => this.closed(1006, ""));
+    socket.addEventListener("close", ({ code, reason }) =>
+      this.closed(code ?? CLOSE_ABNORMAL, reason ?? ""),
+    );
+    socket.addEventListener("error", () => this.closed(CLOSE_ABNORMAL, ""));
     if (socket.readyState === OPEN) this.opened(sender);
     else socket.addEventListener("open", () => this.opened(sender));
   }

@@ -5,6 +5,7 @@
  */
 import { Hono } from "hono";
 import { messageOf } from "../../shared/base/message-of.ts";
+import { CLOSE_ABNORMAL } from "../../shared/wire/close-codes.ts";
 import { createApp } from "../app.ts";
 import type { AppOptions } from "../app.ts";
 import { configOf, withHooks } from "../upstream/edge-config.ts";
@@ -70,7 +71,7 @@ export function createProxy(settings: ProxySettings, options: ProxyOptions = {})
     try {
       return accept(socket, response.headers.get("sec-websocket-protocol"));
     } catch (error) {
-      socket.closed(1006, "");
+      socket.closed(CLOSE_ABNORMAL, "");
       return problemResponse(new HttpError(400, `can't accept the WebSocket: ${messageOf(error)}`));
     }
   });

@@ -2,6 +2,7 @@
  * The binding `MEMBER_NETWORK` for runtimes other than workerd: a `fetch` that also opens
  * WebSockets, as workerd's does when a request has the header `Upgrade`.
  */
+import { CLOSE_NORMAL } from "../../shared/wire/close-codes.ts";
 import type { MemberNetwork } from "../upstream/bindings.ts";
 import { PendingSocket, Upgraded } from "../http/pending-socket.ts";
 import type { EventSocket } from "../http/pending-socket.ts";
@@ -40,7 +41,7 @@ function opened(socket: EventSocket, signal: AbortSignal | undefined): Promise<R
     },
     send: (data) => socket.send(data),
     // A standard client throws for the codes that only servers may send.
-    close: (_code, reason) => socket.close(1000, reason),
+    close: (_code, reason) => socket.close(CLOSE_NORMAL, reason),
   });
   return new Promise((resolve, reject) => {
     signal?.addEventListener("abort", () => {

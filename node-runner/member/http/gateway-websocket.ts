@@ -7,12 +7,10 @@ import { isGatewayTarget, jsonBytesMaxOf } from "../../../shared/peer/gateway/ga
 import type { Gateway } from "../../../shared/peer/gateway/gateway.ts";
 import { SocketExchange } from "../../../shared/peer/gateway/socket-exchange.ts";
 import type { GatewaySocket } from "../../../shared/peer/gateway/socket-exchange.ts";
+import { CLOSE_GOING_AWAY, CLOSE_NORMAL } from "../../../shared/wire/close-codes.ts";
 import { isOriginAllowed, refuseUpgrade } from "../../network/http2/upgrade.ts";
 import { clientsLeft, type Grace } from "../../network/drain.ts";
 import type { NodeGatewayRequest } from "./gateway.ts";
-
-/** The close code of an endpoint that is shutting down (RFC 6455 section 7.4.1). */
-const GOING_AWAY = 1001;
 
 export interface GatewaySocketsOptions {
   readonly gateway: Gateway<NodeGatewayRequest>;
@@ -75,7 +73,7 @@ export class GatewaySockets {
       isBusy: () => [...clients].some(isBusy),
       isGone: () => clients.size === 0,
       looked: () => {
-        for (const client of this.#silent) client.close(GOING_AWAY, "the member stops");
+        for (const client of this.#silent) client.close(CLOSE_GOING_AWAY, "the member stops");
         this.#silent.clear();
       },
     };
@@ -109,7 +107,7 @@ function gatewaySocketOf(webSocket: WebSocket): GatewaySocket {
       if (webSocket.bufferedAmount > LIMITS.linkUnsentBytesSlow) isFull = true;
       return !isFull;
     },
-    close: () => webSocket.close(1000),
+    close: () => webSocket.close(CLOSE_NORMAL),
     pause: () => webSocket.pause(),
     resume: () => webSocket.resume(),
     onMessage: (callback) => webSocket.on("message", (data) => callback(data as Buffer)),

@@ -22,9 +22,10 @@ import {
   exchangeLink,
   screenBatch,
 } from "../../../shared/peer/link/link-exchange.ts";
-import { LINK_CLOSE, serveLink } from "../../../shared/peer/link/link-service.ts";
+import { serveLink } from "../../../shared/peer/link/link-service.ts";
 import type { LinkOptions, LinkSession } from "../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../shared/peer/services.ts";
+import { CLOSE_POLICY_VIOLATION, CLOSE_PROTOCOL_ERROR } from "../../../shared/wire/close-codes.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { joinBatches } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG } from "../../../shared/wire/link.ts";
@@ -234,7 +235,7 @@ export class LinkListener {
       { ...this.#link, from, refused, push: true, respondsToPings: true },
     );
     const hello = setTimeout(() => {
-      if (!session.greeted) link.close(LINK_CLOSE.refused, "no hello came");
+      if (!session.greeted) link.close(CLOSE_POLICY_VIOLATION, "no hello came");
     }, LIMITS.linkHelloMilliseconds);
     this.#sessions.set(link, session);
     if (this.#isLeaving) link.pause();
@@ -242,7 +243,7 @@ export class LinkListener {
     link.on("message", (data: Buffer, isBinary) => {
       if (isBinary) session.receive(plainBytes(data));
       else if (session.greeted && data.toString() === LINK_PING) pong(link);
-      else link.close(LINK_CLOSE.protocolError, "frames are binary messages");
+      else link.close(CLOSE_PROTOCOL_ERROR, "frames are binary messages");
     });
     link.on("pong", () => this.#patience.set(link, undefined));
     // The `close` event that follows an error cleans up.

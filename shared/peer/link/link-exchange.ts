@@ -3,10 +3,11 @@
  * its own session, which starts with a hello and has no server push.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import { CLOSE_PROTOCOL_ERROR } from "../../wire/close-codes.ts";
 import { WireError } from "../../wire/cbor.ts";
 import { encodeCallFrame, joinFrames } from "../../wire/link-codec.ts";
 import { firstFrameIn } from "./batch-parts.ts";
-import { LINK_CLOSE, serveLink } from "./link-service.ts";
+import { serveLink } from "./link-service.ts";
 import type { LinkOptions, LinkSession } from "./link-service.ts";
 import type { Services } from "../services.ts";
 
@@ -68,7 +69,7 @@ export function exchangeLink(
           return true;
         },
         close(code, reason) {
-          if (code === LINK_CLOSE.protocolError) reject(new WireError(reason));
+          if (code === CLOSE_PROTOCOL_ERROR) reject(new WireError(reason));
           else resolve(batches);
         },
         defer: (callback) => options.defer(callback),

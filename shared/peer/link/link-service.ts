@@ -18,6 +18,11 @@ import { LIMITS } from "../../base/limits.ts";
 import { RpcError, rpcError } from "../../api/errors.ts";
 import { LIVE_REFUSAL } from "../../api/live-refusal.ts";
 import { itemLimit, type ItemLimit } from "../../api/request-items.ts";
+import {
+  CLOSE_GOING_AWAY,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_PROTOCOL_ERROR,
+} from "../../wire/close-codes.ts";
 import { WireError } from "../../wire/cbor.ts";
 import { urlTag } from "../../wire/cluster-identity.ts";
 import {
@@ -68,15 +73,6 @@ const NO_LIVE_FUNCTIONS: LinkWatchResponse = {
   cancelReason: LIVE_REFUSAL,
   events: [],
 };
-
-/** WebSocket close codes (RFC 6455 section 7.4). */
-export const LINK_CLOSE = {
-  leaving: 1001,
-  protocolError: 1002,
-  refused: 1008,
-  tooBig: 1009,
-  busy: 1013,
-} as const;
 
 export interface LinkPort {
   /**
@@ -300,7 +296,7 @@ class ServedLink implements LinkSession {
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       this.#bye(
-        LINK_CLOSE.protocolError,
+        CLOSE_PROTOCOL_ERROR,
         new RpcError("invalidArgument", error.message, { code: "invalidArgument" }),
       );
     }
@@ -344,7 +340,7 @@ class ServedLink implements LinkSession {
   }
 
   leave(): void {
-    if (this.#open) this.#bye(LINK_CLOSE.leaving, rpcError("stopped"));
+    if (this.#open) this.#bye(CLOSE_GOING_AWAY, rpcError("stopped"));
   }
 
   closed(): void {
@@ -391,7 +387,7 @@ class ServedLink implements LinkSession {
     if (frame.version !== LINK_VERSION) {
       const text = `link version ${frame.version} is not spoken here: use version ${LINK_VERSION}`;
       this.#bye(
-        LINK_CLOSE.refused,
+        CLOSE_POLICY_VIOLATION,
         new RpcError("failedPrecondition", text, { code: "unsupported" }),
       );
       return;
@@ -402,7 +398,7 @@ class ServedLink implements LinkSession {
     this.#isEdge = frame.role === "edge";
     if (this.#isOver()) return;
     if (!this.#services.auth.isEnabled && !this.#options.accepts(secret)) {
-      this.#bye(LINK_CLOSE.refused, rpcError("invalidAuthToken"));
+      this.#bye(CLOSE_POLICY_VIOLATION, rpcError("invalidAuthToken"));
       return;
     }
     this.#greeted = true;
@@ -423,7 +419,7 @@ class ServedLink implements LinkSession {
   #isOver(): boolean {
     const { auth } = this.#services;
     if (!auth.isEnabled || auth.opens(this.#caller)) return false;
-    this.#bye(LINK_CLOSE.refused, rpcError("invalidAuthToken"));
+    this.#bye(CLOSE_POLICY_VIOLATION, rpcError("invalidAuthToken"));
     return true;
   }
 

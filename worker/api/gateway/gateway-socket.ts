@@ -8,6 +8,7 @@
 import type { RpcError } from "../../../shared/api/errors.ts";
 import { textOf } from "../../../shared/base/bytes.ts";
 import { HEARTBEAT } from "../../../shared/peer/gateway/heartbeat.ts";
+import { CLOSE_SERVICE_RESTART } from "../../../shared/wire/close-codes.ts";
 import { Gate } from "../../auth/gate.ts";
 import { authorizeGateway } from "../../auth/gateway-guard.ts";
 import { headWithin } from "../../cluster/head-within.ts";
@@ -27,9 +28,6 @@ import { workerd } from "../../http/workerd.ts";
 import type { ServerSocket, UpgradeResponse } from "../../http/workerd.ts";
 import { withMember } from "../../upstream/members/failover.ts";
 import { WATCH_ROUTE } from "../../cluster/object-url.ts";
-
-/** WebSocket's close code for "service restart". */
-const SERVICE_RESTART = 1012;
 
 export async function upgradeGateway(exchange: Exchange): Promise<Response> {
   const { request, grant } = exchange;
@@ -55,7 +53,7 @@ export async function upgradeGateway(exchange: Exchange): Promise<Response> {
     ended();
     server.send(streamError(error));
     for (const socket of [server, peer])
-      socket.close(SERVICE_RESTART, "the member stopped responding");
+      socket.close(CLOSE_SERVICE_RESTART, "the member stopped responding");
   };
   pipeSocket(server, peer, (frame) => authorized(exchange, gate, pathname, frame), ended);
   pipeSocket(

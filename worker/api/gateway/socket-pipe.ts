@@ -6,6 +6,12 @@
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
+import {
+  CLOSE_NORMAL,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_SERVICE_RESTART,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
 import type { ServerSocket } from "../../http/workerd.ts";
 
 export type Frame = string | Bytes;
@@ -38,18 +44,19 @@ export function pipeSocket(
       const frame = pass(typeof data === "string" ? data : new Uint8Array(data as ArrayBuffer));
       if (frame !== undefined) to.send(frame);
     } catch (error) {
-      endBoth(1008, messageOf(error));
+      endBoth(CLOSE_POLICY_VIOLATION, messageOf(error));
       return;
     }
     const unsent = to.bufferedAmount ?? 0;
-    if (unsent > LIMITS.linkUnsentBytesSlow) endBoth(1013, "too slow a reader: begin again");
+    if (unsent > LIMITS.linkUnsentBytesSlow)
+      endBoth(CLOSE_TRY_AGAIN_LATER, "too slow a reader: begin again");
   });
   from.addEventListener("close", ({ code, reason }) => {
     ended?.();
-    to.close(code === undefined || UNSENDABLE_CODES.has(code) ? 1000 : code, reason ?? "");
+    to.close(code === undefined || UNSENDABLE_CODES.has(code) ? CLOSE_NORMAL : code, reason ?? "");
   });
   from.addEventListener("error", () => {
     ended?.();
-    to.close(1012, "the other connection failed");
+    to.close(CLOSE_SERVICE_RESTART, "the other connection failed");
   });
 }

@@ -10,6 +10,11 @@ import { rpcError } from "../../../shared/api/errors.ts";
 import { assert } from "../../../shared/base/assert.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { timer } from "../../../shared/base/time/timers.ts";
+import {
+  CLOSE_NORMAL,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_SERVICE_RESTART,
+} from "../../../shared/wire/close-codes.ts";
 import { admitIdleLease, admittedUrl } from "../../cluster/idle-admission.ts";
 import { LinkGuard } from "../../auth/link-guard.ts";
 import { pipeSocket, type Frame } from "../gateway/socket-pipe.ts";
@@ -42,14 +47,16 @@ async function dialHub(exchange: Exchange, lease: bigint, upgrade: Request): Pro
 
 function proxyIdleSocket(exchange: Exchange, lease: bigint): Response {
   const { client, server } = openSocket();
-  const cancelTimer = timer(LIMITS.linkHelloMilliseconds, () => server.close(1008, "name a lease"));
+  const cancelTimer = timer(LIMITS.linkHelloMilliseconds, () =>
+    server.close(CLOSE_POLICY_VIOLATION, "name a lease"),
+  );
   let hasHeard = false;
   server.addEventListener("message", ({ data }) => {
     if (hasHeard) return;
     hasHeard = true;
     cancelTimer();
     const connecting = connect(exchange, lease, server, data);
-    connecting.catch(() => server.close(1012, "the lease hub can't be reached"));
+    connecting.catch(() => server.close(CLOSE_SERVICE_RESTART, "the lease hub can't be reached"));
   });
   return upgradedBy(exchange.request, client);
 }
@@ -63,7 +70,7 @@ async function connect(
   const admission = await admitIdleLease(message, new LinkGuard(exchange.config, exchange.grant));
   if (admission.kind === "refused") {
     owner.send(admission.reply);
-    owner.close(1008, "refused");
+    owner.close(CLOSE_POLICY_VIOLATION, "refused");
     return;
   }
   const upgrade = new Request(admittedUrl(admission), { headers: { upgrade: "websocket" } });
@@ -73,7 +80,7 @@ async function connect(
   pipeSocket(webSocket, owner, (frame) => frame);
   pipeSocket(owner, webSocket, onlyText);
   webSocket.accept();
-  if (owner.readyState !== OPEN) webSocket.close(1000, "the client has left");
+  if (owner.readyState !== OPEN) webSocket.close(CLOSE_NORMAL, "the client has left");
 }
 
 /** A binary message could name another lease, which the hub would authorize without the hooks. */

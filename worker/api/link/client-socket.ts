@@ -16,6 +16,16 @@ import { messageOf } from "../../../shared/base/message-of.ts";
 import { timer } from "../../../shared/base/time/timers.ts";
 import { batchParts, type BatchPart } from "../../../shared/peer/link/batch-parts.ts";
 import { type SocketLike } from "../../../shared/transport/platform.ts";
+import {
+  CLOSE_ABNORMAL,
+  CLOSE_INTERNAL_ERROR,
+  CLOSE_NORMAL,
+  CLOSE_NO_STATUS,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_PROTOCOL_ERROR,
+  CLOSE_SERVICE_RESTART,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG, type LinkCallFrame } from "../../../shared/wire/link.ts";
@@ -66,15 +76,15 @@ export class ClientSocket {
 
   start(): void {
     const carrier: Carrier = {
-      tooSlow: () => this.#end(1013, "too slow a reader: begin again"),
+      tooSlow: () => this.#end(CLOSE_TRY_AGAIN_LATER, "too slow a reader: begin again"),
       expired: (error) => this.#refuse(error),
       keepalive: () => this.#keepalive(),
     };
     this.#outflow.start(carrier, EDGE_LINK_KEEPALIVE_MILLISECONDS);
     this.#socket.addEventListener("message", ({ data }) => this.#receive(data));
-    this.#socket.addEventListener("close", () => this.#end(1000, ""));
-    this.#socket.addEventListener("error", () => this.#end(1011, ""));
-    const refuse = (): void => this.#end(1013, "no hello came");
+    this.#socket.addEventListener("close", () => this.#end(CLOSE_NORMAL, ""));
+    this.#socket.addEventListener("error", () => this.#end(CLOSE_INTERNAL_ERROR, ""));
+    const refuse = (): void => this.#end(CLOSE_TRY_AGAIN_LATER, "no hello came");
     this.#cancelHelloTimeout = timer(LIMITS.linkHelloMilliseconds, refuse);
   }
 
@@ -83,7 +93,7 @@ export class ClientSocket {
     const length = data instanceof ArrayBuffer ? data.byteLength : 0;
     this.#arrivedBytes += length;
     if (this.#arrivedBytes > 2 * LIMITS.frameBytesMax) {
-      this.#end(1013, "too much before the link opened");
+      this.#end(CLOSE_TRY_AGAIN_LATER, "too much before the link opened");
       return;
     }
     this.#arrived = this.#arrived.then(async () => {
@@ -180,7 +190,7 @@ export class ClientSocket {
     if (this.#ended) return;
     this.#socket.send(joinFrames([encodeReplyFrame(byeOf(error))]));
     const refused = error instanceof HttpError || error instanceof RpcError;
-    this.#end(refused ? 1008 : 1002, messageOf(error));
+    this.#end(refused ? CLOSE_POLICY_VIOLATION : CLOSE_PROTOCOL_ERROR, messageOf(error));
   }
 
   #end(code: number, reason: string): void {
@@ -188,10 +198,9 @@ export class ClientSocket {
     this.#outflow.close();
     this.#syncs.window.close();
     this.#cancelHelloTimeout();
-    // 1005 and 1006 mean that no code was received; they must not be sent.
-    const sendable =
-      code === 1000 || (code >= 1001 && code <= 1013 && code !== 1005 && code !== 1006);
-    this.#socket.close(sendable ? code : 1012, reason.slice(0, 40));
+    const isReserved = code === CLOSE_NO_STATUS || code === CLOSE_ABNORMAL;
+    const sendable = code >= CLOSE_NORMAL && code <= CLOSE_TRY_AGAIN_LATER && !isReserved;
+    this.#socket.close(sendable ? code : CLOSE_SERVICE_RESTART, reason.slice(0, 40));
     this.#transport?.close();
     this.#guard.close();
   }

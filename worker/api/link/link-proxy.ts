@@ -1,4 +1,5 @@
 /** `/link` at the edge: a WebSocket (`client-socket.ts`), or a POST with one batch (`posted-link.ts`). */
+import { CLOSE_POLICY_VIOLATION } from "../../../shared/wire/close-codes.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { byeOf } from "../../auth/link-guard.ts";
 import { HttpError } from "../../http/problem.ts";
@@ -48,5 +49,5 @@ export function refusedLink(request: Request, error: unknown): Response | undefi
   const isForbidden = error instanceof HttpError && error.status === 403;
   if (!isForbidden || !request.headers.has("origin")) return undefined;
   const message = joinFrames([encodeReplyFrame(byeOf(error))]);
-  return refusedBySocket(request, { message, closeCode: 1008 });
+  return refusedBySocket(request, { message, closeCode: CLOSE_POLICY_VIOLATION });
 }

@@ -15,6 +15,7 @@ import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { LiveLink } from "../../../shared/functions/live/live-link.ts";
 import { RUNTIME_TIMERS } from "../../../shared/functions/timers.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
+import { CLOSE_SERVICE_RESTART } from "../../../shared/wire/close-codes.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";
@@ -37,7 +38,7 @@ import { PacedPages, isPage } from "./paced-pages.ts";
 import { PacedResults } from "./paced-results.ts";
 import { crowdAt } from "./read-crowd.ts";
 import { ReplicaLinks } from "./replica-links.ts";
-import { SERVICE_RESTART, UpstreamSocket, type UpstreamListener } from "./upstream-socket.ts";
+import { UpstreamSocket, type UpstreamListener } from "./upstream-socket.ts";
 import { votersForUser } from "./user-voters.ts";
 import { VoterReads } from "./voter-reads.ts";
 
@@ -82,7 +83,7 @@ export class SocketTransport implements Transport {
   constructor(config: EdgeConfig, gate: Gate, options: RouteOptions, client: ClientEnd) {
     const onFailure = (error: unknown): void => {
       if (isOutOfSubrequests(error))
-        client.end(SERVICE_RESTART, "no subrequests left: connect again");
+        client.end(CLOSE_SERVICE_RESTART, "no subrequests left: connect again");
     };
     const route = new CallRoute(config, gate.validGrant(), { ...options, onFailure });
     const { voters } = config;

@@ -18,6 +18,11 @@ import { FailureDetector } from "../../../shared/transport/failure-detector.ts";
 import { WATCH_TICK_MILLISECONDS } from "../../../shared/transport/link-tuning.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
 import {
+  CLOSE_NORMAL,
+  CLOSE_SERVICE_RESTART,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
+import {
   beginsWithFailure,
   encodeCallFrame,
   encodeReplyFrame,
@@ -37,10 +42,6 @@ import { READER_BYTES_MAX } from "../../http/slow-readers.ts";
 import type { ClientWindow } from "./client-window.ts";
 import type { HealthTable } from "../../upstream/members/member-health.ts";
 import { WatchCredit } from "./watch-credit.ts";
-
-/** WebSocket close codes (IANA's registry), after which the client connects again. */
-export const SERVICE_RESTART = 1012;
-const TRY_AGAIN_LATER = 1013;
 
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
@@ -124,7 +125,7 @@ export class UpstreamSocket {
       const place = window.enter(queued) ?? (await window.wait(queued, stillQueued));
       if (this.#isClosed) return;
       if (place === undefined)
-        return this.#listener.end(TRY_AGAIN_LATER, "too many clients connect: try again");
+        return this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too many clients connect: try again");
       const route = { members, health: this.#health, window, place };
       const race = new DialRace(route, {
         isClosed: () => this.#isClosed,
@@ -135,7 +136,7 @@ export class UpstreamSocket {
       if (winner !== undefined) this.#opened(winner.dial.member, winner.socket);
     } catch (error) {
       if (this.#members.current.refused !== undefined) this.#sayBye(error);
-      this.#listener.end(TRY_AGAIN_LATER, "no member can be reached: try again");
+      this.#listener.end(CLOSE_TRY_AGAIN_LATER, "no member can be reached: try again");
     } finally {
       window.leave(queued);
     }
@@ -152,7 +153,7 @@ export class UpstreamSocket {
     this.#socket.send(batch);
     // A client's socket can't be paused, and this buffer uses the shared memory of the isolate.
     if ((this.#socket.bufferedAmount ?? 0) > READER_BYTES_MAX) {
-      this.#listener.end(TRY_AGAIN_LATER, "sends faster than its member reads");
+      this.#listener.end(CLOSE_TRY_AGAIN_LATER, "sends faster than its member reads");
     }
   }
 
@@ -168,19 +169,19 @@ export class UpstreamSocket {
     this.#cancelDetourCheck();
     // The request may end with its client's socket, and then `open` never resumes.
     this.#releaseDial();
-    this.#socket?.close(1000, "");
+    this.#socket?.close(CLOSE_NORMAL, "");
   }
 
   #hold(batch: Bytes): void {
     this.#waiting.push(batch);
     this.#waitingBytes += batch.length;
     if (this.#waitingBytes > LIMITS.frameBytesMax) {
-      this.#listener.end(TRY_AGAIN_LATER, "too much before the link opened");
+      this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too much before the link opened");
     }
   }
 
   #listen(member: Member, socket: SocketLike): void {
-    const broke = (code = SERVICE_RESTART, reason = "the link to the member broke"): void => {
+    const broke = (code = CLOSE_SERVICE_RESTART, reason = "the link to the member broke"): void => {
       if (this.#socket === socket) this.#listener.end(code, reason);
     };
     socket.binaryType = "arraybuffer";
@@ -222,7 +223,7 @@ export class UpstreamSocket {
     this.#unadmitted.push(batch);
     // A client waits for its welcome before it calls, so little can arrive meanwhile.
     if (this.#unadmitted.length > UNADMITTED_BATCHES_MAX) {
-      this.#listener.end(TRY_AGAIN_LATER, "too much before the link opened");
+      this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too much before the link opened");
     }
   }
 
@@ -260,7 +261,7 @@ export class UpstreamSocket {
   #report(member: Member, kind: FailureKind, error: unknown): void {
     if (!reportFailure(this.#members, member, kind, error)) return;
     this.#sayBye(error);
-    this.#listener.end(TRY_AGAIN_LATER, "the edge can't use this member: try again");
+    this.#listener.end(CLOSE_TRY_AGAIN_LATER, "the edge can't use this member: try again");
   }
 
   /** A close frame has no room for the reason. */
@@ -311,7 +312,7 @@ export class UpstreamSocket {
       },
       failed: () => {
         reportFailure(this.#members, member, "lost");
-        this.#listener.end(SERVICE_RESTART, "the member stopped responding");
+        this.#listener.end(CLOSE_SERVICE_RESTART, "the member stopped responding");
       },
     });
   }
@@ -328,7 +329,7 @@ export class UpstreamSocket {
         // This socket works, and its client would have to queue for the next one.
         this.#checkDetourAfter(withJitter(2 * milliseconds, Math.random()), member);
       } else if (members.current.name !== member.name) {
-        this.#listener.end(SERVICE_RESTART, "a nearer member is back");
+        this.#listener.end(CLOSE_SERVICE_RESTART, "a nearer member is back");
       }
     });
   }

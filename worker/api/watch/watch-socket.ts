@@ -2,6 +2,12 @@
  * Streams a watch's feed into a WebSocket, a bounded number of bytes ahead of its reader, which
  * acknowledges syncs (`watch-routes.ts`). A reader that doesn't is closed with 1013.
  */
+import {
+  CLOSE_INTERNAL_ERROR,
+  CLOSE_NORMAL,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
 import { problemOf } from "../../http/problem.ts";
 import { refusedBySocket } from "../../http/upgrade.ts";
 import { tooSlow } from "../../http/slow-readers.ts";
@@ -18,8 +24,7 @@ export function refusedWatch(request: Request, error: unknown): Response | undef
   const data = problemOf(error);
   return refusedBySocket(request, {
     message: JSON.stringify({ event: "error", data }),
-    // 1013: try again later.
-    closeCode: data["retryable"] === true ? 1013 : 1008,
+    closeCode: data["retryable"] === true ? CLOSE_TRY_AGAIN_LATER : CLOSE_POLICY_VIOLATION,
   });
 }
 
@@ -38,12 +43,12 @@ export class SocketFeed {
     this.#unread = new Unread(parts.outflow.reader);
     this.#socket = socket;
     socket.addEventListener("message", ({ data }) => this.#acknowledged(String(data)));
-    socket.addEventListener("close", () => this.#finish(1000, ""));
-    socket.addEventListener("error", () => this.#finish(1011, ""));
+    socket.addEventListener("close", () => this.#finish(CLOSE_NORMAL, ""));
+    socket.addEventListener("error", () => this.#finish(CLOSE_INTERNAL_ERROR, ""));
     parts.outflow.start({
       tooSlow: () => {
         this.#send(errorMessage(tooSlow()));
-        this.#finish(1013, "the reader is too slow: resume by id");
+        this.#finish(CLOSE_TRY_AGAIN_LATER, "the reader is too slow: resume by id");
       },
       expired: (error) => this.#fail(errorMessage(error)),
       keepalive: () => this.#send({ event: "keepalive" }),
@@ -53,7 +58,7 @@ export class SocketFeed {
   async run(): Promise<void> {
     while (this.#parts !== undefined) {
       const message = await this.#parts.feed.next();
-      if (message === undefined) return this.#finish(1000, "");
+      if (message === undefined) return this.#finish(CLOSE_NORMAL, "");
       if (message.event === "error") return this.#fail(message);
       const { event, id, data } = message;
       this.#send({ event, id, data });
@@ -82,7 +87,7 @@ export class SocketFeed {
 
   #fail(message: Message): void {
     this.#send(message);
-    this.#finish(1008, "the watch ended: see its last message");
+    this.#finish(CLOSE_POLICY_VIOLATION, "the watch ended: see its last message");
   }
 
   #finish(code: number, reason: string): void {

@@ -8,12 +8,13 @@
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
 import type { SavedLink } from "../../../shared/peer/link/link-service.ts";
+import { CLOSE_SERVICE_RESTART } from "../../../shared/wire/close-codes.ts";
 import { LINK_PING, LINK_PONG } from "../../../shared/wire/link.ts";
 import { USER_LINK_QUERY } from "../../../shared/wire/user-link.ts";
 import { ADDRESS_HEADER } from "../../cluster/http-call.ts";
 import type { LinkRoom } from "./link-room.ts";
 import { Occupancy, VOTER_SOCKETS_MAX } from "./occupancy.ts";
-import { CLOSE_RESTART, type LinkNode, SocketLink } from "./socket-link.ts";
+import { type LinkNode, SocketLink } from "./socket-link.ts";
 
 /** How soon after its last message a link is saved. Until then a timer prevents hibernation. */
 const SAVE_MILLISECONDS = 250;
@@ -84,7 +85,7 @@ export class HibernatingLinks {
 
   closed(socket: WebSocket): void {
     this.#links.get(socket)?.closed();
-    this.#close(socket, CLOSE_RESTART, "the store has restarted");
+    this.#close(socket, CLOSE_SERVICE_RESTART, "the store has restarted");
   }
 
   /**

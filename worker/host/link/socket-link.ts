@@ -4,6 +4,11 @@ import { serveLink } from "../../../shared/peer/link/link-service.ts";
 import type { LinkSession } from "../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../shared/peer/services.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
+import {
+  CLOSE_SERVICE_RESTART,
+  CLOSE_TRY_AGAIN_LATER,
+  CLOSE_UNSUPPORTED_DATA,
+} from "../../../shared/wire/close-codes.ts";
 import { decodeReplyBatch } from "../../../shared/wire/link-codec.ts";
 import { LINK_PING, LINK_PONG } from "../../../shared/wire/link.ts";
 import type { Fence } from "../../sql/fence.ts";
@@ -35,8 +40,6 @@ export interface LinkSocketOptions {
   readonly from?: string | undefined;
 }
 
-/** WebSocket's close code for "service restart". */
-export const CLOSE_RESTART = 1012;
 /** How often a slow reader's socket is checked. */
 const SLOW_POLL_MILLISECONDS = 50;
 /** A longer batch has more than a welcome, and isn't decoded to find that out. */
@@ -89,9 +92,9 @@ export class SocketLink implements RoomLink {
     this.#writes = this.#node.fence.writes;
     if (data instanceof ArrayBuffer) this.session.receive(new Uint8Array(data));
     else if (data === LINK_PING && this.#isOpen) this.#socket.send(LINK_PONG);
-    else this.close(1003, "frames are binary");
+    else this.close(CLOSE_UNSUPPORTED_DATA, "frames are binary");
     if (this.session.callsInFlight === 0 || this.#occupancy?.countCall() !== "shed") return;
-    this.close(CLOSE_RESTART, "the store is busy: connect again");
+    this.close(CLOSE_SERVICE_RESTART, "the store is busy: connect again");
   }
 
   close(code: number, reason: string): void {
@@ -120,7 +123,7 @@ export class SocketLink implements RoomLink {
   }
 
   end(reason = "reads too slowly"): void {
-    this.close(1013, reason);
+    this.close(CLOSE_TRY_AGAIN_LATER, reason);
   }
 
   get #buffered(): number {
@@ -133,7 +136,7 @@ export class SocketLink implements RoomLink {
     // A welcome says nothing that a successor could make wrong, and a client's first read waits for it.
     const needsFence = this.#hasSent || !isSoleWelcome(batch);
     if (needsFence && !this.#node.fence.tryPass(this.#writes)) {
-      this.close(CLOSE_RESTART, "the store restarts");
+      this.close(CLOSE_SERVICE_RESTART, "the store restarts");
       return false;
     }
     this.#hasSent = true;

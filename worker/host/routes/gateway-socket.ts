@@ -8,6 +8,12 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { HEARTBEAT } from "../../../shared/peer/gateway/heartbeat.ts";
 import type { GatewaySocket } from "../../../shared/peer/gateway/socket-exchange.ts";
+import {
+  CLOSE_NORMAL,
+  CLOSE_SERVICE_RESTART,
+  CLOSE_TOO_BIG,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
 import type { ServerSocket } from "../../http/workerd.ts";
 import type { Fence } from "../../sql/fence.ts";
 import type { LinkRoom, RoomLink } from "../link/link-room.ts";
@@ -17,12 +23,6 @@ const BUFFERED_BYTES = 1024 * 1024;
 const POLL_MILLISECONDS = 10;
 /** The platform closes a socket that carries a larger message. */
 const MESSAGE_BYTES_MAX = 32 * 1024 * 1024;
-
-/** Close codes (RFC 6455 section 7.4 and the IANA registry). */
-const NORMAL = 1000;
-const TOO_BIG = 1009;
-const RESTART = 1012;
-const TRY_AGAIN = 1013;
 
 export class ObjectGatewaySocket implements GatewaySocket {
   readonly #socket: ServerSocket;
@@ -43,7 +43,7 @@ export class ObjectGatewaySocket implements GatewaySocket {
     drained: () => {
       if (!this.#isFull) this.#onDrain();
     },
-    end: () => this.#close(TRY_AGAIN, "the client reads too slowly"),
+    end: () => this.#close(CLOSE_TRY_AGAIN_LATER, "the client reads too slowly"),
   };
 
   /** `socket` has been accepted. */
@@ -70,12 +70,12 @@ export class ObjectGatewaySocket implements GatewaySocket {
     if (!this.#isOpen) return false;
     this.#outgoing += part;
     if (this.#outgoing.length > MESSAGE_BYTES_MAX) {
-      this.#close(TOO_BIG, "the response exceeds 32 MiB: use POST, or set a limit");
+      this.#close(CLOSE_TOO_BIG, "the response exceeds 32 MiB: use POST, or set a limit");
       return false;
     }
     if (!isLastPart) return true;
     if (!this.#fence.tryPass()) {
-      this.#close(RESTART, "the store restarts");
+      this.#close(CLOSE_SERVICE_RESTART, "the store restarts");
       return false;
     }
     this.#socket.send(this.#outgoing);
@@ -94,7 +94,7 @@ export class ObjectGatewaySocket implements GatewaySocket {
   }
 
   close(): void {
-    this.#close(NORMAL, "");
+    this.#close(CLOSE_NORMAL, "");
   }
 
   pause(): void {
@@ -131,7 +131,7 @@ export class ObjectGatewaySocket implements GatewaySocket {
     this.#incoming.push(message);
     this.#incomingBytes += message.length;
     if (this.#incomingBytes > LIMITS.linkUnsentBytesSlow) {
-      this.#close(TRY_AGAIN, "the client sends faster than it reads");
+      this.#close(CLOSE_TRY_AGAIN_LATER, "the client sends faster than it reads");
     }
   }
 

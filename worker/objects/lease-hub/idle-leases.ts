@@ -22,6 +22,11 @@ import { assert } from "../../../shared/base/assert.ts";
 import { Tally } from "../../../shared/base/fair-share.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { listOf, nameOf } from "../../../shared/lease/lease-groups.ts";
+import {
+  CLOSE_GOING_AWAY,
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_TRY_AGAIN_LATER,
+} from "../../../shared/wire/close-codes.ts";
 import { CLOSE_LEASE_LOST, pongText } from "../../../shared/wire/idle-lease.ts";
 import { tagOf } from "../../auth/tenant.ts";
 
@@ -111,7 +116,10 @@ export class IdleLeases<Socket extends IdleSocket> {
     const tenants = this.#tenants;
     const tenant = tagOf(lease);
     if (tenant !== undefined && !tenants.hasShare(tenant, IDLE_LEASES_MAX)) {
-      return socket.close(1013, "this tenant has its share of the hub's idle leases");
+      return socket.close(
+        CLOSE_TRY_AGAIN_LATER,
+        "this tenant has its share of the hub's idle leases",
+      );
     }
     tenants.add(tenant, 1);
     const since = this.#surroundings.now();
@@ -168,11 +176,12 @@ export class IdleLeases<Socket extends IdleSocket> {
       const { since = 0, lease, expiresAt = 0 } = attached ?? {};
       const heardAt = Math.max(since, surroundings.pingedAt(socket) ?? 0);
       if (lease === undefined) {
-        if (now - since > LIMITS.linkHelloMilliseconds) socket.close(1008, "name a lease");
+        if (now - since > LIMITS.linkHelloMilliseconds)
+          socket.close(CLOSE_POLICY_VIOLATION, "name a lease");
       } else if (expiresAt <= now) {
-        socket.close(1008, "the token has expired");
+        socket.close(CLOSE_POLICY_VIOLATION, "the token has expired");
       } else if (now - heardAt > IDLE_SILENCE_MILLISECONDS) {
-        socket.close(1001, "silent for too long");
+        socket.close(CLOSE_GOING_AWAY, "silent for too long");
       } else {
         holders.push({ lease, socket });
       }

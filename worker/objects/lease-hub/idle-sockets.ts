@@ -4,6 +4,7 @@
  */
 import { RpcError } from "../../../shared/api/errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { CLOSE_POLICY_VIOLATION, CLOSE_TRY_AGAIN_LATER } from "../../../shared/wire/close-codes.ts";
 import { CLOSE_GIVEN_UP, PING, pongText } from "../../../shared/wire/idle-lease.ts";
 import { admitIdleLease, type AdmittedLease } from "../../cluster/idle-admission.ts";
 import { EVERYTHING } from "../../auth/grant.ts";
@@ -55,7 +56,7 @@ export class IdleSockets {
     const { 0: client, 1: server } = new WebSocketPair();
     this.#context.acceptWebSocket(server);
     if (!this.#leases.accept(server)) {
-      server.close(1013, "this hub has reached its limit of idle leases");
+      server.close(CLOSE_TRY_AGAIN_LATER, "this hub has reached its limit of idle leases");
     } else if (admitted !== undefined) {
       this.#leases.attach(server, admitted.lease, admitted.expiresAt);
     }
@@ -76,7 +77,7 @@ export class IdleSockets {
       this.#leases.attach(socket, admission.lease, admission.expiresAt);
     } else {
       socket.send(admission.reply);
-      socket.close(1008, "refused");
+      socket.close(CLOSE_POLICY_VIOLATION, "refused");
     }
   }
 

@@ -2,6 +2,7 @@
 import type { RpcError } from "../../../shared/api/errors.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
+import { CLOSE_NORMAL } from "../../../shared/wire/close-codes.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { problemResponse } from "../../http/problem.ts";
 
@@ -16,7 +17,7 @@ export function refusalResponse(route: string | undefined, error: RpcError): Res
 export function refuseSocket(socket: LinkSocket, error: RpcError): void {
   if (socket.readyState !== OPEN) return;
   socket.send(byeBatch(error));
-  socket.close(1000, "");
+  socket.close(CLOSE_NORMAL, "");
 }
 
 export interface LinkSocket {

@@ -5,8 +5,12 @@ import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { exchangeLink } from "../../../../shared/peer/link/link-exchange.ts";
-import { LINK_CLOSE, serveLink } from "../../../../shared/peer/link/link-service.ts";
+import { serveLink } from "../../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../../shared/peer/services.ts";
+import {
+  CLOSE_POLICY_VIOLATION,
+  CLOSE_PROTOCOL_ERROR,
+} from "../../../../shared/wire/close-codes.ts";
 import { encodeCbor } from "../../../../shared/wire/cbor.ts";
 import {
   decodeReplyBatch,
@@ -98,7 +102,7 @@ describe("a link's session", () => {
     link.session.receive(batch);
     await link.settled();
     expect(link.replies.at(-1)?.kind).toBe("bye");
-    expect(link.closes).toEqual([LINK_CLOSE.protocolError]);
+    expect(link.closes).toEqual([CLOSE_PROTOCOL_ERROR]);
     expect(link.session.open).toBe(false);
     link.session.receive(batchOf(call(9, put("late"))));
     await link.settled();
@@ -127,7 +131,7 @@ describe("a link's session", () => {
     const guarded = openLink(new MemoryServices(), (token) => token === "right");
     guarded.session.receive(batchOf(hello));
     expect(guarded.replies[0]).toMatchObject({ failure: { status: "unauthenticated" } });
-    expect(guarded.closes).toEqual([LINK_CLOSE.refused]);
+    expect(guarded.closes).toEqual([CLOSE_POLICY_VIOLATION]);
     const newer = openLink();
     newer.session.receive(batchOf({ ...hello, version: 2 }));
     expect(newer.replies[0]).toMatchObject({ failure: { status: "failedPrecondition" } });
