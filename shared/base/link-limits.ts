@@ -65,6 +65,12 @@ export const clientTxnBytes = MIB;
  * once its reader has caught up.
  */
 export const clientWatchBytesMax = 8 * MIB;
+/**
+ * How long a watch's stream must last to reset the backoff of the client, a follower's feed or the gRPC proxy. A
+ * server may create each watch and then break its stream, so a created response doesn't end an outage. A shorter
+ * stream that brings no new event counts as a failed attempt.
+ */
+export const watchStableMilliseconds = 500;
 /** Lease ids of one keepalive message. */
 export const leaseRenewIdsMax = 5000;
 /** The longest time that `setTimeout` can wait. */

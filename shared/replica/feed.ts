@@ -8,11 +8,11 @@
 import type { RpcError } from "../api/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
+import { watchStableMilliseconds } from "../base/link-limits.ts";
 import type { Caller, WatchHandle } from "../transport/caller.ts";
 import { backoff } from "../transport/retry-loop.ts";
 import type { LinkRequestOf, LinkResponseOf, LinkWatchResponse } from "../wire/link.ts";
 import type { LinkWelcome, WatchCreate } from "../wire/link.ts";
-import { WATCH_STABLE_MILLISECONDS } from "../wire/stable-watch.ts";
 import { probeRead } from "./probe-read.ts";
 import type { ReplicaHost, ReplicaTiming } from "./replica-host.ts";
 
@@ -249,7 +249,7 @@ export class ReplicaFeed {
     if (this.#listener.isAwaited()) return true;
     const lifetime = this.#options.host.now() - session.createdAt;
     // If the clock has stepped back, the lifetime is unknown, and the stream may have been healthy.
-    return lifetime >= WATCH_STABLE_MILLISECONDS || lifetime < 0;
+    return lifetime >= watchStableMilliseconds || lifetime < 0;
   }
 
   /** Whether the feed should keep running. `stop` can be called during any `await`. */

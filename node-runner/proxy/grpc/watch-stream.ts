@@ -20,7 +20,6 @@ import type {
 } from "../../../shared/peer/services.ts";
 import { backoff } from "../../../shared/transport/retry-loop.ts";
 import type { LinkWatchResponse } from "../../../shared/wire/link.ts";
-import { WATCH_STABLE_MILLISECONDS } from "../../../shared/wire/stable-watch.ts";
 import { etcdErrorOf } from "./link-errors.ts";
 import type { Link } from "./links.ts";
 import { ProxiedWatch } from "./proxied-watch.ts";
@@ -226,7 +225,7 @@ export class ProxyWatchStream implements WatchStream {
 
   #closeFeed(): void {
     const lifetime = this.#respondedAt === undefined ? 0 : performance.now() - this.#respondedAt;
-    if (lifetime >= WATCH_STABLE_MILLISECONDS) this.#failures = 0;
+    if (lifetime >= LIMITS.watchStableMilliseconds) this.#failures = 0;
     this.#respondedAt = undefined;
     this.#feed?.close();
     this.#feed = undefined;
@@ -338,7 +337,9 @@ export class ProxyWatchStream implements WatchStream {
 
   #deliver(watch: ProxiedWatch, response: LinkWatchResponse, header: Header): void {
     // A resumed watch starts one revision early, so even a feed that breaks at once may repeat an event.
-    if (response.events.some(({ kv }) => kv.modRevision > watch.revision)) this.#failures = 0;
+    if (this.#failures > 0 && response.events.some(({ kv }) => kv.modRevision > watch.revision)) {
+      this.#failures = 0;
+    }
     for (const part of watch.take(response)) this.#send(watch.id, header, part);
     if (watch.heldBytes <= REVISION_BYTES_MAX) return;
     this.#cancelAsCompacted(

@@ -29,7 +29,6 @@ import { ownRequest } from "./own-request.ts";
 import { rangeOp, type View } from "../data/operations.ts";
 import { Entry } from "../data/values.ts";
 import { Opaque } from "../data/opaque.ts";
-import { WATCH_STABLE_MILLISECONDS } from "../../../wire/stable-watch.ts";
 import { WATCH_RETRY_MILLISECONDS, WATCH_URGENT_MILLISECONDS } from "./store-tuning.ts";
 import { watchBackoff, watchFailures } from "./watch-backoff.ts";
 
@@ -410,7 +409,7 @@ export class Watch<Value> extends Opaque implements AsyncIterable<WatchEvent<Val
       this.#cancelOutage?.();
       this.#cancelOutage = undefined;
       this.#lastError = undefined;
-      this.#stableAt = performance.now() + WATCH_STABLE_MILLISECONDS;
+      this.#stableAt = performance.now() + LIMITS.watchStableMilliseconds;
       this.#deadlines = [];
       watchFailures.delete(this.#connection);
       return;
