@@ -3,113 +3,78 @@
  * make an endpoint refuse, blackhole or cut connections, and can supply the clock.
  */
 import { connect } from "../../../shared/sdk/client/index.ts";
-import type { ClientPlatform, SocketLike, Store } from "../../../shared/sdk/client/index.ts";
+import type { ClientPlatform, Store } from "../../../shared/sdk/client/index.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { exchangeLink } from "../../../shared/peer/link/link-exchange.ts";
 import { serveLink } from "../../../shared/peer/link/link-service.ts";
-import type { LinkSession } from "../../../shared/peer/link/link-service.ts";
+import type { LinkPort } from "../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../shared/peer/services.ts";
+import { MemorySocket } from "../../../shared/sdk/testing/memory-socket.ts";
+import { defer } from "../../../shared/sdk/testing/real-clock.ts";
+import type { SocketSession } from "../../../shared/sdk/testing/test-edge.ts";
 import { joinBatches } from "../../../shared/wire/link-codec.ts";
+import { interceptEvents } from "../clients/socket-events.ts";
 import type { MemoryServices } from "./memory-services.ts";
 
-type Listener = (event: {
-  data?: unknown;
-  code?: number;
-  reason?: string;
-  message?: string;
-}) => void;
-
-const defer = (callback: () => void): void => void setImmediate(callback);
-
-class MemorySocket implements SocketLike {
-  binaryType = "blob";
-  readonly #listeners = new Map<string, Listener[]>();
-  readonly #peer: Endpoint<Services>;
-  #session: LinkSession | undefined;
-  #open = true;
-
-  constructor(peer: Endpoint<Services>) {
-    this.#peer = peer;
-    defer(() => this.#connect());
-  }
-
-  addEventListener(type: string, listener: Listener): void {
-    this.#listeners.set(type, [...(this.#listeners.get(type) ?? []), listener]);
-  }
-
-  send(data: Bytes): void {
-    const batch = data.slice();
-    defer(() => {
-      this.#peer.batches += 1;
-      if (this.#peer.state === "up") this.#session?.receive(batch);
-    });
-  }
-
-  close(): void {
-    this.#end();
-  }
-
-  /** Closes the connection on both sides. With `last`, the member sends that frame first. */
-  cut(code = 1006, reason = "", last?: Bytes): void {
-    if (!this.#open) return;
-    if (last !== undefined) this.#emit("message", { data: last.slice().buffer });
-    this.#end();
-    this.#emit("close", { code, reason });
-  }
-
-  #connect(): void {
-    if (this.#peer.state === "silent") return;
-    if (this.#peer.state === "down") {
-      this.#open = false;
-      this.#emit("error", { message: "refused" });
-      return;
-    }
-    this.#peer.sockets.add(this);
-    this.#session = serveLink(
-      this.#peer.services,
-      {
-        send: (batch) => {
-          const data = batch.slice().buffer;
-          defer(() => {
-            if (this.#peer.state === "up") this.#emit("message", { data });
-          });
-          return true;
-        },
-        close: (code, reason) => defer(() => this.#emit("close", { code, reason })),
-        defer,
-      },
-      { clusterId: 1n, memberId: 2n, push: true, accepts: (token) => this.#peer.accepts(token) },
-    );
-    this.#emit("open", {});
-  }
-
-  #end(): void {
-    this.#open = false;
-    this.#peer.sockets.delete(this);
-    this.#session?.closed();
-  }
-
-  #emit(type: string, event: Parameters<Listener>[0]): void {
-    if (!this.#open && type === "message") return;
-    for (const listener of this.#listeners.get(type) ?? []) listener(event);
-  }
-}
+const MEMBER = { clusterId: 1n, memberId: 2n };
+/** The member's end of a connection that it never serves, even after it has recovered. */
+const HANGING: SocketSession = { receive() {}, closed() {} };
 
 /** A member at an address. "down" refuses connections, and "silent" accepts them but never responds. */
 export class Endpoint<Served extends Services = MemoryServices> {
   state: "up" | "down" | "silent" = "up";
   readonly services: Served;
-  readonly sockets = new Set<MemorySocket>();
   accepts: (token: string) => boolean = (token) => token !== "wrong";
   /** Messages that arrived, each a batch of frames. */
   batches = 0;
+  readonly #ports = new Map<MemorySocket, LinkPort>();
 
   constructor(services: Served) {
     this.services = services;
   }
 
-  cutAll(...how: Parameters<MemorySocket["cut"]>): void {
-    for (const socket of this.sockets) socket.cut(...how);
+  /** The clients' ends of the connections that the member serves. */
+  get sockets(): ReadonlySet<MemorySocket> {
+    return new Set(this.#ports.keys());
+  }
+
+  openSocket(): MemorySocket {
+    const socket: MemorySocket = new MemorySocket(
+      (port) => this.#accept(socket, port),
+      () => this.#ports.delete(socket),
+    );
+    return interceptEvents(socket, ({ type }, deliver) => {
+      if (this.state === "up" || type === "error" || type === "close") deliver();
+    });
+  }
+
+  /** Breaks all connections at once. */
+  cutAll(): void {
+    for (const socket of this.sockets) socket.cut();
+  }
+
+  /** Closes all connections, after sending the batch `last`. Resolves once the clients have seen the close. */
+  closeAll(code: number, reason: string, last?: Bytes): Promise<void> {
+    for (const port of this.#ports.values()) {
+      if (last !== undefined) port.send(last);
+      port.close(code, reason);
+    }
+    return new Promise((resolve) => defer(resolve));
+  }
+
+  #accept(socket: MemorySocket, port: LinkPort): SocketSession | undefined {
+    if (this.state === "down") return undefined;
+    if (this.state === "silent") return HANGING;
+    this.#ports.set(socket, port);
+    const accepts = (token: string): boolean => this.accepts(token);
+    const session = serveLink(this.services, port, { ...MEMBER, push: true, accepts });
+    return {
+      receive: (batch) => {
+        this.batches += 1;
+        if (this.state === "up") session.receive(batch);
+      },
+      closed: () => session.closed(),
+    };
   }
 }
 
@@ -130,7 +95,7 @@ export function memoryPlatform(
     return endpoint;
   };
   return {
-    openSocket: (url) => new MemorySocket(find(url)),
+    openSocket: (url) => find(url).openSocket(),
     async fetch(url, { body, signal }) {
       const endpoint = find(url);
       if (endpoint.state === "down") throw new TypeError("fetch failed");
@@ -139,7 +104,7 @@ export function memoryPlatform(
           signal.addEventListener("abort", () => reject(new Error("aborted")), { once: true });
         });
       }
-      const link = { clusterId: 1n, memberId: 2n, accepts: endpoint.accepts, defer };
+      const link = { ...MEMBER, accepts: endpoint.accepts, defer };
       const batches = await exchangeLink(endpoint.services, body.slice(), link).response;
       const answer = Uint8Array.from(joinBatches(batches)).buffer;
       return { status: 200, arrayBuffer: async () => answer };

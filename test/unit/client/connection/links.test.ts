@@ -172,14 +172,14 @@ describe("tokens", () => {
     return Uint8Array.from(joinFrames([encodeReplyFrame({ kind: "bye", failure })]));
   };
   /** How edges close a connection whose token has expired. Older ones send only a close code. */
-  const EXPIRIES: [string, () => void][] = [
-    ["in a frame", () => a.cutAll(1008, "the token has expired", bye())],
-    ["by a close", () => a.cutAll(1008, "the token has expired")],
+  const EXPIRIES: [string, () => Promise<void>][] = [
+    ["in a frame", () => a.closeAll(1008, "the token has expired", bye())],
+    ["by a close", () => a.closeAll(1008, "the token has expired")],
   ];
 
   test("a token that an edge rejects only by a close code fails at once", async () => {
     a.accepts = () => {
-      a.cutAll(1008, "present a token");
+      void a.closeAll(1008, "present a token");
       return true;
     };
     const error = await failureOf(open({ token: "old" }).get("k"));
@@ -200,7 +200,7 @@ describe("tokens", () => {
       })();
       a.accepts = () => false;
       b.accepts = () => false;
-      expire();
+      await expire();
       const ends = [watching, living, store.get("k"), store.put("k", "v")];
       for (const error of await Promise.all(ends.map(failureOf))) {
         expect(error.status).toBe("unauthenticated");
@@ -220,7 +220,7 @@ describe("tokens", () => {
       await watch.ready;
       const next = watch[Symbol.asyncIterator]().next();
       current = "two";
-      expire();
+      await expire();
       await store.put("k", "v");
       expect((await next).value).toMatchObject({ key: "k" });
     },

@@ -203,7 +203,7 @@ describe("failover", () => {
     b.state = "down";
     const error = await failureOf(open().put("k", "v", { timeoutMilliseconds: 100 }));
     expect(error).toMatchObject({ status: "unavailable", outcome: "none", retryable: true });
-    expect(error.message).toContain("http://a: refused; http://b: refused");
+    expect(error.message).toContain("http://a: connection refused; http://b: connection refused");
   });
 
   /** Makes the next call take effect, and drops its connection before the response. */

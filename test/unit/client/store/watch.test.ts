@@ -224,7 +224,7 @@ test("ready rejects during an outage, and the watch starts once that ends", asyn
   const own = connect({ endpoints: ["http://a"], platform, timeoutMilliseconds: 100 });
   const watch = own.watch("k");
   await expect(watch.ready).rejects.toMatchObject({ status: "unavailable", retryable: true });
-  await expect(watch.ready).rejects.toThrow("http://a: refused");
+  await expect(watch.ready).rejects.toThrow("http://a: connection refused");
   const taking = take(watch, 1);
   a.state = "up";
   await expect.poll(() => services.openStreams).toBe(1);

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, vi } from "vitest";
 import { timer } from "../../../../shared/base/time/timers.ts";
 import { OWN_CALL, type Services } from "../../../../shared/peer/services.ts";
 import type { Store } from "../../../../shared/sdk/client/index.ts";
+import { defer } from "../../../../shared/sdk/testing/real-clock.ts";
 import {
   type PeerNode,
   type PeerNodeOptions,
@@ -24,13 +25,20 @@ export function useFakeTimers(): void {
   afterEach(() => void vi.useRealTimers());
 }
 
+/** Runs real event-loop iterations, because a client's socket ignores fake timers and should take no fake time. */
+async function deliverMessages(): Promise<void> {
+  for (let turn = 0; turn < 3; turn += 1) await new Promise<void>((resolve) => defer(resolve));
+}
+
 /** Advances time until the promise is settled, for at most a minute. */
 export async function settled<Value>(promise: Promise<Value>): Promise<Value> {
   let isSettled = false;
   const mark = (): void => void (isSettled = true);
   promise.then(mark, mark);
   for (let step = 0; step < 12_000; step += 1) {
+    await deliverMessages();
     await vi.advanceTimersByTimeAsync(5);
+    await deliverMessages();
     if (isSettled) return promise;
   }
   throw new Error("the call took over a minute");
