@@ -189,7 +189,7 @@ export function byeOf(error: unknown): LinkReplyFrame & { readonly kind: "bye" }
     const failure = { status, code, message: error.message, outcome: "none" } as const;
     return { kind: "bye", failure: { ...failure, retryable: false } };
   }
-  if (error instanceof RpcError) return { kind: "bye", failure: linkFailure(error, false) };
+  if (error instanceof RpcError) return { kind: "bye", failure: linkFailure(error, true) };
   const isForbidden = error instanceof HttpError && error.status === 403;
   const status = isForbidden ? "permissionDenied" : "invalidArgument";
   return {

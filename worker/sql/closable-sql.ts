@@ -20,9 +20,10 @@ export class ClosableSql implements Sql {
     return this.#sql.databaseSize;
   }
 
-  /** After `close`, it throws the error of a stopped member, after which a client retries a write elsewhere. */
+  /** After `close`, it throws the error of a stopped member, so that the client retries elsewhere. */
   exec(query: string, ...bindings: SqlValue[]): SqlCursor {
     // The statement may belong to a call whose write was proposed before the member stopped.
+    // The link knows which calls are reads, and corrects their outcome (`linkFailure`).
     if (this.#isClosed) throw rpcError("stopped", { outcome: "unknown" });
     return this.#sql.exec(query, ...bindings);
   }

@@ -160,9 +160,13 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
 /**
  * Converts an error for the caller. Anything but an `RpcError` is a bug here, and leaves a write's
  * outcome unknown.
+ *
+ * `write` must be true if the failure may end a write that has begun. Otherwise the outcome is `none`, even if
+ * the error's source couldn't tell a read from a write. Clients don't repeat a read whose outcome is unknown.
  */
 export function linkFailure(error: unknown, write: boolean): LinkFailure {
   if (error instanceof RpcError) {
+    if (!write && error.outcome === "unknown") return linkFailure(withoutEffect(error), false);
     const { code, outcome, pushbackMilliseconds } = error;
     // Users or roles changed while the call was in flight; a retry is authorized again.
     const isStale = code === "authOldRevision";
@@ -185,4 +189,8 @@ export function linkFailure(error: unknown, write: boolean): LinkFailure {
     outcome: write ? "unknown" : "none",
     retryable: false,
   };
+}
+
+function withoutEffect({ status, message, code, pushbackMilliseconds }: RpcError): RpcError {
+  return new RpcError(status, message, { code, pushbackMilliseconds });
 }

@@ -28,6 +28,7 @@ export interface LinkSocket {
 
 const OPEN = 1;
 
+/** A `bye` also ends the writes of its batch. */
 function byeBatch(error: RpcError): Bytes {
-  return joinFrames([encodeReplyFrame({ kind: "bye", failure: linkFailure(error, false) })]);
+  return joinFrames([encodeReplyFrame({ kind: "bye", failure: linkFailure(error, true) })]);
 }

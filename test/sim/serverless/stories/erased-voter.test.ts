@@ -72,6 +72,33 @@ test("a deletion ends the watches and steady calls of a socket with storeNotFoun
     expect(voter.storage.isEmpty).toBe(true);
   }));
 
+test("POSTed reads that are in flight at the erasure fail with storeNotFound", () =>
+  playStory(async (run) => {
+    const voter = await create(run, "a");
+    const store = clientOf(run, "a", "post");
+    const keys = Array.from({ length: 20 }, (_, key) => `k${key}`);
+    for (const key of keys) await store.put(key, "x".repeat(500_000));
+    // After a restart, these values are in the tables and not in memory.
+    await pause(60 * SECOND);
+    voter.crash();
+    await store.status();
+
+    const reads: Promise<unknown>[] = [];
+    const deleting = pause(30).then(() => run.succeed("DELETE", "/stores/a"));
+    for (let step = 0; voter.storage.tables().length > 0; step += 1) {
+      const key = `k${step % keys.length}`;
+      reads.push(failureOf(() => store.get(key)));
+      if (step % 3 === 0) reads.push(failureOf(() => store.list({ prefix: "k" })));
+      if (step % 3 === 1) reads.push(failureOf(() => store.getMany([key, "k0"])));
+      await pause(1);
+    }
+    await deleting;
+    const failures = (await Promise.all(reads)).filter((each) => each instanceof Error);
+    expect(failures.length).toBeGreaterThan(0);
+    for (const failure of failures) expect(failure).toMatchObject({ ...DELETED, outcome: "none" });
+    store.close();
+  }));
+
 test("a function that reads after the erasure fails with storeNotFound, and not with SQLite's error", () =>
   playStory(async (run) => {
     const voter = run.platform.object("~a~1/0");
