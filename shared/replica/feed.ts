@@ -207,6 +207,12 @@ export class ReplicaFeed {
     this.#session?.fail(reason);
   }
 
+  /** Declares that the cluster is behind the state. The connection has worked, so the backoff is reset. */
+  wentBack(confirmed: number, seen: number): void {
+    if (this.#session !== undefined) this.#session.hasProgressed = true;
+    this.lose(`the cluster is at revision ${confirmed}, and was at ${seen}`);
+  }
+
   get #followed(): FeedConnection | undefined {
     return this.#state === "following" ? this.#session : undefined;
   }
@@ -392,7 +398,7 @@ class FeedConnection {
   heardAt = 0;
   /** When the source created its watch; undefined until then. */
   createdAt: number | undefined;
-  /** Whether the watch has brought an event, or a compaction, after which the next watch starts later. */
+  /** Whether it has shown an event, a compaction or a store that was put back. The next watch then starts elsewhere. */
   hasProgressed = false;
   copying: Promise<void> | undefined;
   cancelTimer: (() => void) | undefined;

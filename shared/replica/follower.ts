@@ -77,9 +77,9 @@ export abstract class Follower<
         },
         following: () => this.feedChanged(true),
         ended: () => this.feedChanged(false),
-        silent: () => this.#prove(),
+        silent: () => this.points.prove(options.timing.silenceMillisecondsMax),
         replaced: (compacted) => this.replaced(compacted),
-        isAwaited: () => this.points.waitingCount > 0,
+        isAwaited: () => this.points.isAwaited,
         broken: (error) => this.broken(error),
       },
     );
@@ -87,8 +87,7 @@ export abstract class Follower<
       confirm: () => this.feed.confirm(),
       confirmsOnLink: () => this.feed.confirmsOnLink,
       askProgress: () => this.feed.askProgress(),
-      wentBack: (confirmed: number, seen: number) =>
-        this.feed.lose(`the cluster is at revision ${confirmed}, and was at ${seen}`),
+      wentBack: (confirmed: number, seen: number) => this.feed.wentBack(confirmed, seen),
     };
     this.points = new ReadPoints(host, source, () => store.revision);
   }
@@ -176,12 +175,6 @@ export abstract class Follower<
     this.points.failAll();
     this.streams.stop();
     this.#options.fatal(error);
-  }
-
-  /** Runs a round without a read, to check the connection and refresh the age. */
-  #prove(): void {
-    const nobody = { confirmed: (): void => undefined, failed: (): void => undefined };
-    this.points.join(nobody, this.#options.timing.silenceMillisecondsMax);
   }
 
   #tickLater(): void {

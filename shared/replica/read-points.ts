@@ -62,6 +62,8 @@ export class ReadPoints {
   /** The highest confirmed revision. */
   #confirmed = 0;
   #freshAt: number | undefined;
+  /** The number of waiters that are the follower's own. They may outlast every read. */
+  #proofs = 0;
   /** A monotonic view of the host's clock, so that every wait ends even if that steps back. */
   readonly #now: () => number;
   /**
@@ -93,8 +95,9 @@ export class ReadPoints {
     return this.#freshAt === undefined ? undefined : now - this.#freshAt;
   }
 
-  get waitingCount(): number {
-    return this.#confirmations.waitingCount;
+  /** Whether a client's request waits. The follower's own proofs don't count. */
+  get isAwaited(): boolean {
+    return this.#confirmations.waitingCount > this.#proofs;
   }
 
   /** Notifies the owner once a round that begins after this call is reached. */
@@ -102,6 +105,11 @@ export class ReadPoints {
     this.#confirmations.join(owner, this.#now() + timeoutMilliseconds);
     this.#sweepLater();
     this.flushSoon();
+  }
+
+  /** Runs a round without a read, to check the connection and refresh the age. */
+  prove(timeoutMilliseconds: number): void {
+    this.join(this.#newProof(), timeoutMilliseconds);
   }
 
   /**
@@ -157,9 +165,22 @@ export class ReadPoints {
     const proved = (): void => {
       if (clock === this.#clock) this.#freshAt = Math.max(this.#freshAt ?? now, now);
     };
-    const proof = { confirmed: proved, failed: (): void => undefined };
-    this.#confirmations.join(proof, now + FRESHNESS_MILLISECONDS);
+    this.#confirmations.join(this.#newProof(proved), now + FRESHNESS_MILLISECONDS);
     this.#confirmations.flush((context) => this.#ask(context), now);
+  }
+
+  /** Returns a waiter that counts in `#proofs` until it is notified. */
+  #newProof(proved?: () => void): ConfirmationOwner {
+    this.#proofs += 1;
+    return {
+      confirmed: () => {
+        this.#proofs -= 1;
+        proved?.();
+      },
+      failed: () => {
+        this.#proofs -= 1;
+      },
+    };
   }
 
   #ask(context: number): "noLeader" | undefined {

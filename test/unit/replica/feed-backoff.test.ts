@@ -35,6 +35,11 @@ function breakStreams({ clock, cluster }: Following, lifetime: number, key?: str
   cluster.cut();
 }
 
+/** Makes each confirmation take longer than a short stream lasts. */
+function withholdConfirmations({ clock, cluster }: Following): void {
+  cluster.before = () => new Promise((resolve) => void clock.schedule(200, resolve));
+}
+
 async function dialsWithin({ clock, cluster }: Following, milliseconds: number): Promise<number> {
   const before = cluster.opened;
   await clock.advance(milliseconds);
@@ -59,6 +64,18 @@ describe.for([
   test("backs off while its streams end at once", async () => {
     const follower = await start();
     breakStreams(follower, 100);
+    expect(await dialsWithin(follower, MINUTE)).toBeLessThan(50);
+  });
+
+  test("backs off while only its own check of a lagging member waits", async () => {
+    const follower = await start();
+    const { cluster, clock } = follower;
+    cluster.put("p/a", "1");
+    await clock.advance(100);
+    withholdConfirmations(follower);
+    breakStreams(follower, 100);
+    const { bend } = cluster;
+    cluster.bend = (response) => bend({ ...response, header: { ...response.header, revision: 1 } });
     expect(await dialsWithin(follower, MINUTE)).toBeLessThan(50);
   });
 
@@ -106,6 +123,25 @@ test("a replica's linearizable reads need no more than half a second while its s
     await replica.clock.advance(6000);
   }
   expect((await Promise.all(reads)).filter(Boolean)).toHaveLength(20);
+});
+
+test("a replica backs off again once its only read has timed out", async () => {
+  const replica = await followingReplica();
+  withholdConfirmations(replica);
+  breakStreams(replica, 100);
+  const failure = read(replica, {}, LINEARIZABLE, 500).catch((error: unknown) => error);
+  await replica.clock.advance(1000);
+  expect(await failure).toMatchObject({ code: "timeout" });
+  expect(await dialsWithin(replica, MINUTE)).toBeLessThan(50);
+});
+
+test("a replica doesn't back off between short streams while a read waits", async () => {
+  const replica = await followingReplica();
+  withholdConfirmations(replica);
+  breakStreams(replica, 100);
+  await replica.clock.advance(MINUTE);
+  read(replica, {}, LINEARIZABLE).catch(() => undefined);
+  expect(await dialsWithin(replica, 2000)).toBeGreaterThan(12);
 });
 
 test("a read doesn't end the backoff while the source is down", async () => {
