@@ -96,6 +96,12 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size + this.#inFlight.size;
   }
 
+  /** Returns how long the work whose turn it is has waited; 0 if there is none. */
+  waited(now: number): number {
+    for (const { next } of this.#flows.values()) return now - (next as Work).queuedAt;
+    return 0;
+  }
+
   has(work: Work): boolean {
     return !!work.next;
   }

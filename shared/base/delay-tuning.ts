@@ -13,9 +13,7 @@ export const TIMEOUT_MILLISECONDS_MAX = 8000;
 export const TIMEOUT_DECAY = 0.99;
 /** Near its target, a lenient window must still catch up before its queue refuses calls. */
 export const LENIENT_GROW_MIN = 1.25;
-/** If a jump of the load will show a queue at this latency or less, the window stays open until then. */
-export const AWAITED_MILLISECONDS_MAX = 1600;
-/** A load that was carried needs so many steps in a row, or the lenient target, as when the store has lost capacity. */
+/** Without a jump of the load, a probe needs so many steps of the latency in a row. */
 export const LONG_CLIMB_STEPS = 3;
 /** Latencies that differ by less than this factor count as equal. */
 export const TOLERANCE = 1.25;
@@ -50,11 +48,21 @@ export const CARRIED_LATENCY_FACTOR = 4;
 export const CARRIED_SPAN_MILLISECONDS = 8000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
-/** A store's rate of writes is an average over about this time, which is longer than a strict window's convoy. */
-export const WRITE_RATE_SPAN_MILLISECONDS = 1500;
-/** The rate of a saturated store swings by less than this factor. */
-export const WRITE_RATE_FALL_MAX = 1.7;
-/** Revisions show a store's work only while they rise by at least this much for each of one caller's writes. */
-export const WRITE_RATE_OWN_SHARE = 0.8;
-/** A window grows by this factor when the rate has fallen. If the store has lost capacity, more would lose leases. */
-export const WRITE_RATE_GROW = 4;
+/** A probe's window is this fraction of the calls in flight, which keeps a near store busy without a queue. */
+export const PROBE_CALLS_DIVISOR = 16;
+/** Unless the load has jumped, a probe holds a call for at most this fraction of its spare time, and for this long. */
+export const PROBE_HOLD_DIVISOR = 3;
+export const PROBE_HOLD_MILLISECONDS_MAX = 3000;
+/** Lost calls may fill a probe's window. So after this quiet time it sends one more, which then overtakes them. */
+export const PROBE_QUIET_MILLISECONDS = 1000;
+/** A round is fast below this delay, or below this share of the latency before the probe. */
+export const PROBE_FAST_MILLISECONDS = 750;
+export const PROBE_FAST_SHARE = 0.62;
+/** So much evidence proves a queue. That takes one very fast round, or several fast ones. */
+export const PROBE_EVIDENCE_MILLISECONDS = 600;
+/** A probe goes on for this long after the queue has drained, or its calls would spoil the probes of other clients. */
+export const PROBE_MILLISECONDS_MIN = 1000;
+/** Without a proof, it ends this long after the queue would have drained. */
+export const PROBE_MILLISECONDS_MAX = 2500;
+/** If a probe has found no queue, the next one needs this multiple of its latency. */
+export const PROBE_REPEAT_FACTOR = 1.8;

@@ -2,28 +2,25 @@
  * The number of calls that may be in flight, sized by their latency. It serves a client's calls to a store, and a
  * member's long reads. It has no clock or timer.
  *
- *     open --latency climbs with a rise of the load--> strict
- *     open --latency climbs for another reason-------> lenient --latency passes the lenient target--> strict
- *     strict --half the window doesn't lower it------> lenient
- *     strict --the store commits far fewer writes----> lenient
- *     any --slow calls fail in a row-----------------> strict
- *     any --nothing waits, and latency is low--------> open
+ *     open --latency climbs, and a probe finds a queue--> strict
+ *     open --slow calls fail in a row-------------------> lenient, or strict after a jump of the load
+ *     strict --half the window doesn't lower latency----> lenient
+ *     lenient --latency passes the lenient target-------> strict
+ *     any --nothing waits, and latency is low-----------> open
  *
- * An open window has no limit. High latency alone doesn't close it, because a far store, a slow disk or an election
+ * An open window has no limit. High latency alone says little, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
  * so that one slow call among fast ones counts for nothing.
  *
- * If the store has carried this load before, or was often as slow, the likely cause is a bad network, a bad disk or
- * another caller's peak. Sending less would then only fail calls. But the store may also have lost capacity, which
- * looks the same. So a lenient window grows with its load, until its latency puts leases or its calls in danger.
+ * A disk or a network that gets worse also makes it climb, and a limit would then only fail calls. So a climb starts a
+ * probe (`queue-probe.ts`), and the window stays open unless that finds a queue.
  *
  * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
- * two, so that the clients of one store arrive at the same one. And a lenient window always returns to the strict
- * target, or clients that take each other's queue for a steady delay would outbid each other without end.
+ * two, so that the clients of one store arrive at the same one.
  *
- * An erratic latency sometimes falls by chance after the window has shrunk, which looks like proof of a queue. But a
- * store with a queue stays saturated. So if its rate of writes soon falls while the latency stays high, the jump of
- * the load was not the cause.
+ * A lenient window is in doubt about the cause. It grows with its load, until its latency puts leases or its calls in
+ * danger. It then returns to the strict target, or clients that take each other's queue for a steady delay would outbid
+ * each other without end.
  *
  * A full window's calls travel in convoys, whose first calls find no queue. So for a limited window, the signal is the
  * median of a whole window of calls.
@@ -31,7 +28,6 @@
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import { CarriedLoad } from "./carried-load.ts";
 import {
-  AWAITED_MILLISECONDS_MAX,
   GROW_MAX,
   GROW_MIN,
   INTERVAL_MILLISECONDS,
@@ -39,6 +35,7 @@ import {
   LENIENT_GROW_MIN,
   LENIENT_SHARE,
   LONG_CLIMB_STEPS,
+  PROBE_REPEAT_FACTOR,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
   SHRINK_MAX,
@@ -54,9 +51,8 @@ import {
   TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
-  WRITE_RATE_GROW,
 } from "./delay-tuning.ts";
-import { WriteRate } from "./write-rate.ts";
+import { QueueProbe } from "./queue-probe.ts";
 
 interface Open {
   readonly kind: "open";
@@ -87,7 +83,9 @@ function targetFor(latency: number): number {
 }
 
 export class DelayWindow {
-  /** It is infinite exactly while the window is open. */
+  /** Only an open window has one. */
+  probe: QueueProbe | undefined;
+  /** It is infinite exactly while the window is open and has no probe. */
   #size = Infinity;
   #state: Open | Limited = {
     kind: "open",
@@ -115,7 +113,10 @@ export class DelayWindow {
   #timeout = TIMEOUT_MILLISECONDS_MAX;
   /** It covers only the time since the window was strict, so that a peak never counts as carried. */
   #load = new CarriedLoad();
-  readonly #writes = new WriteRate();
+  /** The latency of the last response. */
+  #lastLatency = 0;
+  /** The latency at which the last probe began; 0 once the latency has been low, or the window strict. */
+  #probedLatency = 0;
 
   /**
    * The time to allow for a call that starts now. If latency swings, the last interval's is too short. A whole window
@@ -130,24 +131,27 @@ export class DelayWindow {
     return Math.floor(this.#size);
   }
 
-  /** Whether the window is limited, or one more step of the latency would limit it. */
+  /** Whether the window is limited, or one more step of the latency would start a probe. */
   get suspectsQueue(): boolean {
     return this.#state.kind !== "open" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
   /** Reports a new call's timeout. */
   arrived(timeoutMilliseconds: number): void {
+    this.probe?.arrived(timeoutMilliseconds);
     const timeout = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX);
     this.#timeout = Math.max(timeout, this.#timeout * TIMEOUT_DECAY);
   }
 
-  /** Reports the store's response to a call, with its revision if the call is a write. */
-  responded(startedAt: number, now: number, revision?: number): void {
-    if (revision) this.#writes.update(revision, now);
+  /** Reports the store's response to a call. */
+  responded(startedAt: number, now: number): void {
+    const latency = now - startedAt;
+    this.probe?.responded(startedAt, latency - this.#lastLatency, now);
+    this.#lastLatency = latency;
     this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
-    if (this.#size < Infinity) this.#samples.push(now - startedAt);
-    this.#lowest = Math.min(this.#lowest, now - startedAt);
+    if (this.#size < Infinity) this.#samples.push(latency);
+    this.#lowest = Math.min(this.#lowest, latency);
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
   }
 
@@ -158,13 +162,14 @@ export class DelayWindow {
    * they have spent their time before the window. So quick failures count if a whole window of them has no success.
    */
   failed(startedAt: number, inFlight: number, now: number): void {
+    const { probe } = this;
     const state = this.#state;
     const target = targetFor(this.#floor);
-    if (startedAt < this.#resizedAt) return;
+    if (!probe && startedAt < this.#resizedAt) return;
     const latency = now - startedAt;
     this.#failures += 1;
     if (latency <= target) {
-      if (this.#failures >= this.#size) this.#resize(this.#size / 2, now);
+      if (!probe && this.#failures >= this.#size) this.#resize(this.#size / 2, now);
       return;
     }
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
@@ -172,11 +177,12 @@ export class DelayWindow {
     // While no queue is known, a lost call or a few impatient callers must not cost the others their calls.
     const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     if (state.kind !== "strict" && this.#failures < needed) return;
-    this.#writes.watchUntil(0);
-    this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
+    // Under a load that was carried before, a stall of slow storage is as likely as a queue.
+    if (state.kind !== "strict" && !this.#load.isExceeded) this.#beLenient(0);
+    else this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     const factor = Math.min(SHRINK_MIN, target / latency);
-    this.#resize(Math.min(this.#size, inFlight) * factor, now);
+    this.#resize((probe?.inFlight ?? Math.min(this.#size, inFlight)) * factor, now);
   }
 
   /**
@@ -185,6 +191,7 @@ export class DelayWindow {
    */
   waiting(startedAt: number, inFlight: number, started: number, now: number): void {
     const state = this.#state;
+    if (this.probe) return this.probe.waiting(startedAt, now);
     if (state.kind !== "open" || !this.suspectsQueue) return;
     // If a jump of the load stops all responses, no interval ends that would show it.
     this.#load.update(started, inFlight, this.#latency, now);
@@ -197,6 +204,7 @@ export class DelayWindow {
 
   /** Whether an interval has ended, so that `adjust` must be called. */
   isDue(now: number): boolean {
+    if (this.probe && now >= this.probe.endsAt) return true;
     if (now < this.#intervalEnd) return false;
     const state = this.#state;
     if (state.kind === "open" || this.#samples.length >= this.size) return true;
@@ -207,6 +215,8 @@ export class DelayWindow {
   adjust(inFlight: number, started: number, hasQueue: boolean, now: number): void {
     const state = this.#state;
     const samples = this.#samples.sort((a, b) => a - b);
+    // A probe has few calls, and one of two may be fast only because a stall has just ended.
+    if (this.probe) return this.#continueProbe(this.probe, samples[samples.length >> 1], now);
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
     // An interval that has run out of time may have seen only the front of a convoy.
     const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
@@ -240,6 +250,7 @@ export class DelayWindow {
     if (this.#state.kind === "strict") this.#load = new CarriedLoad();
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
+    this.probe = undefined;
     this.#swing = 0;
     this.#startInterval();
   }
@@ -256,32 +267,41 @@ export class DelayWindow {
     inFlight: number,
     now: number,
   ): void {
+    if (latency < TARGET_MILLISECONDS / 2) this.#probedLatency = 0;
     const hasFallen = latency < level / STEP_FACTOR;
     if (latency < base || (hasFallen && latency > TARGET_MILLISECONDS)) return this.open(latency);
-    if (!hasFallen && !isStepAbove(level, latency)) return;
+    const isStep = isStepAbove(level, latency);
+    const stepsNow = hasFallen ? 0 : steps + Number(isStep);
+    if (hasFallen || isStep)
+      this.#state = { kind: "open", base, level: latency, steppedAt: now, steps: stepsNow };
     const target = targetFor(base);
     // A route may get longer twice. So a step below the target counts only if the next one follows at once.
-    const isClimb = isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
-    this.#state = {
-      kind: "open",
-      base,
-      level: latency,
-      steppedAt: now,
-      steps: hasFallen ? 0 : steps + 1,
-    };
-    if (isClimb && latency > target)
-      this.#checkClimb(latency, inFlight, steps + 1 >= LONG_CLIMB_STEPS, now);
+    const isClimb =
+      isStep && isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
+    // A long climb counts without a new step, so that all clients probe when it passes the target.
+    const isLong = stepsNow >= LONG_CLIMB_STEPS;
+    if (latency > target && (isLong || isClimb)) this.#checkClimb(latency, inFlight, isLong, now);
   }
 
-  /** Closes the window if this climb is high enough for its likely cause. */
-  #checkClimb(latency: number, inFlight: number, hasManySteps: boolean, now: number): void {
-    const isLong = hasManySteps || latency > this.#lenientTarget;
-    if (inFlight < QUEUE_CALLS_MIN || !(isLong || this.#load.isExceeded)) return;
-    const queuedFrom = this.#load.queuedFrom(this.#floor);
-    if (latency > queuedFrom) return this.#beStrict(latency, inFlight, now);
-    // The clients of one peak should turn strict together, or the first would take the others' queue for a delay.
-    if (queuedFrom <= AWAITED_MILLISECONDS_MAX) return;
-    this.#beLenient(inFlight * LENIENT_GROW_MIN, 0, now);
+  /** Starts a probe if this climb is long, or has come with a jump of the load. */
+  #checkClimb(latency: number, inFlight: number, isLong: boolean, now: number): void {
+    if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
+    if (!isLong && latency <= this.#load.queuedFrom(this.#floor)) return;
+    this.#resize(0, now);
+    this.probe = new QueueProbe(latency, inFlight, this.#load.isExceeded, now);
+    this.#size = this.probe.size;
+    this.#probedLatency = latency;
+  }
+
+  /** `latency` is that of a round of calls, unless the probe has ended before the round. */
+  #continueProbe(probe: QueueProbe, latency: number | undefined, now: number): void {
+    if (latency !== undefined) probe.measured(latency - this.#floor);
+    this.#startInterval();
+    this.#resizedAt = now;
+    if (now < probe.endsAt) return;
+    if (probe.isProven) return this.#beStrict(probe.latency, probe.inFlight, now);
+    // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
+    this.#resize(Infinity, now + 1);
   }
 
   /** By Little's law, a queue's latency is proportional to the window. */
@@ -289,8 +309,7 @@ export class DelayWindow {
     const target = targetFor(this.#floor);
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
-    // Past the lenient target, or late in a peak, a falling rate more likely means that the store has lost capacity.
-    this.#writes.watchUntil(latency < this.#lenientTarget ? now + PROOF_MILLISECONDS : 0);
+    this.#probedLatency = 0;
     this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
   }
 
@@ -300,10 +319,8 @@ export class DelayWindow {
   }
 
   /** `delay` is a latency that a smaller window has not lowered. The target is above it. */
-  #beLenient(size: number, delay: number, now: number): void {
+  #beLenient(delay: number): void {
     const target = Math.max(this.#lenientTarget, targetFor(1.5 * delay));
-    // At a delay of seconds, a window that had to grow back to its former load would refuse calls for half a minute.
-    this.#resize(Math.max(size, LENIENT_GROW_MIN * this.#load.callsAt(delay)), now);
     this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
   }
 
@@ -315,7 +332,6 @@ export class DelayWindow {
   }
 
   #shrink(state: Limited, latency: number, now: number): void {
-    if (this.#writes.hasFallen) return this.#beLenient(WRITE_RATE_GROW * this.#size, latency, now);
     const { target } = state;
     // While the latency still doubles, the store works off calls that were sent before the trial.
     if (!state.trial || latency > 2 * state.trial.latency) {
@@ -333,13 +349,17 @@ export class DelayWindow {
     } else if (now - trial.at >= TRIAL_MILLISECONDS) {
       // A pause of the store may have made one of the two latencies far too high.
       const delay = Math.min(latency, trial.latency);
-      this.#beLenient(trial.size * Math.max(2, delay / target), delay, now);
+      this.#beLenient(delay);
+      // At a delay of seconds, a window that had to grow back to its former load would refuse calls for half a minute.
+      const carried = LENIENT_GROW_MIN * this.#load.callsAt(delay);
+      this.#resize(Math.max(carried, trial.size * Math.max(2, delay / target)), now);
     }
   }
 
   #resize(size: number, now: number): void {
     this.#startInterval();
     this.#size = Math.max(SIZE_MIN, size);
+    this.probe = undefined;
     this.#resizedAt = now;
     this.#failures = 0;
   }

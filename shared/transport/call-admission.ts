@@ -64,6 +64,8 @@ class CallWindow {
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly #kind: CallKind;
   started = 0;
+  /** When a call last started or succeeded. */
+  activeAt = 0;
   /** The start of the newest call that has had a response, and the time of the last response. */
   #servedUpTo = -Infinity;
   #servedAt = -Infinity;
@@ -88,7 +90,7 @@ class CallWindow {
     return this.#health.get(name);
   }
 
-  ended(startedAt: number, error: unknown, revision: number | undefined, now: number): void {
+  ended(startedAt: number, error: unknown, now: number): void {
     this.#isUnanswered = isOutage(error);
     if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
     if (error === undefined) this.#outageAt = -Infinity;
@@ -97,7 +99,8 @@ class CallWindow {
     if (error !== undefined || this.#kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
-    this.limit.responded(startedAt, now, this.#kind === "write" ? revision : undefined);
+    this.activeAt = now;
+    this.limit.responded(startedAt, now);
   }
 
   /**
@@ -186,7 +189,7 @@ export class CallAdmission {
     const expiresAt = now + bounds.timeoutMilliseconds;
     window.limit.arrived(bounds.timeoutMilliseconds);
     this.#admit(window, now);
-    if (this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
+    if (this.#hasRoom(window, now)) return this.#issue(window, expiresAt, now);
     return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
   }
 
@@ -195,8 +198,8 @@ export class CallAdmission {
     ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
   }
 
-  /** Reports the end of a call, with its error if it has failed, or else with its response's revision. */
-  leave(ticket: Ticket | undefined, error?: unknown, revision?: number): void {
+  /** Reports the end of a call, with its error if it has failed. */
+  leave(ticket: Ticket | undefined, error?: unknown): void {
     if (ticket === undefined) return;
     const { window, startedAt } = ticket;
     const now = this.#now();
@@ -204,7 +207,7 @@ export class CallAdmission {
     window.update(now);
     window.tickets.delete(ticket);
     this.#calls -= 1;
-    window.ended(startedAt, error, revision, now);
+    window.ended(startedAt, error, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 
@@ -221,10 +224,12 @@ export class CallAdmission {
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
-  #hasRoom({ tickets, limit: { size } }: CallWindow, factor = 1): boolean {
+  #hasRoom(window: CallWindow, now: number, factor = 1): boolean {
+    const { tickets, queue, activeAt } = window;
+    const { size, probe } = window.limit;
+    if (this.#calls >= this.#callsMax && tickets.size >= RESERVED_CALLS) return false;
     return (
-      tickets.size + 1 <= size * factor &&
-      (this.#calls < this.#callsMax || tickets.size < RESERVED_CALLS)
+      tickets.size + 1 <= size * factor || !!probe?.releases(queue.waited(now), now - activeAt)
     );
   }
 
@@ -232,6 +237,7 @@ export class CallAdmission {
     const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
     window.started += 1;
+    window.activeAt = now;
     this.#calls += 1;
     return ticket;
   }
@@ -239,8 +245,8 @@ export class CallAdmission {
   /** Afterwards, the window is full or its queue is empty. */
   #admit(window: CallWindow, now: number): void {
     window.update(now);
-    if (!this.#hasRoom(window)) return;
-    while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
+    if (!this.#hasRoom(window, now)) return;
+    while (window.queue.size > 0 && this.#hasRoom(window, now, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
       const isLate = window.queue.expires(call, now);
       call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
@@ -267,8 +273,9 @@ export class CallAdmission {
         if (!queue.has(call)) return;
         if (queue.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
+        const hold = window.limit.probe?.holdMilliseconds ?? left;
         const milliseconds =
-          left > 0 ? Math.min(Math.ceil(left), CHECK_MILLISECONDS) : TAIL_CHECK_MILLISECONDS;
+          left > 0 ? Math.ceil(Math.min(left, hold, CHECK_MILLISECONDS)) : TAIL_CHECK_MILLISECONDS;
         cancelTimer = limit({ milliseconds, signal }, check);
       };
       queue.add(call);

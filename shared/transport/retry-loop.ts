@@ -98,7 +98,6 @@ export async function callWithRetries(
   const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
   let finalError: unknown;
-  let response: LinkResponse | undefined;
   try {
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
     attempts.ticket = entering instanceof Promise ? await entering : entering;
@@ -114,8 +113,7 @@ export async function callWithRetries(
           traceparent,
           requireLeader,
         };
-        response = await once(attempts, bounds, attempt);
-        return response;
+        return await once(attempts, bounds, attempt);
       } catch (error) {
         const failure = attempts.failed(error);
         if (last?.outcome !== failure.outcome || !(error instanceof ConnectTimeoutError))
@@ -153,7 +151,7 @@ export async function callWithRetries(
     throw error;
   } finally {
     attempts.end();
-    admission?.leave(attempts.ticket, finalError, response?.header.revision);
+    admission?.leave(attempts.ticket, finalError);
   }
 }
 

@@ -56,6 +56,33 @@ test.for(RUNS)(
   },
 );
 
+test.for([
+  { servers: "members", count: 1 },
+  { servers: "voters", count: 3 },
+] as const)(
+  "if the load rises slowly to twice the capacity, a bystander waits for under four seconds ($count $servers)",
+  (servers) =>
+    onCostlyStore({ ...servers, readShare: 0.5 }, 1, async (deployment) => {
+      await using bystander = deployment.connect("socket");
+      const busy = Array.from({ length: 5 }, () => deployment.connect("socket"));
+      const latencies: Promise<number>[] = [];
+      const timedGet = async (): Promise<number> => {
+        const startedAt = performance.now();
+        await bystander.get("k");
+        return performance.now() - startedAt;
+      };
+      const puts: Promise<string>[] = [];
+      for (let load = 0.7; load < 2; load += 0.0005) {
+        if (puts.length % 50 === 0) latencies.push(timedGet());
+        puts.push(outcomeOf((busy[puts.length % busy.length] as Store<string>).put("k", "v")));
+        await sleep(1000 / (load * deployment.capacity));
+      }
+      expect(new Set(await Promise.all(puts))).toEqual(new Set(["succeeded", "refused"]));
+      expect(Math.max(...(await Promise.all(latencies)))).toBeLessThan(4000);
+      for (const store of busy) store.close();
+    }),
+);
+
 test("busy POST clients stay with their members, although half of them use one", async () => {
   using leave = vi.spyOn(FixedRing.prototype, "leave");
   const setting = { servers: "members", count: 3, callers: "post", readShare: 0.5 } as const;

@@ -44,12 +44,17 @@ test.for([
   },
 );
 
+const CLIMBING = [200, 400, 700, 1200, 2000, ...Array.from({ length: 20 }, () => 3000)];
+
 test.for([
-  { callers: "socket", flushes: [300, 1000, 2600, 2000, 600, 2400] },
-  { callers: "one post each", flushes: [400, 1200, 2600, 600, 2000, 2400, 1000] },
+  { callers: "socket", load: "jumps", flushes: [300, 1000, 2600, 2000, 600, 2400] },
+  { callers: "one post each", load: "jumps", flushes: [400, 1200, 2600, 600, 2000, 2400, 1000] },
+  { callers: "socket", load: "jumps", flushes: CLIMBING },
+  { callers: "socket", load: "is steady", flushes: CLIMBING },
+  { callers: "one post each", load: "is steady", flushes: CLIMBING },
 ])(
-  "if flushes turn erratic just as the load jumps, all puts by $callers succeed",
-  async ({ callers, flushes }) => {
+  "if flushes begin to take $flushes.0, $flushes.1, $flushes.2 ms and more while the load $load, all puts by $callers succeed",
+  async ({ callers, load, flushes }) => {
     const outcomes: Promise<string>[] = [];
     const { failure } = await runScenario(
       {
@@ -63,7 +68,11 @@ test.for([
             await using own = deployment.connect("post");
             return await own.put(key, "v");
           };
-          for (let calm = 0; calm < 20; calm += 1) await Promise.all([put("k"), sleep(300)]);
+          const pause = load === "jumps" ? 300 : 20;
+          for (let calm = 0; calm < 6000; calm += pause) {
+            void outcomeOf(put("k"));
+            await sleep(pause);
+          }
           run.faults.flushMilliseconds = () => flushes[slowFlushes++ % flushes.length] as number;
           while (outcomes.length < 2000) {
             outcomes.push(outcomeOf(put(`${outcomes.length}`)));

@@ -1,7 +1,6 @@
 /** The client's admission control must limit a modelled store's queue, and nothing that only looks like one. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
-import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { CallAdmission } from "../../../shared/transport/call-admission.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
@@ -42,13 +41,13 @@ function flushesOf(times: readonly number[], from: number): Model {
 /** Starts 50 puts a second, and a fifth of that before `jumpAt`. */
 async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
   const admission = new CallAdmission(Date.now);
-  const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
-  let revision = 0;
+  const counts = { waited: 0, held: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
     const deadline = Date.now() + bounds.timeoutMilliseconds;
     const entering = admission.enter(PUT, bounds);
     if (entering instanceof Promise) counts.waited += 1;
     const ticket = await entering;
+    counts.held = Math.max(counts.held, bounds.timeoutMilliseconds - (deadline - Date.now()));
     const latency = model(Date.now());
     counts.sent += 1;
     if (latency === Infinity) return;
@@ -58,7 +57,7 @@ async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
       counts.failed += 1;
       counts.late += 1;
     }
-    setTimeout(() => admission.leave(ticket, undefined, (revision += 1)), latency);
+    setTimeout(() => admission.leave(ticket), latency);
   };
   const starting = setInterval(() => {
     if (Date.now() >= jumpAt || Date.now() % 100 === 0) call().catch(() => (counts.failed += 1));
@@ -121,10 +120,42 @@ test.for<[string, Model, number]>([
   ],
   ["the load begins while they do so", flushesOf(ERRATIC_FLUSHES.slice(1), 0), 0],
   ["flushes begin to vary up to 3 s", flushesOf([2900, 300, 1500, 2900], 12_000), 0],
+  [
+    "flushes begin to vary up to 4 s",
+    flushesOf([900, 1900, 3900, 3500, 700, 2800, 3900], 12_000),
+    0,
+  ],
+  [
+    "the load jumps just as they begin to vary up to 2 s",
+    flushesOf(ERRATIC_FLUSHES, 12_000),
+    12_000,
+  ],
+  ["latency climbs to 6 s in 3 s", (now) => Math.min(6000, Math.max(5, 2 * (now - 12_000))), 0],
+  ["it climbs to 7.5 s in 20 s", (now) => Math.min(7500, Math.max(5, 0.375 * (now - 12_000))), 0],
+  [
+    "it climbs to 3 s just as the load jumps",
+    (now) => Math.min(3000, Math.max(5, now - 12_000)),
+    12_000,
+  ],
+  ["it swings up to 6 s", (now) => 3005 - 3000 * Math.cos(Math.max(0, now - 12_000) / 3000), 0],
   ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
 ])("no call fails if %s", async ([, model, jumpAt]) => {
   expect((await offer(model, 50, jumpAt)).failed).toBe(0);
 });
+
+test.for([
+  { timeoutMilliseconds: 60_000, heldMax: 3050 },
+  { timeoutMilliseconds: 6000, heldMax: 1500 },
+])(
+  "under a steady load with a timeout of $timeoutMilliseconds ms, a probe holds no call for over $heldMax ms",
+  async ({ timeoutMilliseconds, heldMax }) => {
+    const model: Model = (now) => Math.min(4000, Math.max(5, 2 * (now - 12_000)));
+    const { held, failed } = await offer(model, 30, 0, { ...BOUNDS, timeoutMilliseconds });
+    expect(failed).toBe(0);
+    expect(held).toBeGreaterThan(0);
+    expect(held).toBeLessThan(heldMax);
+  },
+);
 
 test("no call of a steady load waits because latency jumps up twice, and falls again", async () => {
   const latencies = [600, 1800, 1800, 1800, 50, 50];
@@ -168,7 +199,7 @@ test("a steady load is limited once the store has lost most of its capacity", as
   const store = queueOf(20);
   const { sent, latency, highest } = await offer((now) => (now < 15_000 ? 5 : store(now)), 45);
   // A renewal waits behind these calls, and has two thirds of a lease of 10 s.
-  expect(highest).toBeLessThan(6000);
+  expect(highest).toBeLessThan(4000);
   expect(sent).toBeGreaterThanOrEqual(750 + 580);
   expect(latency).toBeLessThan(1250);
 });
@@ -196,121 +227,6 @@ test.for([
   expect(waited).toBeGreaterThan(0);
 });
 
-test.for([
-  { perSecond: 50, isLimited: false },
-  { perSecond: 200, isLimited: true },
-])(
-  "if responses stop, and 50 calls a second become $perSecond, the window closes early: $isLimited",
-  ({ perSecond, isLimited }) => {
-    const window = new DelayWindow();
-    let now = 0;
-    for (const latency of [...Array.from({ length: 300 }, () => 50), 200, 500]) {
-      window.responded(now, now + latency);
-      now += latency;
-      window.adjust(10, now / 20, false, now);
-    }
-    window.waiting(now - 200, 100, now / 20 + perSecond, now + 1000);
-    expect(window.size < Infinity).toBe(isLimited);
-  },
-);
-
-/** Returns a window that a climb has limited to 20. `respond` is an interval in which all calls take that long. */
-function limitedWindow() {
-  const window = new DelayWindow();
-  const respond = (latency: number, count = 40): void => {
-    const startedAt = Date.now();
-    vi.advanceTimersByTime(latency);
-    for (let each = 0; each < count; each += 1) window.responded(startedAt, Date.now());
-    window.adjust(40, 0, true, Date.now());
-  };
-  for (const latency of [10, 200, 600, 1800]) respond(latency);
-  return { window, respond };
-}
-
-test("after a peak, no load counts as carried at first", () => {
-  const window = new DelayWindow();
-  let now = 0;
-  const sizeAfter = (latency: number): number => {
-    window.responded(now, now + latency);
-    now += latency;
-    window.adjust(40, now / 20, false, now);
-    return window.size;
-  };
-  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
-  expect([400, 1200, 1800].map(sizeAfter)).toEqual([Infinity, Infinity, 50]);
-  expect(sizeAfter(5000)).toBe(8);
-  expect([50, 400, 1200].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
-});
-
-test("the front of a convoy doesn't double a window", () => {
-  const { window, respond } = limitedWindow();
-  respond(900);
-  const { size } = window;
-  respond(150, 2);
-  expect(window.size).toBeLessThan(1.2 * size);
-});
-
-test("a window at its minimum gains a call in each interval below the target", () => {
-  const { window, respond } = limitedWindow();
-  respond(900);
-  for (let failure = 0; failure < 2; failure += 1) {
-    const startedAt = Date.now();
-    vi.advanceTimersByTime(5000);
-    window.failed(startedAt, 20, Date.now());
-  }
-  const sizes = [window.size];
-  for (let interval = 0; interval < 3; interval += 1) {
-    respond(900);
-    sizes.push(window.size);
-  }
-  expect(sizes).toEqual([2, 3, 4, 5]);
-});
-
-test.for([
-  { refused: "every call", served: 0, size: 10 },
-  { refused: "every second call", served: 1, size: 20 },
-])("quick refusals of $refused take a window from 20 to $size", ({ served, size }) => {
-  const { window } = limitedWindow();
-  const now = Date.now();
-  for (let call = 0; call < 30; call += 1) {
-    window.failed(now, 20, now + 200);
-    if (served > 0) window.responded(now, now + 200);
-  }
-  expect(window.size).toBe(size);
-});
-
-test.for([
-  { failing: "one caller in ten", served: 9, size: Infinity },
-  { failing: "every caller", served: 0, size: 20 },
-])(
-  "if $failing times out after two seconds, an open window gets size $size",
-  ({ served, size }) => {
-    const window = new DelayWindow();
-    window.responded(0, 5);
-    window.adjust(40, 0, false, 5);
-    window.responded(5, 1800);
-    window.adjust(40, 0, false, 1800);
-    for (let call = 0; call < 40; call += 1) {
-      window.failed(2000, 40, 4000);
-      for (let each = 0; each < served; each += 1) window.responded(2000, 4000);
-    }
-    expect(window.size).toBe(size);
-  },
-);
-
-test("one lost call doesn't limit a window at a slow store, but four in a row do", () => {
-  const window = new DelayWindow();
-  window.responded(0, 5);
-  window.adjust(40, 0, false, 5);
-  window.responded(5, 1800);
-  window.adjust(40, 0, false, 1800);
-  const sizes = Array.from({ length: 4 }, () => {
-    window.failed(2000, 40, 12_000);
-    return window.size;
-  });
-  expect(sizes).toEqual([Infinity, Infinity, Infinity, 4]);
-});
-
 test("a store that has lost capacity is limited before calls with a short timeout fail", async () => {
   const store = queueOf(40);
   const model: Model = (now) => (now < 15_000 ? 5 : store(now));
@@ -321,36 +237,6 @@ test("a store that has lost capacity is limited before calls with a short timeou
 test("no call with a timeout of 3 s fails if latency climbs to 1.8 s", async () => {
   const model: Model = (now) => Math.min(1800, Math.max(5, 0.6 * (now - 12_000)));
   expect((await offer(model, 40, 0, { ...BOUNDS, timeoutMilliseconds: 3000 })).failed).toBe(0);
-});
-
-test("one call without a deadline doesn't keep a window lenient for impatient ones", () => {
-  const window = new DelayWindow();
-  window.arrived(Infinity);
-  for (let call = 0; call < 100; call += 1) window.arrived(3000);
-  let now = 0;
-  const sizeAfter = (latency: number): number => {
-    window.responded(now, now + latency);
-    now += latency;
-    window.adjust(40, now / 20, true, now);
-    return window.size;
-  };
-  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
-  expect([400, 1200, 1800, 2500].map(sizeAfter)).toEqual([Infinity, Infinity, 50, 16]);
-});
-
-test("a timeout just past the target still shrinks a window", () => {
-  const { window } = limitedWindow();
-  window.failed(Date.now(), 20, Date.now() + 1010);
-  expect(window.size).toBe(14);
-});
-
-test("a call's margin covers a recent slow interval, and returns to the usual latency", () => {
-  const { window, respond } = limitedWindow();
-  respond(6000);
-  respond(400);
-  expect(window.finishMilliseconds).toBeCloseTo(2850);
-  for (let interval = 0; interval < 20; interval += 1) respond(900);
-  expect(window.finishMilliseconds).toBe(1350);
 });
 
 test("a call that has just timed out keeps its place until it reports that", async () => {
@@ -364,71 +250,6 @@ test("under a growing load, no call is sent with too little time to finish", asy
   const store = queueOf(20);
   const { late } = await offer((now) => store(now) + (now % 3000 < 1000 ? 700 : 0), 20);
   expect(late).toBe(0);
-});
-
-test("a steady delay just after a peak doesn't shrink a window to nothing", () => {
-  const { window, respond } = limitedWindow();
-  respond(900);
-  for (let interval = 0; interval < 5; interval += 1) respond(1600);
-  expect(window.size).toBeGreaterThan(20);
-});
-
-test("a window that has taken others' queue for a delay returns to its target once it adds to it", () => {
-  const { window, respond } = limitedWindow();
-  for (let interval = 0; interval < 5; interval += 1) respond(1600, 400);
-  expect(window.size).toBeGreaterThan(40);
-  respond(5000, 400);
-  expect(window.size).toBe(8);
-  respond(1200, 400);
-  expect(window.size).toBeLessThan(8);
-});
-
-test("a window grows at a steady delay above the lenient target", () => {
-  const { window, respond } = limitedWindow();
-  for (let interval = 0; interval < 8; interval += 1) respond(4500, 400);
-  expect(window.size).toBeGreaterThan(100);
-});
-
-test("a window that has taken a steady delay for a queue gets room for its former load at once", () => {
-  const window = new DelayWindow();
-  let now = 0;
-  const sizeAfter = (latency: number): number => {
-    window.responded(now, now + latency);
-    now += latency;
-    window.adjust(Math.min(window.size, latency / 20), now / 20, true, now);
-    return window.size;
-  };
-  for (let interval = 0; interval < 300; interval += 1) sizeAfter(50);
-  const [limited, halved, restored] = [400, 1200, 3000, 5000, 5000, 5000].map(sizeAfter).slice(-3);
-  expect([limited, halved]).toEqual([37, 18]);
-  // At this delay, 50 calls a second need 250 places.
-  expect(restored).toBeGreaterThanOrEqual(250);
-});
-
-test.for([
-  { store: "stays saturated by others", othersPerSecond: 50, grows: false },
-  { store: "commits far fewer writes", othersPerSecond: 5, grows: true },
-])("if latency stays high and the store $store, a window grows: $grows", (story) => {
-  const window = new DelayWindow();
-  let [now, revision] = [0, 1];
-  const sizeAfter = (latency: number, perSecond = 50): number => {
-    revision += (perSecond * latency) / 1000;
-    window.responded(now, now + latency, revision);
-    now += latency;
-    window.adjust(40, 0, true, now);
-    return window.size;
-  };
-  expect([10, 200, 600, 1800, 900].map((latency) => sizeAfter(latency)).at(-1)).toBe(22);
-  sizeAfter(1400, story.othersPerSecond);
-  expect(sizeAfter(1100, story.othersPerSecond) > 22).toBe(story.grows);
-});
-
-test("a window that opens forgets its slow calls", () => {
-  const { window, respond } = limitedWindow();
-  respond(6000);
-  window.open();
-  respond(10);
-  expect(window.finishMilliseconds).toBe(15);
 });
 
 test("waiting calls leave in groups, although the store responds to one at a time", async () => {
@@ -464,19 +285,6 @@ test("a window keeps its limit between two convoys of calls, and opens after a r
   await vi.runAllTimersAsync();
   expect(await sizeAfter(2000)).toBeLessThan(100);
   expect(await sizeAfter(5000)).toBe(Infinity);
-});
-
-test("after a peak, a far store's window doubles while the latency shows no queue", () => {
-  const window = new DelayWindow();
-  let now = 0;
-  const sizeAfter = (latency: number): number => {
-    for (let call = 0; call < 500; call += 1) window.responded(now, now + latency);
-    now += latency;
-    window.adjust(100, 0, true, now);
-    return window.size;
-  };
-  expect([600, 1500, 5000].map(sizeAfter)).toEqual([Infinity, Infinity, 20]);
-  expect([600, 600, 900].map(sizeAfter)).toEqual([40, 80, 88]);
 });
 
 test("an overloaded store stays busy with a short queue, and only writes wait", async () => {

@@ -86,11 +86,7 @@ async function whenAdmitted(
   }
   try {
     const replies = await serve(admitted);
-    const last = lastFrameOf(replies);
-    // A quick refusal must not pass for the latency of a store that has time.
-    const failure = last !== undefined && "failure" in last ? errorOf(last.failure) : undefined;
-    const revision = last?.kind === "result" ? last.response.header.revision : undefined;
-    admission.leave(ticket, failure, revision);
+    admission.leave(ticket, failureIn(replies));
     return replies;
   } catch (error) {
     admission.leave(ticket, error);
@@ -98,10 +94,11 @@ async function whenAdmitted(
   }
 }
 
-/** Returns nothing for replies that are too long for a refusal, because the edge doesn't decode those. */
-function lastFrameOf(replies: MemberReplies): LinkReplyFrame | undefined {
+/** A quick refusal must not pass for the latency of a store that has time. */
+function failureIn(replies: MemberReplies): RpcError | undefined {
   if (!(replies instanceof Uint8Array) || replies.length > REFUSAL_BYTES_MAX) return undefined;
-  return knownFrames(replies).at(-1);
+  const last = knownFrames(replies).at(-1);
+  return last !== undefined && "failure" in last ? errorOf(last.failure) : undefined;
 }
 
 function withTimeout(batch: PostedBatch, timeoutMilliseconds: number): PostedBatch {

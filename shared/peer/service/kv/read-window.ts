@@ -54,6 +54,12 @@ export class ReadWindow {
     if (this.#running.size === 0 && this.#limit.size < Infinity) this.#limit.open();
   }
 
+  /** No read is ever lost, so a quiet time means nothing to a probe. */
+  #hasRoom(now: number): boolean {
+    const { size, probe } = this.#limit;
+    return this.#running.size < size || !!probe?.releases(this.#queue.waited(now), 0);
+  }
+
   #admit(now: number): void {
     const queue = this.#queue;
     if (this.#limit.isDue(now)) {
@@ -61,7 +67,7 @@ export class ReadWindow {
       this.#limit.adjust(this.#running.size, this.#started, hasQueue, now);
     }
     queue.reserveMilliseconds = this.#limit.finishMilliseconds;
-    while (queue.size > 0 && this.#running.size < this.#limit.size) {
+    while (queue.size > 0 && this.#hasRoom(now)) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
         read.refused(queue.pushback(now));
