@@ -50,9 +50,9 @@ export const CARRIED_SPAN_MILLISECONDS = 8000;
 export const CARRIED_PRIOR_MILLISECONDS = 400;
 /** A probe's window is this fraction of the calls in flight, which keeps a near store busy without a queue. */
 export const PROBE_CALLS_DIVISOR = 16;
-/** Unless the load has jumped, a probe holds a call for at most this fraction of its spare time, and for this long. */
-export const PROBE_HOLD_DIVISOR = 3;
-export const PROBE_HOLD_MILLISECONDS_MAX = 3000;
+/** Unless the load has jumped, a probe holds a call for at most this share of its spare time, and for this long. */
+export const PROBE_HOLD_SHARE = 0.45;
+export const PROBE_HOLD_MILLISECONDS_MAX = 4000;
 /** Lost calls may fill a probe's window. So after this quiet time it sends one more, which then overtakes them. */
 export const PROBE_QUIET_MILLISECONDS = 1000;
 /** A round is fast below this delay, or below this share of the latency before the probe. */

@@ -173,7 +173,8 @@ export class DelayWindow {
       return;
     }
     // Failures that follow fast responses are an outage, which a smaller window would not shorten.
-    if (state.kind === "open" && state.level <= targetFor(state.base)) return;
+    if (state.kind === "open" && !this.#probedLatency && state.level <= targetFor(state.base))
+      return;
     // While no queue is known, a lost call or a few impatient callers must not cost the others their calls.
     const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     if (state.kind !== "strict" && this.#failures < needed) return;

@@ -10,8 +10,8 @@ import {
   PROBE_EVIDENCE_MILLISECONDS,
   PROBE_FAST_MILLISECONDS,
   PROBE_FAST_SHARE,
-  PROBE_HOLD_DIVISOR,
   PROBE_HOLD_MILLISECONDS_MAX,
+  PROBE_HOLD_SHARE,
   PROBE_MILLISECONDS_MAX,
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
@@ -62,7 +62,7 @@ export class QueueProbe {
 
   /** Calls keep their order, so the most impatient one limits the hold of all. */
   arrived(timeoutMilliseconds: number): void {
-    const hold = (timeoutMilliseconds - this.#finishMilliseconds) / PROBE_HOLD_DIVISOR;
+    const hold = (timeoutMilliseconds - this.#finishMilliseconds) * PROBE_HOLD_SHARE;
     if (this.#holdMilliseconds < Infinity)
       this.#holdMilliseconds = Math.min(this.#holdMilliseconds, hold);
   }

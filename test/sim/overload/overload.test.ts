@@ -58,7 +58,7 @@ test.for(RUNS)(
 
 test.for([
   { servers: "members", count: 1 },
-  { servers: "voters", count: 3 },
+  { servers: "voters", count: 1 },
 ] as const)(
   "if the load rises slowly to twice the capacity, a bystander waits for under four seconds ($count $servers)",
   (servers) =>

@@ -92,8 +92,8 @@ test("after a probe has found no queue, only a far higher latency starts the nex
 });
 
 test.for([
-  { load: "a carried load", isCalm: true, timeout: 60_000, hold: 3000 },
-  { load: "a carried load", isCalm: true, timeout: 4500, hold: 600 },
+  { load: "a carried load", isCalm: true, timeout: 60_000, hold: 4000 },
+  { load: "a carried load", isCalm: true, timeout: 4500, hold: 810 },
   { load: "a new load", isCalm: false, timeout: 4500, hold: Infinity },
 ])("under $load, a timeout of $timeout ms gives a hold of $hold", ({ isCalm, timeout, hold }) => {
   const driven = isCalm ? new Driven().calm() : new Driven();
@@ -185,6 +185,13 @@ test("timeouts of the calls from before a probe end it, and limit the window", (
   const { window, now } = driven;
   for (let call = 0; call < 4; call += 1) window.failed(now - 100, 40, now + 9900);
   expect([window.probe, window.size]).toEqual([undefined, 4]);
+});
+
+test("timeouts after a probe are no outage, although the last step of the latency was below the target", () => {
+  const driven = new Driven().calm();
+  for (const latency of [300, 600, 950, 1050]) driven.respond(latency);
+  expect(driven.probe(5000)).toBe(Infinity);
+  expect(driven.fail(10_000, 4, 40)).toBe(4);
 });
 
 test.for([

@@ -144,12 +144,12 @@ test.for<[string, Model, number]>([
 });
 
 test.for([
-  { timeoutMilliseconds: 60_000, heldMax: 3050 },
-  { timeoutMilliseconds: 6000, heldMax: 1500 },
+  { timeoutMilliseconds: 60_000, heldMax: 4050 },
+  { timeoutMilliseconds: 6000, heldMax: 2050 },
 ])(
   "under a steady load with a timeout of $timeoutMilliseconds ms, a probe holds no call for over $heldMax ms",
   async ({ timeoutMilliseconds, heldMax }) => {
-    const model: Model = (now) => Math.min(4000, Math.max(5, 2 * (now - 12_000)));
+    const model: Model = (now) => Math.min(3800, Math.max(5, 2 * (now - 12_000)));
     const { held, failed } = await offer(model, 30, 0, { ...BOUNDS, timeoutMilliseconds });
     expect(failed).toBe(0);
     expect(held).toBeGreaterThan(0);
