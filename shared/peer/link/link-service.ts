@@ -678,7 +678,7 @@ class ServedLink implements LinkSession {
 
   #bye(code: number, error: RpcError): void {
     assert(this.#open, "a link closes once");
-    const bye = encodeReplyFrame({ kind: "bye", failure: linkFailure(error, false) });
+    const bye = encodeReplyFrame({ kind: "bye", failure: linkFailure(error, true) });
     const batch = joinFrames([...this.#outbox, bye]);
     this.closed();
     this.#port.send(batch);

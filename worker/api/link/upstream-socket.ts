@@ -269,7 +269,7 @@ export class UpstreamSocket {
     if (this.#isClosed) return;
     const bye = encodeReplyFrame({
       kind: "bye",
-      failure: linkFailure(this.#listener.visible(error), false),
+      failure: linkFailure(this.#listener.visible(error), true),
     });
     this.#listener.batch(joinFrames([bye]));
   }
