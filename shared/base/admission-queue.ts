@@ -96,10 +96,11 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size + this.#inFlight.size;
   }
 
-  /** Returns how long the work whose turn it is has waited; 0 if there is none. */
+  /** Returns how long the oldest work has waited; 0 if there is none. It looks at every flow. */
   waited(now: number): number {
-    for (const { next } of this.#flows.values()) return now - (next as Work).queuedAt;
-    return 0;
+    let oldest = now;
+    for (const { next } of this.#flows.values()) oldest = Math.min(oldest, (next as Work).queuedAt);
+    return now - oldest;
   }
 
   has(work: Work): boolean {

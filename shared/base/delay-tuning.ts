@@ -48,21 +48,21 @@ export const CARRIED_LATENCY_FACTOR = 4;
 export const CARRIED_SPAN_MILLISECONDS = 8000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
-/** A probe's window is this fraction of the calls in flight, which keeps a near store busy without a queue. */
-export const PROBE_CALLS_DIVISOR = 16;
-/** Unless the load has jumped, a probe holds a call for at most this share of its spare time, and for this long. */
+/** A probe's window is at least this share of the calls in flight, which keeps a near store busy without a queue. */
+export const PROBE_CALLS_SHARE = 0.0625;
+/** Under a steady load, a probe holds a call for at most this share of its spare time. No more spare time counts. */
 export const PROBE_HOLD_SHARE = 0.45;
-export const PROBE_HOLD_MILLISECONDS_MAX = 4000;
+export const PROBE_SPARE_MILLISECONDS_MAX = 9000;
 /** Lost calls may fill a probe's window. So after this quiet time it sends one more, which then overtakes them. */
 export const PROBE_QUIET_MILLISECONDS = 1000;
 /** A round is fast below this delay, or below this share of the latency before the probe. */
 export const PROBE_FAST_MILLISECONDS = 750;
 export const PROBE_FAST_SHARE = 0.62;
-/** So much evidence proves a queue. That takes one very fast round, or several fast ones. */
-export const PROBE_EVIDENCE_MILLISECONDS = 600;
+/** So much evidence proves a queue. One quick flush is too little, unless the latency has fallen by seconds. */
+export const PROBE_EVIDENCE_MILLISECONDS = 900;
 /** A probe goes on for this long after the queue has drained, or its calls would spoil the probes of other clients. */
 export const PROBE_MILLISECONDS_MIN = 1000;
-/** Without a proof, it ends this long after the queue would have drained. */
+/** Without a proof, it ends this long after the queue would have drained, or later if its last round was fast. */
 export const PROBE_MILLISECONDS_MAX = 2500;
 /** If a probe has found no queue, the next one needs this multiple of its latency. */
 export const PROBE_REPEAT_FACTOR = 1.8;

@@ -146,7 +146,7 @@ export class DelayWindow {
   /** Reports the store's response to a call. */
   responded(startedAt: number, now: number): void {
     const latency = now - startedAt;
-    this.probe?.responded(startedAt, latency - this.#lastLatency, now);
+    this.probe?.responded(startedAt, now);
     this.#lastLatency = latency;
     this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
@@ -289,14 +289,17 @@ export class DelayWindow {
     if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
     if (!isLong && latency <= this.#load.queuedFrom(this.#floor)) return;
     this.#resize(0, now);
-    this.probe = new QueueProbe(latency, inFlight, this.#load.isExceeded, now);
+    // If a probe has already found this climb to be no queue, the load's jump is not its cause.
+    const isJump = this.#load.isExceeded && !this.#probedLatency;
+    const climb = { latency, lastLatency: this.#lastLatency, floor: this.#floor, inFlight, isJump };
+    this.probe = new QueueProbe(climb, now);
     this.#size = this.probe.size;
     this.#probedLatency = latency;
   }
 
   /** `latency` is that of a round of calls, unless the probe has ended before the round. */
   #continueProbe(probe: QueueProbe, latency: number | undefined, now: number): void {
-    if (latency !== undefined) probe.measured(latency - this.#floor);
+    if (latency !== undefined) probe.measured(latency);
     this.#startInterval();
     this.#resizedAt = now;
     if (now < probe.endsAt) return;

@@ -6,53 +6,68 @@
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
   INTERVAL_MILLISECONDS,
-  PROBE_CALLS_DIVISOR,
+  PROBE_CALLS_SHARE,
   PROBE_EVIDENCE_MILLISECONDS,
   PROBE_FAST_MILLISECONDS,
   PROBE_FAST_SHARE,
-  PROBE_HOLD_MILLISECONDS_MAX,
   PROBE_HOLD_SHARE,
   PROBE_MILLISECONDS_MAX,
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
+  PROBE_SPARE_MILLISECONDS_MAX,
 } from "./delay-tuning.ts";
 
+export interface Climb {
+  readonly latency: number;
+  /** The latency of the last response, and the lowest ever. */
+  readonly lastLatency: number;
+  readonly floor: number;
+  readonly inFlight: number;
+  /** A jump of the load can queue many seconds of work before the latency shows it, so calls are held twice as long. */
+  readonly isJump: boolean;
+}
+
 export class QueueProbe {
+  /** The window during the probe. */
+  readonly size: number;
   /** The number of calls in flight at the start, and the highest latency among them. */
   readonly inFlight: number;
   latency: number;
   isProven = false;
+  readonly #climb: Climb;
   readonly #startedAt: number;
-  readonly #finishMilliseconds: number;
-  #holdMilliseconds: number;
+  /** The shortest time that a call can spare. Calls keep their order, so the most impatient one limits all holds. */
+  #spare = PROBE_SPARE_MILLISECONDS_MAX;
   /** When the calls from before the probe had ended. */
   #drainedAt = Infinity;
   /** The most by which one of those took longer than the one before it, as the first call of a slow flush does. */
   #step = 0;
+  #lastLatency: number;
   /** The sum of the times by which rounds of calls have beaten the limit for a fast one. Slow rounds use it up. */
   #evidence = 0;
 
-  /** A jump of the load can queue many seconds of work before the latency shows it, so its hold has no limit. */
-  constructor(latency: number, inFlight: number, isJump: boolean, now: number) {
+  constructor(climb: Climb, now: number) {
+    const { latency, floor, inFlight } = climb;
+    // A far store would idle without the calls that fill its round trip, and a burst would lose that time.
+    this.size = Math.ceil(inFlight * Math.max(PROBE_CALLS_SHARE, floor / latency));
     this.inFlight = inFlight;
     this.latency = latency;
+    this.#climb = climb;
+    this.#lastLatency = climb.lastLatency;
     this.#startedAt = now;
-    this.#finishMilliseconds = latency * FINISH_FACTOR;
-    this.#holdMilliseconds = isJump ? Infinity : PROBE_HOLD_MILLISECONDS_MAX;
-  }
-
-  /** The window during the probe. */
-  get size(): number {
-    return Math.ceil(this.inFlight / PROBE_CALLS_DIVISOR);
   }
 
   get endsAt(): number {
-    return this.#drainedAt + (this.isProven ? PROBE_MILLISECONDS_MIN : PROBE_MILLISECONDS_MAX);
+    if (this.isProven) return this.#drainedAt + PROBE_MILLISECONDS_MIN;
+    const extension = this.#evidence > 0 ? PROBE_MILLISECONDS_MIN : 0;
+    return this.#drainedAt + PROBE_MILLISECONDS_MAX + extension;
   }
 
   /** How long a call may be held. After a fast round, it has time to spare, and sending it would spoil the next one. */
   get holdMilliseconds(): number {
-    return this.#evidence > 0 ? Infinity : Math.max(INTERVAL_MILLISECONDS, this.#holdMilliseconds);
+    if (this.#evidence > 0) return Infinity;
+    const hold = this.#spare * PROBE_HOLD_SHARE * (this.#climb.isJump ? 2 : 1);
+    return Math.max(INTERVAL_MILLISECONDS, hold);
   }
 
   /** Whether a call starts although the window is full. `quiet` is the time since the last start or success. */
@@ -60,18 +75,16 @@ export class QueueProbe {
     return waited >= this.holdMilliseconds || quiet >= PROBE_QUIET_MILLISECONDS;
   }
 
-  /** Calls keep their order, so the most impatient one limits the hold of all. */
   arrived(timeoutMilliseconds: number): void {
-    const hold = (timeoutMilliseconds - this.#finishMilliseconds) * PROBE_HOLD_SHARE;
-    if (this.#holdMilliseconds < Infinity)
-      this.#holdMilliseconds = Math.min(this.#holdMilliseconds, hold);
+    this.#spare = Math.min(this.#spare, timeoutMilliseconds - this.#climb.latency * FINISH_FACTOR);
   }
 
-  /** `step` is the time by which this call took longer than the last one. */
-  responded(startedAt: number, step: number, now: number): void {
+  responded(startedAt: number, now: number): void {
     if (startedAt > this.#startedAt) return this.waiting(startedAt, now);
-    this.latency = Math.max(this.latency, now - startedAt);
-    this.#step = Math.max(this.#step, step);
+    const latency = now - startedAt;
+    this.latency = Math.max(this.latency, latency);
+    this.#step = Math.max(this.#step, latency - this.#lastLatency);
+    this.#lastLatency = latency;
   }
 
   /** Reports the oldest call in flight. */
@@ -79,12 +92,12 @@ export class QueueProbe {
     if (startedAt > this.#startedAt) this.#drainedAt = Math.min(this.#drainedAt, now);
   }
 
-  /** Reports the time that a round of calls took beyond the lowest latency ever. */
-  measured(delay: number): void {
+  /** Reports the latency of a round of calls. */
+  measured(latency: number): void {
     // Clients that are already limited keep a short queue, so a large fall counts as fast too.
     // But where latency has risen in large steps, a fall may be one quick flush among slow ones.
     const fast = Math.max(PROBE_FAST_MILLISECONDS, this.latency * PROBE_FAST_SHARE - this.#step);
-    this.#evidence = Math.max(0, this.#evidence + fast - delay);
+    this.#evidence = Math.max(0, this.#evidence + this.#climb.floor + fast - latency);
     this.isProven ||= this.#evidence >= PROBE_EVIDENCE_MILLISECONDS;
   }
 }

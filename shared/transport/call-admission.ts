@@ -64,6 +64,8 @@ class CallWindow {
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly #kind: CallKind;
   started = 0;
+  /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
+  waiting = 0;
   /** When a call last started or succeeded. */
   activeAt = 0;
   /** The start of the newest call that has had a response, and the time of the last response. */
@@ -189,7 +191,9 @@ export class CallAdmission {
     const expiresAt = now + bounds.timeoutMilliseconds;
     window.limit.arrived(bounds.timeoutMilliseconds);
     this.#admit(window, now);
-    if (this.#hasRoom(window, now)) return this.#issue(window, expiresAt, now);
+    // Calls that have just been admitted resume later, and on a link this one must not overtake them.
+    const isNext = this.#callsMax === Infinity || !window.waiting;
+    if (isNext && this.#hasRoom(window, now)) return this.#issue(window, expiresAt, now);
     return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
   }
 
@@ -218,7 +222,7 @@ export class CallAdmission {
     signal,
   }: CallBounds): Promise<Ticket | undefined> | undefined {
     const window = this.#windows.get("write");
-    if (this.#callsMax === Infinity || !window?.queue.size) return undefined;
+    if (this.#callsMax === Infinity || !window?.waiting) return undefined;
     const now = this.#now();
     const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds };
     return this.#wait(window, queued, signal).catch(() => undefined);
@@ -261,6 +265,7 @@ export class CallAdmission {
     const { queue } = window;
     const { queuedAt, expiresAt } = queued;
     let cancelTimer = (): void => undefined;
+    window.waiting += 1;
     const result = await new Promise<Ticket | RpcError>((settle) => {
       const call = { ...queued, settle };
       const fail = (error: RpcError): void => {
@@ -281,6 +286,7 @@ export class CallAdmission {
       queue.add(call);
       check();
     });
+    window.waiting -= 1;
     // Another request may have admitted the call, and in a Worker only the call's own can cancel its timer.
     cancelTimer();
     if (result instanceof RpcError) throw result;

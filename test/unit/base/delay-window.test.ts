@@ -57,8 +57,8 @@ test.for([
 
 test("one fairly fast round among slow ones proves no queue", () => {
   const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800, 800, 1800]) driven.respond(latency);
-  expect(driven.probe(800)).toBe(Infinity);
+  for (const latency of [400, 1200, 1800, 500]) driven.respond(latency);
+  expect(driven.probe(1800)).toBe(Infinity);
 });
 
 test.for([
@@ -84,6 +84,17 @@ test("a probe that has found a queue goes on for a second, so that other clients
   expect([50, 500, 400, 200].map((each) => driven.respond(each))).toEqual([3, 3, 3, 20]);
 });
 
+test("a probe whose last round was fast gets time for another", () => {
+  const driven = new Driven().calm();
+  for (const latency of [400, 1200, 1800, 1800, 2300, 400]) driven.respond(latency);
+  expect(driven.probe(400)).toBe(20);
+});
+
+test("a far store's probe keeps the round trip full", () => {
+  const { respond } = new Driven();
+  expect([400, 1000, 2500].map((each) => respond(each, 40, 3000)).at(-1)).toBe(480);
+});
+
 test("after a probe has found no queue, only a far higher latency starts the next one", () => {
   const driven = new Driven().calm();
   for (const latency of [400, 1200, 1800]) driven.respond(latency);
@@ -92,9 +103,9 @@ test("after a probe has found no queue, only a far higher latency starts the nex
 });
 
 test.for([
-  { load: "a carried load", isCalm: true, timeout: 60_000, hold: 4000 },
+  { load: "a carried load", isCalm: true, timeout: 60_000, hold: 4050 },
   { load: "a carried load", isCalm: true, timeout: 4500, hold: 810 },
-  { load: "a new load", isCalm: false, timeout: 4500, hold: Infinity },
+  { load: "a new load", isCalm: false, timeout: 4500, hold: 2430 },
 ])("under $load, a timeout of $timeout ms gives a hold of $hold", ({ isCalm, timeout, hold }) => {
   const driven = isCalm ? new Driven().calm() : new Driven();
   for (const latency of [50, 400, 1200, 1800]) driven.respond(latency);

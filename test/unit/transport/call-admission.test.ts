@@ -1,7 +1,8 @@
 /** The client's admission control must limit a modelled store's queue, and nothing that only looks like one. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
-import { CallAdmission } from "../../../shared/transport/call-admission.ts";
+import type { DelayWindow } from "../../../shared/base/delay-window.ts";
+import { CallAdmission, type CallBounds } from "../../../shared/transport/call-admission.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
@@ -39,7 +40,7 @@ function flushesOf(times: readonly number[], from: number): Model {
 }
 
 /** Starts 50 puts a second, and a fifth of that before `jumpAt`. */
-async function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
+async function offer(model: Model, seconds = 30, jumpAt = 0, bounds: CallBounds = BOUNDS) {
   const admission = new CallAdmission(Date.now);
   const counts = { waited: 0, held: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
@@ -138,13 +139,14 @@ test.for<[string, Model, number]>([
     12_000,
   ],
   ["it swings up to 6 s", (now) => 3005 - 3000 * Math.cos(Math.max(0, now - 12_000) / 3000), 0],
+  ["latency climbs to 6 s in the load's first 10 s", (now) => Math.min(6000, 5 + 0.6 * now), 0],
   ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
 ])("no call fails if %s", async ([, model, jumpAt]) => {
   expect((await offer(model, 50, jumpAt)).failed).toBe(0);
 });
 
 test.for([
-  { timeoutMilliseconds: 60_000, heldMax: 4050 },
+  { timeoutMilliseconds: 60_000, heldMax: 4100 },
   { timeoutMilliseconds: 6000, heldMax: 2050 },
 ])(
   "under a steady load with a timeout of $timeoutMilliseconds ms, a probe holds no call for over $heldMax ms",
@@ -154,6 +156,44 @@ test.for([
     expect(failed).toBe(0);
     expect(held).toBeGreaterThan(0);
     expect(held).toBeLessThan(heldMax);
+  },
+);
+
+test("a quiet tenant's new calls don't keep a busy tenant's calls held", async () => {
+  let calls = 0;
+  const bounds = {
+    timeoutMilliseconds: 10_000,
+    get flow() {
+      return (calls += 1) % 10 === 0 ? 1 : 2;
+    },
+  };
+  const model: Model = (now) => Math.min(6000, Math.max(5, 0.6 * (now - 12_000)));
+  const { held, failed } = await offer(model, 40, 0, bounds);
+  expect(failed).toBe(0);
+  expect(held).toBeLessThan(4100);
+});
+
+test.for([
+  { call: "a write", request: PUT },
+  { call: "a revocation", request: untyped({ method: "leaseRevoke" }) as LinkRequest },
+])(
+  "on a link, $call doesn't overtake the writes that a probe's end has admitted",
+  async ({ request }) => {
+    const admission = new CallAdmission(Date.now, 1000);
+    const sent: string[] = [];
+    const send = async (name: string, each = PUT) => {
+      const entering = admission.enter(each, BOUNDS);
+      const ticket = entering instanceof Promise ? await entering : entering;
+      sent.push(name);
+      return ticket;
+    };
+    const limit = (await send("first"))?.window.limit as DelayWindow;
+    const size = vi.spyOn(limit, "size", "get").mockReturnValue(1);
+    const calls = [send("held")];
+    size.mockRestore();
+    calls.push(send("ends the probe"), send("last", request));
+    await Promise.all(calls);
+    expect(sent).toEqual(["first", "held", "ends the probe", "last"]);
   },
 );
 
