@@ -1,10 +1,9 @@
 /**
- * The rate at which calls have recently ended, with or without success, and their usual latency. As in a leaky bucket,
- * the calls above that rate add up. So a jump shows at once, and the chance clusters of a light load don't count.
+ * The rate at which calls have recently ended, with or without success. As in a leaky bucket, the calls above that
+ * rate add up. So a jump shows at once, and the chance clusters of a light load don't count.
  */
 import {
   CARRIED_FACTOR,
-  CARRIED_LATENCY_FACTOR,
   CARRIED_PRIOR_MILLISECONDS,
   CARRIED_SLACK_CALLS,
   CARRIED_SLACK_MILLISECONDS,
@@ -14,8 +13,6 @@ import {
 export class CarriedLoad {
   /** In calls per millisecond. */
   #rate = 0;
-  /** The average latency, in which the time before the first call counts as calm. */
-  #latency = 0;
   /** The time that the rate covers. Older time counts less. */
   #span = CARRIED_PRIOR_MILLISECONDS;
   /** The calls in flight that started above that rate. At first, all count. */
@@ -26,20 +23,13 @@ export class CarriedLoad {
     return this.#excess > CARRIED_SLACK_CALLS + this.#rate * CARRIED_SLACK_MILLISECONDS;
   }
 
-  /** Returns the latency beyond which a rise of the load is the likely cause. `floor` is the lowest latency ever. */
-  queuedFrom(floor: number): number {
-    // A new load has no average yet. But where even the fastest call is slow, others may well take a multiple of that.
-    const usualDelay = Math.max(floor, this.#latency - floor);
-    return this.isExceeded ? floor + CARRIED_LATENCY_FACTOR * usualDelay : Infinity;
-  }
-
   /** Returns the number of calls in flight that the known rate has at this latency, by Little's law. */
   callsAt(latency: number): number {
     return this.#rate * latency;
   }
 
-  /** `started` is the number of calls that have ever started. `latency` has held since the last update. */
-  update(started: number, inFlight: number, latency: number, now: number): void {
+  /** `started` is the number of calls that have ever started. */
+  update(started: number, inFlight: number, now: number): void {
     const last = this.#last;
     this.#last = { started, inFlight, at: now };
     if (!last) return;
@@ -53,6 +43,5 @@ export class CarriedLoad {
     // If late responses lowered the rate, a steady load would soon exceed it. So only a falling load lowers it.
     const carried = Math.min(calls, Math.max(expected, calls + last.inFlight - inFlight));
     this.#rate += (carried - expected) / this.#span;
-    this.#latency += (latency - this.#latency) * (1 - kept);
   }
 }

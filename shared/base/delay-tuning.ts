@@ -42,14 +42,13 @@ export const CARRIED_FACTOR = 1.4;
 /** Bursts may exceed that by so many calls, plus the usual calls of this time. */
 export const CARRIED_SLACK_CALLS = 8;
 export const CARRIED_SLACK_MILLISECONDS = 250;
-/** A delay up to this multiple of the usual one is no news, and so doesn't show a queue. */
-export const CARRIED_LATENCY_FACTOR = 4;
-/** The rate and the latency are averages over about this time. */
+/** The rate is an average over about this time. */
 export const CARRIED_SPAN_MILLISECONDS = 8000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
-/** A probe's window is at least this share of the calls in flight, which keeps a near store busy without a queue. */
-export const PROBE_CALLS_SHARE = 0.0625;
+/** A probe's window, as a share of the calls in flight. Less would leave a store idle, and more would keep a queue. */
+export const PROBE_CALLS_SHARE_MIN = 0.0625;
+export const PROBE_CALLS_SHARE_MAX = 0.25;
 /** Under a steady load, a probe holds a call for at most this share of its spare time. No more spare time counts. */
 export const PROBE_HOLD_SHARE = 0.45;
 export const PROBE_SPARE_MILLISECONDS_MAX = 9000;
@@ -64,5 +63,7 @@ export const PROBE_EVIDENCE_MILLISECONDS = 900;
 export const PROBE_MILLISECONDS_MIN = 1000;
 /** Without a proof, it ends this long after the queue would have drained, or later if its last round was fast. */
 export const PROBE_MILLISECONDS_MAX = 2500;
+/** After a jump of the load, this multiple of the lenient target needs no proof. Held calls could no longer finish. */
+export const URGENT_FACTOR = 1.5;
 /** If a probe has found no queue, the next one needs this multiple of its latency. */
 export const PROBE_REPEAT_FACTOR = 1.8;

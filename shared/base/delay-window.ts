@@ -3,6 +3,7 @@
  * member's long reads. It has no clock or timer.
  *
  *     open --latency climbs, and a probe finds a queue--> strict
+ *     open --a jump of the load raises it for seconds---> strict
  *     open --slow calls fail in a row-------------------> lenient, or strict after a jump of the load
  *     strict --half the window doesn't lower latency----> lenient
  *     lenient --latency passes the lenient target-------> strict
@@ -51,6 +52,7 @@ import {
   TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
+  URGENT_FACTOR,
 } from "./delay-tuning.ts";
 import { QueueProbe } from "./queue-probe.ts";
 
@@ -115,7 +117,7 @@ export class DelayWindow {
   #load = new CarriedLoad();
   /** The latency of the last response. */
   #lastLatency = 0;
-  /** The latency at which the last probe began; 0 once the latency has been low, or the window strict. */
+  /** The latency at which the last probe began; 0 once the latency has been low, or a limit has been lifted. */
   #probedLatency = 0;
 
   /**
@@ -183,7 +185,7 @@ export class DelayWindow {
     else this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     const factor = Math.min(SHRINK_MIN, target / latency);
-    this.#resize((probe?.inFlight ?? Math.min(this.#size, inFlight)) * factor, now);
+    this.#resize((probe?.climb.inFlight ?? Math.min(this.#size, inFlight)) * factor, now);
   }
 
   /**
@@ -195,7 +197,7 @@ export class DelayWindow {
     if (this.probe) return this.probe.waiting(startedAt, now);
     if (state.kind !== "open" || !this.suspectsQueue) return;
     // If a jump of the load stops all responses, no interval ends that would show it.
-    this.#load.update(started, inFlight, this.#latency, now);
+    this.#load.update(started, inFlight, now);
     const latency = now - startedAt;
     const isClimb =
       latency > Math.max(targetFor(state.base), state.level) && startedAt <= state.steppedAt;
@@ -221,7 +223,7 @@ export class DelayWindow {
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
     // An interval that has run out of time may have seen only the front of a convoy.
     const latencyMax = samples.length < this.size ? Math.max(latency, this.#latency) : latency;
-    if (state.kind === "open") this.#load.update(started, inFlight, this.#latency, now);
+    if (state.kind === "open") this.#load.update(started, inFlight, now);
     this.#latency = latency;
     this.#swing = Math.min(
       SWING_MILLISECONDS_MAX,
@@ -249,6 +251,7 @@ export class DelayWindow {
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
     if (this.#state.kind === "strict") this.#load = new CarriedLoad();
+    if (this.#state.kind !== "open") this.#probedLatency = 0;
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
     this.probe = undefined;
@@ -287,7 +290,7 @@ export class DelayWindow {
   /** Starts a probe if this climb is long, or has come with a jump of the load. */
   #checkClimb(latency: number, inFlight: number, isLong: boolean, now: number): void {
     if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
-    if (!isLong && latency <= this.#load.queuedFrom(this.#floor)) return;
+    if (!isLong && !this.#load.isExceeded) return;
     this.#resize(0, now);
     // If a probe has already found this climb to be no queue, the load's jump is not its cause.
     const isJump = this.#load.isExceeded && !this.#probedLatency;
@@ -303,7 +306,9 @@ export class DelayWindow {
     this.#startInterval();
     this.#resizedAt = now;
     if (now < probe.endsAt) return;
-    if (probe.isProven) return this.#beStrict(probe.latency, probe.inFlight, now);
+    // An overloaded voter can stall for a whole probe. If a jump has raised latency so far, leases can't wait for more.
+    const isUrgent = probe.climb.isJump && probe.latency > URGENT_FACTOR * this.#lenientTarget;
+    if (probe.isProven || isUrgent) return this.#beStrict(probe.latency, probe.climb.inFlight, now);
     // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
     this.#resize(Infinity, now + 1);
   }
@@ -313,7 +318,6 @@ export class DelayWindow {
     const target = targetFor(this.#floor);
     this.#resize(inFlight * Math.min(1 / 2, target / latency), now);
     const trial = { at: now, size: this.#size, latency };
-    this.#probedLatency = 0;
     this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
   }
 

@@ -6,7 +6,8 @@
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
   INTERVAL_MILLISECONDS,
-  PROBE_CALLS_SHARE,
+  PROBE_CALLS_SHARE_MAX,
+  PROBE_CALLS_SHARE_MIN,
   PROBE_EVIDENCE_MILLISECONDS,
   PROBE_FAST_MILLISECONDS,
   PROBE_FAST_SHARE,
@@ -15,6 +16,7 @@ import {
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
   PROBE_SPARE_MILLISECONDS_MAX,
+  TARGET_MILLISECONDS,
 } from "./delay-tuning.ts";
 
 export interface Climb {
@@ -23,18 +25,17 @@ export interface Climb {
   readonly lastLatency: number;
   readonly floor: number;
   readonly inFlight: number;
-  /** A jump of the load can queue many seconds of work before the latency shows it, so calls are held twice as long. */
+  /** A jump of the load can queue many seconds of work before the latency shows it, so calls are held longer. */
   readonly isJump: boolean;
 }
 
 export class QueueProbe {
   /** The window during the probe. */
   readonly size: number;
-  /** The number of calls in flight at the start, and the highest latency among them. */
-  readonly inFlight: number;
+  readonly climb: Climb;
+  /** The highest latency among the calls from before the probe. */
   latency: number;
   isProven = false;
-  readonly #climb: Climb;
   readonly #startedAt: number;
   /** The shortest time that a call can spare. Calls keep their order, so the most impatient one limits all holds. */
   #spare = PROBE_SPARE_MILLISECONDS_MAX;
@@ -49,10 +50,10 @@ export class QueueProbe {
   constructor(climb: Climb, now: number) {
     const { latency, floor, inFlight } = climb;
     // A far store would idle without the calls that fill its round trip, and a burst would lose that time.
-    this.size = Math.ceil(inFlight * Math.max(PROBE_CALLS_SHARE, floor / latency));
-    this.inFlight = inFlight;
+    const share = Math.min(PROBE_CALLS_SHARE_MAX, Math.max(PROBE_CALLS_SHARE_MIN, floor / latency));
+    this.size = Math.ceil(inFlight * share);
     this.latency = latency;
-    this.#climb = climb;
+    this.climb = climb;
     this.#lastLatency = climb.lastLatency;
     this.#startedAt = now;
   }
@@ -65,8 +66,9 @@ export class QueueProbe {
 
   /** How long a call may be held. After a fast round, it has time to spare, and sending it would spoil the next one. */
   get holdMilliseconds(): number {
-    if (this.#evidence > 0) return Infinity;
-    const hold = this.#spare * PROBE_HOLD_SHARE * (this.#climb.isJump ? 2 : 1);
+    const { isJump } = this.climb;
+    if (this.#evidence > 0 || (isJump && this.#drainedAt === Infinity)) return Infinity;
+    const hold = this.#spare * PROBE_HOLD_SHARE * (isJump ? 2 : 1);
     return Math.max(INTERVAL_MILLISECONDS, hold);
   }
 
@@ -76,7 +78,9 @@ export class QueueProbe {
   }
 
   arrived(timeoutMilliseconds: number): void {
-    this.#spare = Math.min(this.#spare, timeoutMilliseconds - this.#climb.latency * FINISH_FACTOR);
+    const { isJump, latency } = this.climb;
+    const expected = isJump ? TARGET_MILLISECONDS : latency;
+    this.#spare = Math.min(this.#spare, timeoutMilliseconds - expected * FINISH_FACTOR);
   }
 
   responded(startedAt: number, now: number): void {
@@ -97,7 +101,7 @@ export class QueueProbe {
     // Clients that are already limited keep a short queue, so a large fall counts as fast too.
     // But where latency has risen in large steps, a fall may be one quick flush among slow ones.
     const fast = Math.max(PROBE_FAST_MILLISECONDS, this.latency * PROBE_FAST_SHARE - this.#step);
-    this.#evidence = Math.max(0, this.#evidence + this.#climb.floor + fast - latency);
+    this.#evidence = Math.max(0, this.#evidence + this.climb.floor + fast - latency);
     this.isProven ||= this.#evidence >= PROBE_EVIDENCE_MILLISECONDS;
   }
 }

@@ -19,7 +19,7 @@ function isExceededAfter(phases: readonly Phase[]): boolean {
       now += 100;
       started += perSecond / 10;
       inFlight = isServed ? 0 : inFlight + perSecond / 10;
-      load.update(started, inFlight, 0, now);
+      load.update(started, inFlight, now);
     }
   }
   return load.isExceeded;
@@ -44,16 +44,4 @@ test.for<[string, readonly Phase[]]>([
   ["the load of a minute ago", [calm(30, 100), calm(60, 10), { seconds: 1, perSecond: 100 }]],
 ])("%s is too much", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(true);
-});
-
-test.for([
-  { store: "a near store", floor: 5, usual: 10, queuedFrom: 25 },
-  { store: "a far store", floor: 300, usual: 320, queuedFrom: 1500 },
-  { store: "a store that has become slow", floor: 5, usual: 505, queuedFrom: 2005 },
-])("after a jump at $store, latency shows a queue from $queuedFrom ms", (expected) => {
-  const load = new CarriedLoad();
-  for (let now = 0; now <= 100_000; now += 100) load.update(now / 10, 0, expected.usual, now);
-  expect(load.queuedFrom(expected.floor)).toBe(Infinity);
-  load.update(10_500, 500, expected.usual, 100_100);
-  expect(load.queuedFrom(expected.floor)).toBeCloseTo(expected.queuedFrom, 1);
 });

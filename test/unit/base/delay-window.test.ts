@@ -102,12 +102,32 @@ test("after a probe has found no queue, only a far higher latency starts the nex
   expect([2000, 3000, 3400].map((each) => driven.respond(each))).toEqual([Infinity, Infinity, 3]);
 });
 
+test("after a jump of the load, a probe holds all calls until the queue has drained", () => {
+  const driven = new Driven();
+  for (const latency of [50, 400, 1200]) driven.respond(latency);
+  driven.window.arrived(4500);
+  expect(driven.window.probe?.holdMilliseconds).toBe(Infinity);
+  driven.respond(1800);
+  expect(driven.window.probe?.holdMilliseconds).toBe(2700);
+});
+
 test.for([
-  { load: "a carried load", isCalm: true, timeout: 60_000, hold: 4050 },
-  { load: "a carried load", isCalm: true, timeout: 4500, hold: 810 },
-  { load: "a new load", isCalm: false, timeout: 4500, hold: 2430 },
-])("under $load, a timeout of $timeout ms gives a hold of $hold", ({ isCalm, timeout, hold }) => {
-  const driven = isCalm ? new Driven().calm() : new Driven();
+  { latency: 5000, size: Infinity },
+  { latency: 8000, size: 5 },
+])(
+  "if a jump has raised latency to $latency ms, and the store stalls, the window gets size $size",
+  ({ latency, size }) => {
+    const driven = new Driven();
+    for (const each of [50, 400, latency]) driven.respond(each);
+    expect(driven.probe(latency)).toBe(size);
+  },
+);
+
+test.for([
+  { timeout: 60_000, hold: 4050 },
+  { timeout: 4500, hold: 810 },
+])("under a carried load, a timeout of $timeout ms gives a hold of $hold", ({ timeout, hold }) => {
+  const driven = new Driven().calm();
   for (const latency of [50, 400, 1200, 1800]) driven.respond(latency);
   driven.window.arrived(timeout);
   expect(driven.window.probe?.holdMilliseconds).toBe(hold);
