@@ -13,6 +13,7 @@ const RELEASE: LinkRequest = untyped({
   op: { kind: "deleteRange", rangeEnd: [] },
 });
 const RENEWAL: LinkRequest = untyped({ method: "leaseKeepAlive" });
+const REVOCATION: LinkRequest = untyped({ method: "leaseRevoke" });
 const BOUNDS = { timeoutMilliseconds: 10_000, flow: undefined };
 
 beforeEach(() => void vi.useFakeTimers({ now: 0 }));
@@ -175,7 +176,7 @@ test("a quiet tenant's new calls don't keep a busy tenant's calls held", async (
 
 test.for([
   { call: "a write", request: PUT },
-  { call: "a revocation", request: untyped({ method: "leaseRevoke" }) as LinkRequest },
+  { call: "a revocation", request: REVOCATION },
 ])(
   "on a link, $call doesn't overtake the writes that a probe's end has admitted",
   async ({ request }) => {
