@@ -58,9 +58,9 @@ export const PROBE_QUIET_MILLISECONDS = 1000;
 export const PROBE_FAST_MILLISECONDS = 750;
 export const PROBE_FAST_SHARE = 0.62;
 /** So much evidence proves a queue. One quick flush is too little, unless the latency has fallen by seconds. */
-export const PROBE_EVIDENCE_MILLISECONDS = 900;
+export const PROBE_EVIDENCE_MILLISECONDS = 750;
 /** A probe goes on for this long after the queue has drained, or its calls would spoil the probes of other clients. */
-export const PROBE_MILLISECONDS_MIN = 1000;
+export const PROBE_MILLISECONDS_MIN = 1500;
 /** Without a proof, it ends this long after the queue would have drained, or later if its last round was fast. */
 export const PROBE_MILLISECONDS_MAX = 2500;
 /** After a jump of the load, this multiple of the lenient target needs no proof. Held calls could no longer finish. */

@@ -50,8 +50,8 @@ export class QueueProbe {
   constructor(climb: Climb, now: number) {
     const { latency, floor, inFlight } = climb;
     // A far store would idle without the calls that fill its round trip, and a burst would lose that time.
-    const share = Math.min(PROBE_CALLS_SHARE_MAX, Math.max(PROBE_CALLS_SHARE_MIN, floor / latency));
-    this.size = Math.ceil(inFlight * share);
+    const roundTrip = Math.floor(inFlight * Math.min(PROBE_CALLS_SHARE_MAX, floor / latency));
+    this.size = Math.max(roundTrip, Math.ceil(inFlight * PROBE_CALLS_SHARE_MIN));
     this.latency = latency;
     this.climb = climb;
     this.#lastLatency = climb.lastLatency;
@@ -60,7 +60,7 @@ export class QueueProbe {
 
   get endsAt(): number {
     if (this.isProven) return this.#drainedAt + PROBE_MILLISECONDS_MIN;
-    const extension = this.#evidence > 0 ? PROBE_MILLISECONDS_MIN : 0;
+    const extension = this.#evidence > 0 ? TARGET_MILLISECONDS : 0;
     return this.#drainedAt + PROBE_MILLISECONDS_MAX + extension;
   }
 

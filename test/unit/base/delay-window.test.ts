@@ -57,7 +57,7 @@ test.for([
 
 test("one fairly fast round among slow ones proves no queue", () => {
   const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800, 500]) driven.respond(latency);
+  for (const latency of [400, 1200, 1800, 700]) driven.respond(latency);
   expect(driven.probe(1800)).toBe(Infinity);
 });
 
@@ -78,16 +78,16 @@ test.for([
   },
 );
 
-test("a probe that has found a queue goes on for a second, so that other clients find it too", () => {
+test("a probe that has found a queue goes on for a while, so that other clients find it too", () => {
   const driven = new Driven().calm();
   for (const latency of [400, 1200, 1800]) driven.respond(latency);
-  expect([50, 500, 400, 200].map((each) => driven.respond(each))).toEqual([3, 3, 3, 20]);
+  expect([50, 700, 700, 200].map((each) => driven.respond(each))).toEqual([3, 3, 3, 20]);
 });
 
 test("a probe whose last round was fast gets time for another", () => {
   const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800, 1800, 2300, 400]) driven.respond(latency);
-  expect(driven.probe(400)).toBe(20);
+  for (const latency of [400, 1200, 1800, 1800, 2000, 700]) driven.respond(latency);
+  expect(driven.probe(700)).toBe(20);
 });
 
 test("a far store's probe keeps the round trip full", () => {
