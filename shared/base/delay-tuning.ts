@@ -15,6 +15,8 @@ export const TIMEOUT_DECAY = 0.99;
 export const LENIENT_GROW_MIN = 1.25;
 /** Without a jump of the load, a probe needs so many steps of the latency in a row. */
 export const LONG_CLIMB_STEPS = 3;
+/** Any probe needs this multiple of the lowest latency, because on slow storage a call may need several flushes. */
+export const PROBE_FLOOR_FACTOR = 4.5;
 /** Latencies that differ by less than this factor count as equal. */
 export const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */

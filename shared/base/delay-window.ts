@@ -36,6 +36,7 @@ import {
   LENIENT_GROW_MIN,
   LENIENT_SHARE,
   LONG_CLIMB_STEPS,
+  PROBE_FLOOR_FACTOR,
   PROBE_REPEAT_FACTOR,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
@@ -290,7 +291,7 @@ export class DelayWindow {
   /** Starts a probe if this climb is long, or has come with a jump of the load. */
   #checkClimb(latency: number, inFlight: number, isLong: boolean, now: number): void {
     if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
-    if (!isLong && !this.#load.isExceeded) return;
+    if (latency <= PROBE_FLOOR_FACTOR * this.#floor || !(isLong || this.#load.isExceeded)) return;
     this.#resize(0, now);
     // If a probe has already found this climb to be no queue, the load's jump is not its cause.
     const isJump = this.#load.isExceeded && !this.#probedLatency;

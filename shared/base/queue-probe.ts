@@ -64,10 +64,10 @@ export class QueueProbe {
     return this.#drainedAt + PROBE_MILLISECONDS_MAX + extension;
   }
 
-  /** How long a call may be held. After a fast round, it has time to spare, and sending it would spoil the next one. */
+  /** How long a call may be held. After a proof, sending it would only spoil the probes of other clients. */
   get holdMilliseconds(): number {
     const { isJump } = this.climb;
-    if (this.#evidence > 0 || (isJump && this.#drainedAt === Infinity)) return Infinity;
+    if (this.isProven || (isJump && this.#drainedAt === Infinity)) return Infinity;
     const hold = this.#spare * PROBE_HOLD_SHARE * (isJump ? 2 : 1);
     return Math.max(INTERVAL_MILLISECONDS, hold);
   }
