@@ -17,6 +17,7 @@ export class CarriedLoad {
   #span = CARRIED_PRIOR_MILLISECONDS;
   /** The calls in flight that started above that rate. At first, all count. */
   #excess = Infinity;
+  #offered: { readonly started: number; readonly at: number } | undefined;
   #last: { readonly started: number; readonly inFlight: number; readonly at: number } | undefined;
 
   get isExceeded(): boolean {
@@ -28,16 +29,31 @@ export class CarriedLoad {
     return this.#rate * latency;
   }
 
+  /** Makes the current load count as carried, so that only a further rise is a jump. */
+  accept(callsPerMillisecond: number): void {
+    this.#rate = Math.max(this.#rate, callsPerMillisecond);
+    this.#excess = 0;
+    this.#offered = this.#last = undefined;
+  }
+
   /** `started` is the number of calls that have ever started. */
+  offered(started: number, inFlight: number, now: number): void {
+    const last = this.#offered;
+    this.#offered = { started, at: now };
+    if (!last) return;
+    const allowed = CARRIED_FACTOR * this.#rate * Math.max(0, now - last.at);
+    this.#excess = Math.min(inFlight, Math.max(0, this.#excess + started - last.started - allowed));
+  }
+
+  /** As `offered`, after responses. Between two convoys, no call ends, which would make the rate seem lower. */
   update(started: number, inFlight: number, now: number): void {
+    this.offered(started, inFlight, now);
     const last = this.#last;
     this.#last = { started, inFlight, at: now };
     if (!last) return;
     const elapsed = Math.max(0, now - last.at);
     const calls = started - last.started;
     const expected = this.#rate * elapsed;
-    const excess = this.#excess + calls - CARRIED_FACTOR * expected;
-    this.#excess = Math.min(inFlight, Math.max(0, excess));
     const kept = Math.exp(-elapsed / CARRIED_SPAN_MILLISECONDS);
     this.#span = this.#span * kept + elapsed;
     // If late responses lowered the rate, a steady load would soon exceed it. So only a falling load lowers it.

@@ -11,8 +11,8 @@ export const LENIENT_FACTOR_MIN = 2;
 export const TIMEOUT_MILLISECONDS_MAX = 8000;
 /** The longest timeout counts less with each call that has a shorter one. */
 export const TIMEOUT_DECAY = 0.99;
-/** Near its target, a lenient window must still catch up before its queue refuses calls. */
-export const LENIENT_GROW_MIN = 1.25;
+/** While no queue is proven, a window near its target must still catch up before calls are refused. */
+export const UNPROVEN_GROW_MIN = 1.25;
 /** Without a jump of the load, a probe needs so many steps of the latency in a row. */
 export const LONG_CLIMB_STEPS = 3;
 /** Any probe needs this multiple of the lowest latency, because on slow storage a call may need several flushes. */
@@ -49,8 +49,7 @@ export const CARRIED_SPAN_MILLISECONDS = 8000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
 /** A probe's window, as a share of the calls in flight. Less would leave a store idle, and more would keep a queue. */
-export const PROBE_CALLS_SHARE_MIN = 0.0625;
-export const PROBE_CALLS_SHARE_MAX = 0.25;
+export const PROBE_CALLS_SHARE = 0.0625;
 /** Under a steady load, a probe holds a call for at most this share of its spare time. No more spare time counts. */
 export const PROBE_HOLD_SHARE = 0.45;
 export const PROBE_SPARE_MILLISECONDS_MAX = 9000;
@@ -63,9 +62,12 @@ export const PROBE_FAST_SHARE = 0.62;
 export const PROBE_EVIDENCE_MILLISECONDS = 750;
 /** A probe goes on for this long after the queue has drained, or its calls would spoil the probes of other clients. */
 export const PROBE_MILLISECONDS_MIN = 1500;
-/** Without a proof, it ends this long after the queue would have drained, or later if its last round was fast. */
+/** Without a proof, it ends this long after the queue would have drained. It is extended if a proof is in sight. */
 export const PROBE_MILLISECONDS_MAX = 2500;
+export const PROBE_EXTENSION_MILLISECONDS = 1000;
 /** After a jump of the load, this multiple of the lenient target needs no proof. Held calls could no longer finish. */
-export const URGENT_FACTOR = 1.5;
-/** If a probe has found no queue, the next one needs this multiple of its latency. */
+export const PROBE_URGENT_FACTOR = 1.5;
+/** The target is this multiple of a store's own delay. That delay varies, and a probe has only a few samples of it. */
+export const PROBE_TARGET_FACTOR = 3;
+/** After a probe without a proof, the next one needs this multiple of its latency. */
 export const PROBE_REPEAT_FACTOR = 1.8;

@@ -2,22 +2,22 @@
  * The number of calls that may be in flight, sized by their latency. It serves a client's calls to a store, and a
  * member's long reads. It has no clock or timer.
  *
- *     open --latency climbs, and a probe finds a queue--> strict
- *     open --a jump of the load raises it for seconds---> strict
- *     open --slow calls fail in a row-------------------> lenient, or strict after a jump of the load
- *     strict --half the window doesn't lower latency----> lenient
- *     lenient --latency passes the lenient target-------> strict
- *     any --nothing waits, and latency is low-----------> open
+ *     open --latency climbs, and a probe can't rule a queue out--> strict
+ *     open --slow calls fail in a row----------------------------> lenient, or strict after a jump of the load
+ *     strict --half the window doesn't lower latency-------------> lenient
+ *     lenient --latency passes the lenient target----------------> strict
+ *     any --nothing waits, and latency is low--------------------> open
  *
  * An open window has no limit. High latency alone says little, because a far store, a slow disk or an election
  * raises the latency once, while a queue makes it climb. As in CoDel, the signal is the lowest latency in an interval,
  * so that one slow call among fast ones counts for nothing.
  *
  * A disk or a network that gets worse also makes it climb, and a limit would then only fail calls. So a climb starts a
- * probe (`queue-probe.ts`), and the window stays open unless that finds a queue.
+ * probe (`queue-probe.ts`), which measures the store's own delay. The strict target is a multiple of that delay, and
+ * the window stays open if no such target would protect leases.
  *
  * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
- * two, so that the clients of one store arrive at the same one.
+ * two, so that the clients of one store mostly arrive at the same one.
  *
  * A lenient window is in doubt about the cause. It grows with its load, until its latency puts leases or its calls in
  * danger. It then returns to the strict target, or clients that take each other's queue for a steady delay would outbid
@@ -33,11 +33,11 @@ import {
   GROW_MIN,
   INTERVAL_MILLISECONDS,
   LENIENT_FACTOR_MIN,
-  LENIENT_GROW_MIN,
   LENIENT_SHARE,
   LONG_CLIMB_STEPS,
   PROBE_FLOOR_FACTOR,
   PROBE_REPEAT_FACTOR,
+  PROBE_TARGET_FACTOR,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
   SHRINK_MAX,
@@ -53,7 +53,7 @@ import {
   TIMEOUT_MILLISECONDS_MAX,
   TOLERANCE,
   TRIAL_MILLISECONDS,
-  URGENT_FACTOR,
+  UNPROVEN_GROW_MIN,
 } from "./delay-tuning.ts";
 import { QueueProbe } from "./queue-probe.ts";
 
@@ -86,9 +86,9 @@ function targetFor(latency: number): number {
 }
 
 export class DelayWindow {
-  /** Only an open window has one. */
+  /** Only an open window has one, and its size then counts instead. */
   probe: QueueProbe | undefined;
-  /** It is infinite exactly while the window is open and has no probe. */
+  /** It is infinite exactly while the window is open. */
   #size = Infinity;
   #state: Open | Limited = {
     kind: "open",
@@ -114,7 +114,7 @@ export class DelayWindow {
   #floor = Infinity;
   /** The longest timeout of recent calls. */
   #timeout = TIMEOUT_MILLISECONDS_MAX;
-  /** It covers only the time since the window was strict, so that a peak never counts as carried. */
+  /** It covers only the time since the window had its lowest target, so that a peak never counts as carried. */
   #load = new CarriedLoad();
   /** The latency of the last response. */
   #lastLatency = 0;
@@ -131,12 +131,13 @@ export class DelayWindow {
   }
 
   get size(): number {
-    return Math.floor(this.#size);
+    return this.probe?.size ?? Math.floor(this.#size);
   }
 
-  /** Whether the window is limited, or one more step of the latency would start a probe. */
+  /** Whether the window is limited or probes, or one more step of the latency would start a probe. */
   get suspectsQueue(): boolean {
-    return this.#state.kind !== "open" || this.#state.steps + 1 >= LONG_CLIMB_STEPS;
+    const state = this.#state;
+    return state.kind !== "open" || !!this.probe || state.steps + 1 >= LONG_CLIMB_STEPS;
   }
 
   /** Reports a new call's timeout. */
@@ -153,7 +154,7 @@ export class DelayWindow {
     this.#lastLatency = latency;
     this.#failures = 0;
     if (startedAt < this.#resizedAt) return;
-    if (this.#size < Infinity) this.#samples.push(latency);
+    if (this.size < Infinity) this.#samples.push(latency);
     this.#lowest = Math.min(this.#lowest, latency);
     this.#intervalEnd = Math.min(this.#intervalEnd, now + INTERVAL_MILLISECONDS);
   }
@@ -191,19 +192,17 @@ export class DelayWindow {
 
   /**
    * Reports the oldest call in flight that no later one has overtaken. A saturated server responds in ever longer
-   * convoys, and seconds of work would be sent before the next one. So this call's age may be a climb's last step.
+   * convoys. After a jump of the load, seconds of work would be sent before the next one, so this call's age counts.
    */
   waiting(startedAt: number, inFlight: number, started: number, now: number): void {
     const state = this.#state;
     if (this.probe) return this.probe.waiting(startedAt, now);
-    if (state.kind !== "open" || !this.suspectsQueue) return;
+    if (state.kind !== "open") return;
     // If a jump of the load stops all responses, no interval ends that would show it.
-    this.#load.update(started, inFlight, now);
-    const latency = now - startedAt;
-    const isClimb =
-      latency > Math.max(targetFor(state.base), state.level) && startedAt <= state.steppedAt;
-    // An age may be just two uneven flushes of a slow disk, so it doesn't complete a row of steps.
-    if (isClimb) this.#checkClimb(latency, inFlight, false, now);
+    this.#load.offered(started, inFlight, now);
+    // Under a carried load, an age may be just two uneven flushes of a slow disk, so it is no step of a long climb.
+    const age = now - startedAt;
+    if (this.#climbsAfterJump(state.level, age)) this.#startProbe(state.base, age, inFlight, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -251,8 +250,12 @@ export class DelayWindow {
 
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
-    if (this.#state.kind === "strict") this.#load = new CarriedLoad();
-    if (this.#state.kind !== "open") this.#probedLatency = 0;
+    const state = this.#state;
+    // A higher target means that the store is slow by itself, and another probe would only find that again.
+    if (state.kind !== "open" && state.target <= targetFor(this.#floor)) {
+      this.#probedLatency = 0;
+      this.#load = new CarriedLoad();
+    }
     this.#state = { kind: "open", base: latency, level: latency, steppedAt: 0, steps: 0 };
     this.#size = Infinity;
     this.probe = undefined;
@@ -266,52 +269,64 @@ export class DelayWindow {
     this.#intervalEnd = Infinity;
   }
 
-  #watchForClimb(
-    { base, level, steppedAt, steps }: Open,
-    latency: number,
-    inFlight: number,
-    now: number,
-  ): void {
-    if (latency < TARGET_MILLISECONDS / 2) this.#probedLatency = 0;
+  #watchForClimb(state: Open, latency: number, inFlight: number, now: number): void {
+    const { base, level, steppedAt } = state;
+    // One low latency may be a quick flush among slow ones.
+    if (Math.max(latency, level) < TARGET_MILLISECONDS / 2) this.#probedLatency = 0;
     const hasFallen = latency < level / STEP_FACTOR;
     if (latency < base || (hasFallen && latency > TARGET_MILLISECONDS)) return this.open(latency);
     const isStep = isStepAbove(level, latency);
-    const stepsNow = hasFallen ? 0 : steps + Number(isStep);
+    const steps = hasFallen ? 0 : state.steps + Number(isStep);
     if (hasFallen || isStep)
-      this.#state = { kind: "open", base, level: latency, steppedAt: now, steps: stepsNow };
-    const target = targetFor(base);
-    // A route may get longer twice. So a step below the target counts only if the next one follows at once.
-    const isClimb =
-      isStep && isStepAbove(base, level) && (level > target || now - steppedAt <= 2 * latency);
+      this.#state = { kind: "open", base, level: latency, steppedAt: now, steps };
     // A long climb counts without a new step, so that all clients probe when it passes the target.
-    const isLong = stepsNow >= LONG_CLIMB_STEPS;
-    if (latency > target && (isLong || isClimb)) this.#checkClimb(latency, inFlight, isLong, now);
+    const isLong = steps >= LONG_CLIMB_STEPS;
+    // A route may get longer twice. So a step below the target counts only if the next one follows at once.
+    const isPromptStep = isStep && (level > targetFor(base) || now - steppedAt <= 2 * latency);
+    if (isLong || (isPromptStep && this.#climbsAfterJump(level, latency)))
+      this.#startProbe(base, latency, inFlight, now);
   }
 
-  /** Starts a probe if this climb is long, or has come with a jump of the load. */
-  #checkClimb(latency: number, inFlight: number, isLong: boolean, now: number): void {
+  /** A rise that follows fast responses doesn't count, because an outage or a longer route begins like that. */
+  #climbsAfterJump(level: number, latency: number): boolean {
+    return this.#load.isExceeded && isStepAbove(this.#floor, level) && latency > level * TOLERANCE;
+  }
+
+  /** Does nothing while the latency or the load is too low for a queue that matters, or for a new result. */
+  #startProbe(base: number, latency: number, inFlight: number, now: number): void {
+    const floor = this.#floor;
     if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
-    if (latency <= PROBE_FLOOR_FACTOR * this.#floor || !(isLong || this.#load.isExceeded)) return;
-    this.#resize(0, now);
-    // If a probe has already found this climb to be no queue, the load's jump is not its cause.
-    const isJump = this.#load.isExceeded && !this.#probedLatency;
-    const climb = { latency, lastLatency: this.#lastLatency, floor: this.#floor, inFlight, isJump };
-    this.probe = new QueueProbe(climb, now);
-    this.#size = this.probe.size;
+    if (latency <= Math.max(targetFor(base), PROBE_FLOOR_FACTOR * floor)) return;
+    const isJump = this.#load.isExceeded;
+    this.#resize(Infinity, now);
+    this.probe = new QueueProbe(
+      { latency, lastLatency: this.#lastLatency, floor, inFlight, isJump },
+      now,
+    );
     this.#probedLatency = latency;
   }
 
   /** `latency` is that of a round of calls, unless the probe has ended before the round. */
   #continueProbe(probe: QueueProbe, latency: number | undefined, now: number): void {
-    if (latency !== undefined) probe.measured(latency);
+    if (latency !== undefined) probe.measured(latency, now);
     this.#startInterval();
     this.#resizedAt = now;
     if (now < probe.endsAt) return;
-    // An overloaded voter can stall for a whole probe. If a jump has raised latency so far, leases can't wait for more.
-    const isUrgent = probe.climb.isJump && probe.latency > URGENT_FACTOR * this.#lenientTarget;
-    if (probe.isProven || isUrgent) return this.#beStrict(probe.latency, probe.climb.inFlight, now);
-    // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
-    this.#resize(Infinity, now + 1);
+    const { inFlight } = probe.climb;
+    const delay = probe.ownDelay(this.#lenientTarget, now);
+    if (delay === 0) return this.#beStrict(probe.latency, inFlight, now);
+    const target = targetFor(PROBE_TARGET_FACTOR * delay);
+    const rate = probe.arrivalRate(now);
+    if (target > this.#lenientTarget) {
+      this.#load.accept(rate);
+      // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
+      return this.#resize(Infinity, now + 1);
+    }
+    // The probe's calls were far below this target, so a latency above it needs no trial to show a queue.
+    this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
+    // Callers in a loop start no calls while theirs are held, so the calls in flight show their load instead.
+    const size = inFlight * Math.min(1, target / probe.latency);
+    this.#resize(Math.max(size, UNPROVEN_GROW_MIN * rate * delay), now);
   }
 
   /** By Little's law, a queue's latency is proportional to the window. */
@@ -333,11 +348,11 @@ export class DelayWindow {
     this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
   }
 
-  #growth({ kind, target, provenAt }: Limited, latency: number): number {
-    if (kind === "lenient") return Math.max(LENIENT_GROW_MIN, target / latency);
-    const isQueued = provenAt > -Infinity && latency > this.#floor * TOLERANCE;
+  #growth({ target, provenAt }: Limited, latency: number): number {
+    if (latency <= this.#floor * TOLERANCE) return GROW_MAX;
+    if (provenAt === -Infinity) return Math.max(UNPROVEN_GROW_MIN, target / latency);
     // The root damps clients that all grow at once.
-    return isQueued ? Math.max(GROW_MIN, Math.sqrt(target / latency)) : GROW_MAX;
+    return Math.max(GROW_MIN, Math.sqrt(target / latency));
   }
 
   #shrink(state: Limited, latency: number, now: number): void {
@@ -360,7 +375,7 @@ export class DelayWindow {
       const delay = Math.min(latency, trial.latency);
       this.#beLenient(delay);
       // At a delay of seconds, a window that had to grow back to its former load would refuse calls for half a minute.
-      const carried = LENIENT_GROW_MIN * this.#load.callsAt(delay);
+      const carried = UNPROVEN_GROW_MIN * this.#load.callsAt(delay);
       this.#resize(Math.max(carried, trial.size * Math.max(2, delay / target)), now);
     }
   }

@@ -2,13 +2,17 @@
  * Finds out whether a climbing latency is a queue, by holding calls back until those in flight have ended. A queue
  * drains meanwhile, so the few calls that follow are fast. On a slow disk or route, they are as slow as before.
  * BBR measures a path's own delay in this way. The clients of one store see the same climb, so they probe together.
+ *
+ * The result is often unclear at a store that is short of CPU time, because it pauses even without a queue. The load
+ * then decides. If it has been carried before, only a proof counts as a queue. If it has jumped, a queue is the likely
+ * cause of whatever the probe's own calls don't explain.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
   INTERVAL_MILLISECONDS,
-  PROBE_CALLS_SHARE_MAX,
-  PROBE_CALLS_SHARE_MIN,
+  PROBE_CALLS_SHARE,
   PROBE_EVIDENCE_MILLISECONDS,
+  PROBE_EXTENSION_MILLISECONDS,
   PROBE_FAST_MILLISECONDS,
   PROBE_FAST_SHARE,
   PROBE_HOLD_SHARE,
@@ -16,6 +20,7 @@ import {
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
   PROBE_SPARE_MILLISECONDS_MAX,
+  PROBE_URGENT_FACTOR,
   TARGET_MILLISECONDS,
 } from "./delay-tuning.ts";
 
@@ -35,7 +40,7 @@ export class QueueProbe {
   readonly climb: Climb;
   /** The highest latency among the calls from before the probe. */
   latency: number;
-  isProven = false;
+  #isProven = false;
   readonly #startedAt: number;
   /** The shortest time that a call can spare. Calls keep their order, so the most impatient one limits all holds. */
   #spare = PROBE_SPARE_MILLISECONDS_MAX;
@@ -46,28 +51,34 @@ export class QueueProbe {
   #lastLatency: number;
   /** The sum of the times by which rounds of calls have beaten the limit for a fast one. Slow rounds use it up. */
   #evidence = 0;
+  /** The sum of the rounds' latencies and of their squares, and the end of the last round. */
+  #sum = 0;
+  #squares = 0;
+  #measuredAt: number;
+  #arrivals = 0;
 
   constructor(climb: Climb, now: number) {
     const { latency, floor, inFlight } = climb;
     // A far store would idle without the calls that fill its round trip, and a burst would lose that time.
-    const roundTrip = Math.floor(inFlight * Math.min(PROBE_CALLS_SHARE_MAX, floor / latency));
-    this.size = Math.max(roundTrip, Math.ceil(inFlight * PROBE_CALLS_SHARE_MIN));
+    const roundTrip = Math.floor((inFlight * floor) / latency);
+    this.size = Math.max(roundTrip, Math.ceil(inFlight * PROBE_CALLS_SHARE));
     this.latency = latency;
     this.climb = climb;
     this.#lastLatency = climb.lastLatency;
     this.#startedAt = now;
+    this.#measuredAt = now;
   }
 
   get endsAt(): number {
-    if (this.isProven) return this.#drainedAt + PROBE_MILLISECONDS_MIN;
-    const extension = this.#evidence > 0 ? TARGET_MILLISECONDS : 0;
+    if (this.#isProven) return this.#drainedAt + PROBE_MILLISECONDS_MIN;
+    const extension = this.#evidence > 0 ? PROBE_EXTENSION_MILLISECONDS : 0;
     return this.#drainedAt + PROBE_MILLISECONDS_MAX + extension;
   }
 
   /** How long a call may be held. After a proof, sending it would only spoil the probes of other clients. */
   get holdMilliseconds(): number {
     const { isJump } = this.climb;
-    if (this.isProven || (isJump && this.#drainedAt === Infinity)) return Infinity;
+    if (this.#isProven || (isJump && this.#drainedAt === Infinity)) return Infinity;
     const hold = this.#spare * PROBE_HOLD_SHARE * (isJump ? 2 : 1);
     return Math.max(INTERVAL_MILLISECONDS, hold);
   }
@@ -77,7 +88,13 @@ export class QueueProbe {
     return waited >= this.holdMilliseconds || quiet >= PROBE_QUIET_MILLISECONDS;
   }
 
+  /** Returns the new calls per millisecond since the probe's start. */
+  arrivalRate(now: number): number {
+    return this.#arrivals / (now - this.#startedAt);
+  }
+
   arrived(timeoutMilliseconds: number): void {
+    this.#arrivals += 1;
     const { isJump, latency } = this.climb;
     const expected = isJump ? TARGET_MILLISECONDS : latency;
     this.#spare = Math.min(this.#spare, timeoutMilliseconds - expected * FINISH_FACTOR);
@@ -97,11 +114,27 @@ export class QueueProbe {
   }
 
   /** Reports the latency of a round of calls. */
-  measured(latency: number): void {
+  measured(latency: number, now: number): void {
+    // Until the drain, a round may have waited in the queue.
+    const unqueued = Math.max(0, Math.min(latency, now - this.#drainedAt));
+    this.#sum += unqueued;
+    this.#squares += unqueued ** 2;
+    this.#measuredAt = now;
     // Clients that are already limited keep a short queue, so a large fall counts as fast too.
     // But where latency has risen in large steps, a fall may be one quick flush among slow ones.
     const fast = Math.max(PROBE_FAST_MILLISECONDS, this.latency * PROBE_FAST_SHARE - this.#step);
     this.#evidence = Math.max(0, this.#evidence + this.climb.floor + fast - latency);
-    this.isProven ||= this.#evidence >= PROBE_EVIDENCE_MILLISECONDS;
+    this.#isProven ||= this.#evidence >= PROBE_EVIDENCE_MILLISECONDS;
+  }
+
+  /** Returns the result, which is the part of the latency that is no queue: 0 for none, and Infinity for all of it. */
+  ownDelay(lenientTarget: number, now: number): number {
+    if (this.#isProven) return 0;
+    if (!this.climb.isJump) return Infinity;
+    // An overloaded voter can stall for a whole probe. If latency has risen so far, leases can't wait for more.
+    if (this.latency > PROBE_URGENT_FACTOR * lenientTarget) return 0;
+    // Most calls arrive during the slow rounds. So each round counts with its length, as does the unfinished one.
+    const unfinished = now - this.#measuredAt;
+    return (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
   }
 }

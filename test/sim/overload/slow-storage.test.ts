@@ -50,6 +50,7 @@ test.for([
   { callers: "socket", load: "jumps", flushes: [300, 1000, 2600, 2000, 600, 2400] },
   { callers: "one post each", load: "jumps", flushes: [400, 1200, 2600, 600, 2000, 2400, 1000] },
   { callers: "socket", load: "jumps", flushes: CLIMBING },
+  { callers: "one post each", load: "jumps", flushes: CLIMBING },
   { callers: "socket", load: "is steady", flushes: CLIMBING },
   { callers: "one post each", load: "is steady", flushes: CLIMBING },
 ])(

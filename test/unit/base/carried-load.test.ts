@@ -45,3 +45,31 @@ test.for<[string, readonly Phase[]]>([
 ])("%s is too much", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(true);
 });
+
+test("a steady load whose responses come in convoys stays carried, however often it is checked", () => {
+  const load = new CarriedLoad();
+  const exceeded = new Set<boolean>();
+  for (let now = 100; now <= 60_000; now += 100) {
+    // Calls start in clusters of 20, and each convoy leaves 150 of them in flight.
+    const started = 20 * Math.floor(now / 400);
+    if (now % 2000 === 0) load.update(started, 150, now);
+    else load.offered(started, 150 + (now % 2000) / 20, now);
+    if (now > 20_000) exceeded.add(load.isExceeded);
+  }
+  expect(exceeded).toEqual(new Set([false]));
+});
+
+test.for([
+  { perSecond: 100, isExceeded: false },
+  { perSecond: 200, isExceeded: true },
+])(
+  "once 100 calls a second are accepted, $perSecond are too much: $isExceeded",
+  ({ perSecond, isExceeded }) => {
+    const load = new CarriedLoad();
+    load.update(0, 0, 0);
+    load.accept(0.1);
+    load.offered(500, 500, 5000);
+    load.offered(500 + perSecond, 500 + perSecond, 6000);
+    expect(load.isExceeded).toBe(isExceeded);
+  },
+);

@@ -147,6 +147,50 @@ test.for([
   },
 );
 
+test.for([
+  { before: "slow", latency: 500, probes: true },
+  { before: "fast", latency: 60, probes: false },
+])(
+  "if $before responses stop as the load jumps, a probe starts after a second: $probes",
+  ({ latency, probes }) => {
+    const driven = new Driven().calm();
+    driven.respond(latency, 1, 10);
+    const { window, now } = driven;
+    window.waiting(now + 50, 200, now / 20 + 200, now + 1100);
+    expect([!!window.probe, window.suspectsQueue]).toEqual([probes, probes]);
+  },
+);
+
+test.for([
+  { delay: 800, holds: 1900, shrinks: 2100 },
+  { delay: 1300, holds: 3900, shrinks: 4100 },
+])(
+  "after a jump, a probe whose calls take $delay ms gives a target between $holds and $shrinks ms",
+  ({ delay, holds, shrinks }) => {
+    const driven = new Driven();
+    for (const latency of [50, 400, 1200]) driven.respond(latency);
+    expect(driven.probe(delay)).toBe(40);
+    expect([holds, shrinks].map((each) => driven.respond(each, 400))).toEqual([44, 39]);
+  },
+);
+
+test("after an unclear probe, the window has room for the load that it has held back", () => {
+  const driven = new Driven();
+  for (const latency of [50, 400, 1200]) driven.respond(latency);
+  for (let call = 0; call < 800; call += 1) driven.window.arrived(10_000);
+  // That is about 200 calls a second, which need 260 places, and a quarter more to catch up.
+  expect(driven.probe(1300)).toBe(333);
+});
+
+test("a store that is slow by itself is not probed again when its window opens, or after one quick flush", () => {
+  const driven = new Driven();
+  for (const latency of [50, 400, 1700]) driven.respond(latency);
+  driven.probe(1300);
+  driven.window.open(1300);
+  const sizes = [200, 600, 1400, 2400].map((each) => driven.respond(each));
+  expect(new Set(sizes)).toEqual(new Set([Infinity]));
+});
+
 test("after a peak, no load counts as carried at first", () => {
   const driven = new Driven().calm().limit([400, 1200, 1800]);
   driven.window.open();

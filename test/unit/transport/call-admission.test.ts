@@ -268,6 +268,27 @@ test.for([
   expect(waited).toBeGreaterThan(0);
 });
 
+test.for([0, 1, 2, 3])(
+  "a jump doesn't flood a store that is so short of CPU time that even a lone call is slow (%i)",
+  async (phase) => {
+    const store = queueOf(24);
+    const pauses = [450, 900, 650, 1000, 500, 800];
+    let [convoy, convoyAt] = [phase, 0];
+    const model: Model = (now) => {
+      if (now < 1000) return 50;
+      const servedAt = now + store(now);
+      // The longer the backlog, the longer the store reads before it responds.
+      while (convoyAt < servedAt)
+        convoyAt += (pauses[convoy++ % pauses.length] as number) + (servedAt - now) / 2;
+      return convoyAt - now;
+    };
+    const { highest, sent } = await offer(model, 45, 15_000);
+    // A renewal waits behind these calls, and has two thirds of a lease of 10 s.
+    expect(highest).toBeLessThan(6667);
+    expect(sent).toBeGreaterThan(150 + 0.7 * 24 * 30);
+  },
+);
+
 test("a store that has lost capacity is limited before calls with a short timeout fail", async () => {
   const store = queueOf(40);
   const model: Model = (now) => (now < 15_000 ? 5 : store(now));
