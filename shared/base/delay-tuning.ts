@@ -17,6 +17,8 @@ export const UNPROVEN_GROW_MIN = 1.25;
 export const LONG_CLIMB_STEPS = 3;
 /** Any probe needs this multiple of the lowest latency, because on slow storage a call may need several flushes. */
 export const PROBE_FLOOR_FACTOR = 4.5;
+/** A queue is draining if the calls in flight have fallen below this share of their peak. */
+export const DRAINING_SHARE = 0.9;
 /** Latencies that differ by less than this factor count as equal. */
 export const TOLERANCE = 1.25;
 /** Latency has risen by a step if it exceeds the last step by both of these. */

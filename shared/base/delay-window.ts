@@ -29,6 +29,7 @@
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import { CarriedLoad } from "./carried-load.ts";
 import {
+  DRAINING_SHARE,
   GROW_MAX,
   GROW_MIN,
   INTERVAL_MILLISECONDS,
@@ -118,7 +119,9 @@ export class DelayWindow {
   #load = new CarriedLoad();
   /** The latency of the last response. */
   #lastLatency = 0;
-  /** The latency at which the last probe began; 0 once the latency has been low, or a limit has been lifted. */
+  /** The most calls in flight since the latency began to climb. */
+  #inFlightMax = 0;
+  /** The latency at which the last probe began; 0 once the latency has been low, or the lowest target is lifted. */
   #probedLatency = 0;
 
   /**
@@ -274,6 +277,7 @@ export class DelayWindow {
     // One low latency may be a quick flush among slow ones.
     if (Math.max(latency, level) < TARGET_MILLISECONDS / 2) this.#probedLatency = 0;
     const hasFallen = latency < level / STEP_FACTOR;
+    this.#inFlightMax = Math.max(inFlight, hasFallen || !state.steps ? 0 : this.#inFlightMax);
     if (latency < base || (hasFallen && latency > TARGET_MILLISECONDS)) return this.open(latency);
     const isStep = isStepAbove(level, latency);
     const steps = hasFallen ? 0 : state.steps + Number(isStep);
@@ -297,6 +301,8 @@ export class DelayWindow {
     const floor = this.#floor;
     if (inFlight < QUEUE_CALLS_MIN || latency < PROBE_REPEAT_FACTOR * this.#probedLatency) return;
     if (latency <= Math.max(targetFor(base), PROBE_FLOOR_FACTOR * floor)) return;
+    // The latency of a burst's calls climbs too, but its queue already drains.
+    if (inFlight < DRAINING_SHARE * this.#inFlightMax) return;
     const isJump = this.#load.isExceeded;
     this.#resize(Infinity, now);
     this.probe = new QueueProbe(

@@ -20,6 +20,7 @@ import {
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
   PROBE_SPARE_MILLISECONDS_MAX,
+  PROBE_TARGET_FACTOR,
   PROBE_URGENT_FACTOR,
   TARGET_MILLISECONDS,
 } from "./delay-tuning.ts";
@@ -88,6 +89,11 @@ export class QueueProbe {
     return waited >= this.holdMilliseconds || quiet >= PROBE_QUIET_MILLISECONDS;
   }
 
+  /** Whether no call has arrived since the probe's start. */
+  get isUnused(): boolean {
+    return this.#arrivals === 0;
+  }
+
   /** Returns the new calls per millisecond since the probe's start. */
   arrivalRate(now: number): number {
     return this.#arrivals / (now - this.#startedAt);
@@ -129,12 +135,13 @@ export class QueueProbe {
 
   /** Returns the result, which is the part of the latency that is no queue: 0 for none, and Infinity for all of it. */
   ownDelay(lenientTarget: number, now: number): number {
-    if (this.#isProven) return 0;
-    if (!this.climb.isJump) return Infinity;
-    // An overloaded voter can stall for a whole probe. If latency has risen so far, leases can't wait for more.
-    if (this.latency > PROBE_URGENT_FACTOR * lenientTarget) return 0;
+    if (!this.climb.isJump) return this.#isProven ? 0 : Infinity;
     // Most calls arrive during the slow rounds. So each round counts with its length, as does the unfinished one.
     const unfinished = now - this.#measuredAt;
-    return (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
+    const delay = (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
+    // If one step has made most of the latency, the store may only have had an outage. Its fall then proves nothing.
+    if (2 * this.#step > this.latency && PROBE_TARGET_FACTOR * delay < lenientTarget) return delay;
+    // An overloaded voter can stall for a whole probe. If latency has risen so far, leases can't wait for more.
+    return this.#isProven || this.latency > PROBE_URGENT_FACTOR * lenientTarget ? 0 : delay;
   }
 }

@@ -212,6 +212,8 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.ended(startedAt, error, now);
+    // A probe that has outlived its burst would throttle the next one.
+    if (window.queue.load === 0 && window.limit.probe?.isUnused) window.limit.open();
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 

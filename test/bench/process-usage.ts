@@ -16,7 +16,7 @@ export interface Usage {
 
 function field(text: string, name: string): number {
   const value = new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(text)?.[1];
-  if (value === undefined) throw new Error(`no ${name} in /proc`);
+  if (value === undefined) throw new Error(`no ${name} in /proc: has the process exited?`);
   return Number(value);
 }
 

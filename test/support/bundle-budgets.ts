@@ -3,4 +3,4 @@
 /** Keys, transactions, watches, leases and both transports. */
 export const CORE_BYTES_MAX = 45 * 1024;
 /** A page with functions, a collection, `useLive` and `useQuery`, without React itself. */
-export const PAGE_BYTES_MAX = 78 * 1024;
+export const PAGE_BYTES_MAX = 79 * 1024;

@@ -88,3 +88,40 @@ test.for([
     expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
   },
 );
+
+test.for([
+  { flush: 600, outage: 4000 },
+  { flush: 550, outage: 5000 },
+])(
+  "if flushes take $flush ms, all puts of a job succeed although its voter is soon down for $outage ms",
+  async ({ flush, outage }) => {
+    const outcomes: Promise<string>[] = [];
+    const { failure } = await runScenario(
+      {
+        faultMilliseconds: 0,
+        async play(run) {
+          run.faults.fateOf = () => ({
+            request: { milliseconds: 2 },
+            response: { milliseconds: 2 },
+          });
+          run.faults.flushMilliseconds = () => (outcomes.length > 0 ? flush : 2);
+          const deployment = await startVoters(run, 1, { call: 0, entry: 0, handshake: 0 });
+          await using client = deployment.connect("socket");
+          for (let calm = 0; calm < 16; calm += 1) {
+            await client.put("k", "v");
+            await sleep(500);
+          }
+          setTimeout(() => setTimeout(deployment.outages.down(), outage), 2000);
+          while (outcomes.length < 900) {
+            outcomes.push(outcomeOf(client.put(`${outcomes.length}`, "v")));
+            await sleep(25);
+          }
+          await Promise.all(outcomes);
+        },
+      },
+      { seed: 1 },
+    );
+    expect(failure).toBeUndefined();
+    expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
+  },
+);

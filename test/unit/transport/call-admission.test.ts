@@ -236,6 +236,39 @@ test.for([
   },
 );
 
+test.for<{ name: string; model: () => Model; hasOtherCalls: boolean }>([
+  { name: "one by one", model: () => queueOf(200), hasOtherCalls: false },
+  { name: "one by one, beside other calls", model: () => queueOf(200), hasOtherCalls: true },
+  {
+    name: "most of it at the end",
+    model: () => {
+      const store = queueOf(200);
+      return (now) => [5, 300, 700, 1200][Math.floor(store(now) / 20)] ?? 1400;
+    },
+    hasOtherCalls: false,
+  },
+])(
+  "no call of repeated bursts waits, if each is served in under 1.5 s, $name",
+  async ({ model, hasOtherCalls }) => {
+    const admission = new CallAdmission(Date.now);
+    const latencyOf = model();
+    let waited = 0;
+    const call = async (): Promise<void> => {
+      const entering = admission.enter(PUT, BOUNDS);
+      if (entering instanceof Promise) waited += 1;
+      const ticket = await entering;
+      setTimeout(() => admission.leave(ticket), latencyOf(Date.now()));
+    };
+    await call();
+    if (hasOtherCalls) setInterval(() => void call(), 100);
+    for (let burst = 0; burst < 5; burst += 1) {
+      await vi.advanceTimersByTimeAsync(3000);
+      for (let each = 0; each < 260; each += 1) void call();
+    }
+    expect(waited).toBe(0);
+  },
+);
+
 test("a steady load is limited once the store has lost most of its capacity", async () => {
   const store = queueOf(20);
   const { sent, latency, highest } = await offer((now) => (now < 15_000 ? 5 : store(now)), 45);
