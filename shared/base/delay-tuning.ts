@@ -46,8 +46,8 @@ export const CARRIED_FACTOR = 1.4;
 /** Bursts may exceed that by so many calls, plus the usual calls of this time. */
 export const CARRIED_SLACK_CALLS = 8;
 export const CARRIED_SLACK_MILLISECONDS = 250;
-/** The rate is an average over about this time. */
-export const CARRIED_SPAN_MILLISECONDS = 8000;
+/** The rate is an average over about this time. A store may have lost capacity since it carried an older load. */
+export const CARRIED_SPAN_MILLISECONDS = 4000;
 /** The rate starts as if this time had passed without calls, so that a first burst doesn't set it. */
 export const CARRIED_PRIOR_MILLISECONDS = 400;
 /** A probe's window, as a share of the calls in flight. Less would leave a store idle, and more would keep a queue. */
@@ -60,6 +60,8 @@ export const PROBE_QUIET_MILLISECONDS = 1000;
 /** A round is fast below this delay, or below this share of the latency before the probe. */
 export const PROBE_FAST_MILLISECONDS = 750;
 export const PROBE_FAST_SHARE = 0.62;
+/** Under a carried load, a smaller fall of the latency is no sign of a queue. */
+export const PROBE_FALL_SHARE = 0.2;
 /** So much evidence proves a queue. One quick flush is too little, unless the latency has fallen by seconds. */
 export const PROBE_EVIDENCE_MILLISECONDS = 750;
 /** A probe goes on for this long after the queue has drained, or its calls would spoil the probes of other clients. */

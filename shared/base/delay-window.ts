@@ -328,7 +328,7 @@ export class DelayWindow {
       // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
       return this.#resize(Infinity, now + 1);
     }
-    // The probe's calls were far below this target, so a latency above it needs no trial to show a queue.
+    // The probe's calls were below this target, so a latency above it needs no trial to show a queue.
     this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // Callers in a loop start no calls while theirs are held, so the calls in flight show their load instead.
     const size = inFlight * Math.min(1, target / probe.latency);

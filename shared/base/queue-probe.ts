@@ -4,8 +4,8 @@
  * BBR measures a path's own delay in this way. The clients of one store see the same climb, so they probe together.
  *
  * The result is often unclear at a store that is short of CPU time, because it pauses even without a queue. The load
- * then decides. If it has been carried before, only a proof counts as a queue. If it has jumped, a queue is the likely
- * cause of whatever the probe's own calls don't explain.
+ * then decides. If it has been carried before, the latency must at least have fallen. If it has jumped, a queue is the
+ * likely cause of whatever the probe's own calls don't explain.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
@@ -13,6 +13,7 @@ import {
   PROBE_CALLS_SHARE,
   PROBE_EVIDENCE_MILLISECONDS,
   PROBE_EXTENSION_MILLISECONDS,
+  PROBE_FALL_SHARE,
   PROBE_FAST_MILLISECONDS,
   PROBE_FAST_SHARE,
   PROBE_HOLD_SHARE,
@@ -56,6 +57,7 @@ export class QueueProbe {
   #sum = 0;
   #squares = 0;
   #measuredAt: number;
+  #lastRound = Infinity;
   #arrivals = 0;
 
   constructor(climb: Climb, now: number) {
@@ -126,6 +128,7 @@ export class QueueProbe {
     this.#sum += unqueued;
     this.#squares += unqueued ** 2;
     this.#measuredAt = now;
+    this.#lastRound = latency;
     // Clients that are already limited keep a short queue, so a large fall counts as fast too.
     // But where latency has risen in large steps, a fall may be one quick flush among slow ones.
     const fast = Math.max(PROBE_FAST_MILLISECONDS, this.latency * PROBE_FAST_SHARE - this.#step);
@@ -135,12 +138,20 @@ export class QueueProbe {
 
   /** Returns the result, which is the part of the latency that is no queue: 0 for none, and Infinity for all of it. */
   ownDelay(lenientTarget: number, now: number): number {
-    if (!this.climb.isJump) return this.#isProven ? 0 : Infinity;
     // Most calls arrive during the slow rounds. So each round counts with its length, as does the unfinished one.
     const unfinished = now - this.#measuredAt;
     const delay = (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
+    const delayMax = lenientTarget / PROBE_TARGET_FACTOR;
     // If one step has made most of the latency, the store may only have had an outage. Its fall then proves nothing.
-    if (2 * this.#step > this.latency && PROBE_TARGET_FACTOR * delay < lenientTarget) return delay;
+    const isOneStep = 2 * this.#step > this.latency;
+    if (!this.climb.isJump) {
+      if (this.#isProven) return 0;
+      // Overdue calls, or those of other clients, can keep a queue from draining fully.
+      const fall = this.latency - Math.max(this.#lastRound, unfinished);
+      const hasFallen = fall > Math.max(this.#step, this.latency * PROBE_FALL_SHARE);
+      return hasFallen && !isOneStep ? Math.min(delay, delayMax) : Infinity;
+    }
+    if (isOneStep && delay < delayMax) return delay;
     // An overloaded voter can stall for a whole probe. If latency has risen so far, leases can't wait for more.
     return this.#isProven || this.latency > PROBE_URGENT_FACTOR * lenientTarget ? 0 : delay;
   }

@@ -41,6 +41,10 @@ test.for<[string, readonly Phase[]]>([
   ["a steady load that is never served", [{ seconds: 60, perSecond: 10 }]],
   ["the start of a jump", [calm(5, 100), { seconds: 0.2, perSecond: 400 }]],
   ["the rate of a first burst", [calm(0.3, 1000), { seconds: 0.5, perSecond: 1000 }]],
+  [
+    "a fifth of the load that ended 15 s ago",
+    [calm(6, 2000), calm(15, 150), { seconds: 1, perSecond: 400 }],
+  ],
   ["the load of a minute ago", [calm(30, 100), calm(60, 10), { seconds: 1, perSecond: 100 }]],
 ])("%s is too much", ([, phases]) => {
   expect(isExceededAfter(phases)).toBe(true);

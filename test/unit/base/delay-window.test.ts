@@ -78,6 +78,21 @@ test.for([
   },
 );
 
+test.for([
+  { latency: 2600, size: 40 },
+  { latency: 3400, size: Infinity },
+])(
+  "if latency has risen gradually to 4 s, and a probe's calls take $latency ms, the window gets size $size",
+  ({ latency, size }) => {
+    const driven = new Driven().calm();
+    for (const each of [400, 1200, 1800]) driven.respond(each);
+    const startedAt = driven.now;
+    for (driven.now += 1900; driven.now <= startedAt + 4000; driven.now += 100)
+      driven.window.responded(startedAt, driven.now);
+    expect(driven.probe(latency)).toBe(size);
+  },
+);
+
 test("a probe that has found a queue goes on for a while, so that other clients find it too", () => {
   const driven = new Driven().calm();
   for (const latency of [400, 1200, 1800]) driven.respond(latency);
