@@ -25,6 +25,8 @@ export const TOLERANCE = 1.25;
 export const STEP_FACTOR = 1.4;
 export const STEP_MILLISECONDS = 100;
 export const SIZE_MIN = 2;
+/** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
+export const IDLE_MILLISECONDS = 5000;
 /** Fewer calls than this are no cause of a queue. */
 export const QUEUE_CALLS_MIN = 4;
 /** Other clients need this time to shrink their windows too, before the latency can show the effect. */
@@ -73,5 +75,7 @@ export const PROBE_EXTENSION_MILLISECONDS = 1000;
 export const PROBE_URGENT_FACTOR = 1.5;
 /** The target is this multiple of a store's own delay. That delay varies, and a probe has only a few samples of it. */
 export const PROBE_TARGET_FACTOR = 3;
+/** Even the lenient target has too little room for a delay above this share of it. */
+export const PROBE_DELAY_SHARE_MAX = 0.47;
 /** After a probe without a proof, the next one needs this multiple of its latency. */
 export const PROBE_REPEAT_FACTOR = 1.8;

@@ -32,13 +32,16 @@ import {
   DRAINING_SHARE,
   GROW_MAX,
   GROW_MIN,
+  IDLE_MILLISECONDS,
   INTERVAL_MILLISECONDS,
   LENIENT_FACTOR_MIN,
   LENIENT_SHARE,
   LONG_CLIMB_STEPS,
+  PROBE_DELAY_SHARE_MAX,
   PROBE_FLOOR_FACTOR,
   PROBE_REPEAT_FACTOR,
   PROBE_TARGET_FACTOR,
+  PROBE_URGENT_FACTOR,
   PROOF_MILLISECONDS,
   QUEUE_CALLS_MIN,
   SHRINK_MAX,
@@ -251,6 +254,12 @@ export class DelayWindow {
     else if (latency < target / TOLERANCE) this.open(latency);
   }
 
+  /** Reports that no call has run or waited for this time. A probe that outlived its burst would throttle the next. */
+  idle(milliseconds: number): void {
+    if (this.size < Infinity && (milliseconds >= IDLE_MILLISECONDS || this.probe?.isUnused))
+      this.open();
+  }
+
   /** Lifts the limit. `latency` is the usual one from now on, if that is known. */
   open(latency = Infinity): void {
     const state = this.#state;
@@ -319,15 +328,18 @@ export class DelayWindow {
     this.#resizedAt = now;
     if (now < probe.endsAt) return;
     const { inFlight } = probe.climb;
-    const delay = probe.ownDelay(this.#lenientTarget, now);
-    if (delay === 0) return this.#beStrict(probe.latency, inFlight, now);
-    const target = targetFor(PROBE_TARGET_FACTOR * delay);
+    const targetMax = this.#lenientTarget;
+    const delayMax = targetMax * PROBE_DELAY_SHARE_MAX;
+    const cause = probe.cause(delayMax, targetMax * PROBE_URGENT_FACTOR, now);
+    if (cause === "queue") return this.#beStrict(probe.latency, inFlight, now);
     const rate = probe.arrivalRate(now);
-    if (target > this.#lenientTarget) {
+    if (cause === "delay") {
       this.#load.accept(rate);
       // The held calls start in this millisecond. If they are slow or time out, that is the probe's own doing.
       return this.#resize(Infinity, now + 1);
     }
+    const delay = Math.min(probe.delay(now), delayMax);
+    const target = Math.min(targetFor(PROBE_TARGET_FACTOR * delay), targetMax);
     // The probe's calls were below this target, so a latency above it needs no trial to show a queue.
     this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // Callers in a loop start no calls while theirs are held, so the calls in flight show their load instead.

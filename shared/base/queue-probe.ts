@@ -21,8 +21,6 @@ import {
   PROBE_MILLISECONDS_MIN,
   PROBE_QUIET_MILLISECONDS,
   PROBE_SPARE_MILLISECONDS_MAX,
-  PROBE_TARGET_FACTOR,
-  PROBE_URGENT_FACTOR,
   TARGET_MILLISECONDS,
 } from "./delay-tuning.ts";
 
@@ -35,6 +33,9 @@ export interface Climb {
   /** A jump of the load can queue many seconds of work before the latency shows it, so calls are held longer. */
   readonly isJump: boolean;
 }
+
+/** What has raised the latency: a queue, a delay of the store or its route, or both. */
+type Cause = "queue" | "delay" | "both";
 
 export class QueueProbe {
   /** The window during the probe. */
@@ -136,23 +137,27 @@ export class QueueProbe {
     this.#isProven ||= this.#evidence >= PROBE_EVIDENCE_MILLISECONDS;
   }
 
-  /** Returns the result, which is the part of the latency that is no queue: 0 for none, and Infinity for all of it. */
-  ownDelay(lenientTarget: number, now: number): number {
+  /** Returns the latency that the probe's own calls have had. */
+  delay(now: number): number {
     // Most calls arrive during the slow rounds. So each round counts with its length, as does the unfinished one.
     const unfinished = now - this.#measuredAt;
-    const delay = (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
-    const delayMax = lenientTarget / PROBE_TARGET_FACTOR;
+    return (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
+  }
+
+  /** No target has room for a delay above `delayMax`, and leases can't wait for a proof above `latencyMax`. */
+  cause(delayMax: number, latencyMax: number, now: number): Cause {
     // If one step has made most of the latency, the store may only have had an outage. Its fall then proves nothing.
     const isOneStep = 2 * this.#step > this.latency;
-    if (!this.climb.isJump) {
-      if (this.#isProven) return 0;
-      // Overdue calls, or those of other clients, can keep a queue from draining fully.
-      const fall = this.latency - Math.max(this.#lastRound, unfinished);
-      const hasFallen = fall > Math.max(this.#step, this.latency * PROBE_FALL_SHARE);
-      return hasFallen && !isOneStep ? Math.min(delay, delayMax) : Infinity;
+    if (this.climb.isJump) {
+      // An overloaded voter can stall for a whole probe, so a very high latency counts as a proof.
+      const isQueue = this.#isProven || this.latency > latencyMax;
+      if (this.delay(now) > delayMax) return isQueue ? "queue" : "delay";
+      return isQueue && !isOneStep ? "queue" : "both";
     }
-    if (isOneStep && delay < delayMax) return delay;
-    // An overloaded voter can stall for a whole probe. If latency has risen so far, leases can't wait for more.
-    return this.#isProven || this.latency > PROBE_URGENT_FACTOR * lenientTarget ? 0 : delay;
+    if (this.#isProven) return "queue";
+    // Overdue calls, or those of other clients, can keep a queue from draining fully.
+    const fall = this.latency - Math.max(this.#lastRound, now - this.#measuredAt);
+    const hasFallen = fall > Math.max(this.#step, this.latency * PROBE_FALL_SHARE);
+    return hasFallen && !isOneStep ? "both" : "delay";
   }
 }

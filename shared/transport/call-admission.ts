@@ -22,7 +22,6 @@ import {
   CHECK_MILLISECONDS,
   CONVOY_GAP_MILLISECONDS,
   GROUP_FACTOR,
-  IDLE_MILLISECONDS,
   LINK_RESERVE,
   OUTAGE_NEWS_MILLISECONDS,
   OVERTAKEN_MILLISECONDS,
@@ -132,10 +131,9 @@ class CallWindow {
         if (isOldest || !hasGap) break;
       }
     }
-    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, started, queue.size > 0, now);
     if (queue.load > 0) this.#usedAt = now;
-    else if (this.limit.size < Infinity && now - this.#usedAt >= IDLE_MILLISECONDS)
-      this.limit.open();
+    else this.limit.idle(now - this.#usedAt);
+    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, started, queue.size > 0, now);
     queue.reserveMilliseconds = this.limit.finishMilliseconds;
   }
 
@@ -189,8 +187,8 @@ export class CallAdmission {
     }
     const now = this.#now();
     const expiresAt = now + bounds.timeoutMilliseconds;
-    window.limit.arrived(bounds.timeoutMilliseconds);
     this.#admit(window, now);
+    window.limit.arrived(bounds.timeoutMilliseconds);
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
     const isNext = this.#callsMax === Infinity || !window.waiting;
     if (isNext && this.#hasRoom(window, now)) return this.#issue(window, expiresAt, now);
@@ -212,8 +210,6 @@ export class CallAdmission {
     window.tickets.delete(ticket);
     this.#calls -= 1;
     window.ended(startedAt, error, now);
-    // A probe that has outlived its burst would throttle the next one.
-    if (window.queue.load === 0 && window.limit.probe?.isUnused) window.limit.open();
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 

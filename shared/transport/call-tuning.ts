@@ -6,8 +6,6 @@ export const LINK_RESERVE = 512;
 export const RESERVED_CALLS = 8;
 /** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
 export const OVERTAKEN_MILLISECONDS = 1000;
-/** A window opens once it has been empty for this long. Calls that arrive in convoys empty it under overload too. */
-export const IDLE_MILLISECONDS = 5000;
 /**
  * Waiting calls fill their window to this multiple, so that they leave in groups and share a POST or a frame. If each
  * took the place of one that has ended, batches could only split, as in TCP's silly window syndrome.

@@ -93,6 +93,22 @@ test.for([
   },
 );
 
+test.for([4000, 5000, 6000, 7000, 8000])(
+  "with a timeout of %i ms, a window whose probe has lowered the latency in part aims at half of that",
+  (timeout) => {
+    const driven = new Driven().calm();
+    for (let call = 0; call < 100; call += 1) driven.window.arrived(timeout);
+    for (const each of [400, 1200, 1800]) driven.respond(each);
+    const startedAt = driven.now;
+    for (driven.now += 1900; driven.now <= startedAt + 4000; driven.now += 100)
+      driven.window.responded(startedAt, driven.now);
+    const size = driven.probe(2600);
+    const grown = driven.respond(timeout / 2 - 100, 400);
+    expect(grown).toBeGreaterThan(size);
+    expect(driven.respond(timeout / 2 + 100, 400)).toBeLessThan(grown);
+  },
+);
+
 test("a probe that has found a queue goes on for a while, so that other clients find it too", () => {
   const driven = new Driven().calm();
   for (const latency of [400, 1200, 1800]) driven.respond(latency);

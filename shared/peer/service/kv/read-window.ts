@@ -51,7 +51,8 @@ export class ReadWindow {
     if (hasSucceeded) this.#limit.responded(place.startedAt, now);
     else this.#limit.failed(place.startedAt, this.#running.size, now);
     this.#admit(now);
-    if (this.#running.size === 0 && this.#limit.size < Infinity) this.#limit.open();
+    // Reads come in no convoys here, so an empty window needs no time to show that a peak is over.
+    if (this.#running.size === 0) this.#limit.idle(Infinity);
   }
 
   /** No read is ever lost, so a quiet time means nothing to a probe. */
