@@ -383,12 +383,15 @@ export class DelayWindow {
     const half = Math.max(SIZE_MIN, trial.size / 2);
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     const isSteady = this.#size <= half && Math.abs(latency / trial.latency - 1) < STEADY_SHARE;
+    // The windows of other clients hold the latency near the target, however small this one gets.
+    const trialMilliseconds =
+      latency > target * TOLERANCE ? TRIAL_MILLISECONDS : PROOF_MILLISECONDS;
     if (isProven && !isSteady) {
       this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);
-    } else if (now - trial.at >= TRIAL_MILLISECONDS) {
+    } else if (now - trial.at >= trialMilliseconds) {
       // A pause of the store may have made one of the two latencies far too high.
       const delay = Math.min(latency, trial.latency);
       this.#beLenient(delay);

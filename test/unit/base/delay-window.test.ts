@@ -341,6 +341,14 @@ test("a steady delay just after a peak doesn't shrink a window to nothing", () =
   expect(window.size).toBeGreaterThan(20);
 });
 
+test("while other clients hold the latency near the target, a window waits long before it outbids them", () => {
+  const { respond } = new Driven().limit();
+  const sizes = Array.from({ length: 12 }, () => respond(1100, 400));
+  expect(Math.max(...sizes)).toBeLessThan(20);
+  for (let interval = 0; interval < 12; interval += 1) respond(1100, 400);
+  expect(respond(1100, 400)).toBeGreaterThan(40);
+});
+
 test("a window that has taken others' queue for a delay returns to its target once it adds to it", () => {
   const { window, respond } = new Driven().limit();
   for (let interval = 0; interval < 5; interval += 1) respond(1600, 400);
