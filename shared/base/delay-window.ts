@@ -174,7 +174,8 @@ export class DelayWindow {
   failed(startedAt: number, inFlight: number, now: number): void {
     const { probe } = this;
     const state = this.#state;
-    const target = targetFor(this.#floor);
+    // A call that has queued for long may fail at the usual latency, so a failure keeps a probe's raised target.
+    const target = state.kind === "strict" ? state.target : targetFor(this.#floor);
     if (!probe && startedAt < this.#resizedAt) return;
     const latency = now - startedAt;
     this.#failures += 1;

@@ -205,6 +205,20 @@ test.for([
   },
 );
 
+test.for([
+  { latency: 3000, size: 40 },
+  { latency: 8000, size: 20 },
+])(
+  "a failure after $latency ms leaves a window of $size with the target that its probe has raised",
+  ({ latency, size }) => {
+    const driven = new Driven();
+    for (const each of [50, 400, 1200]) driven.respond(each);
+    driven.probe(1300);
+    expect(driven.fail(latency, 1, 40)).toBe(size);
+    expect(driven.respond(2500, 400)).toBeGreaterThan(size);
+  },
+);
+
 test("after an unclear probe, the window has room for the load that it has held back", () => {
   const driven = new Driven();
   for (const latency of [50, 400, 1200]) driven.respond(latency);
