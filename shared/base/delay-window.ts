@@ -16,7 +16,7 @@
  * probe (`queue-probe.ts`), which measures the store's own delay. The strict target is a multiple of that delay, and
  * the window stays open if no such target would protect leases.
  *
- * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets differ only by factors of
+ * A strict window shrinks while the latency exceeds its target, and grows otherwise. Targets are rounded to powers of
  * two, so that the clients of one store mostly arrive at the same one.
  *
  * A lenient window is in doubt about the cause. It grows with its load, until its latency puts leases or its calls in
@@ -116,8 +116,11 @@ export class DelayWindow {
   #swing = 0;
   /** The lowest signal ever, which is the round trip without a queue. */
   #floor = Infinity;
-  /** The longest timeout of recent calls. */
+  /** The lowest latency since the last probe began. */
+  #recentFloor = Infinity;
+  /** The longest timeout of recent calls, and that of the last one. */
   #timeout = TIMEOUT_MILLISECONDS_MAX;
+  #lastTimeout = TIMEOUT_MILLISECONDS_MAX;
   /** It covers only the time since the window had its lowest target, so that a peak never counts as carried. */
   #load = new CarriedLoad();
   /** The latency of the last response. */
@@ -149,8 +152,8 @@ export class DelayWindow {
   /** Reports a new call's timeout. */
   arrived(timeoutMilliseconds: number): void {
     this.probe?.arrived(timeoutMilliseconds);
-    const timeout = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX);
-    this.#timeout = Math.max(timeout, this.#timeout * TIMEOUT_DECAY);
+    this.#lastTimeout = Math.min(timeoutMilliseconds, TIMEOUT_MILLISECONDS_MAX);
+    this.#timeout = Math.max(this.#lastTimeout, this.#timeout * TIMEOUT_DECAY);
   }
 
   /** Reports the store's response to a call. */
@@ -175,7 +178,11 @@ export class DelayWindow {
     const { probe } = this;
     const state = this.#state;
     // A call that has queued for long may fail at the usual latency, so a failure keeps a probe's raised target.
-    const target = state.kind === "strict" ? state.target : targetFor(this.#floor);
+    // But a few patient calls must not hold that above the timeout of the others.
+    const target =
+      state.kind === "strict"
+        ? Math.min(state.target, this.#lenientTarget(this.#lastTimeout))
+        : targetFor(this.#floor);
     if (!probe && startedAt < this.#resizedAt) return;
     const latency = now - startedAt;
     this.#failures += 1;
@@ -187,7 +194,7 @@ export class DelayWindow {
     if (state.kind === "open" && !this.#probedLatency && state.level <= targetFor(state.base))
       return;
     // While no queue is known, a lost call or a few impatient callers must not cost the others their calls.
-    const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
+    const needed = latency > this.#lenientTarget() ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     if (state.kind !== "strict" && this.#failures < needed) return;
     // Under a load that was carried before, a stall of slow storage is as likely as a queue.
     if (state.kind !== "strict" && !this.#load.isExceeded) this.#beLenient(0);
@@ -225,6 +232,7 @@ export class DelayWindow {
   adjust(inFlight: number, started: number, hasQueue: boolean, now: number): void {
     const state = this.#state;
     const samples = this.#samples.sort((a, b) => a - b);
+    this.#recentFloor = Math.min(this.#recentFloor, this.#lowest);
     // A probe has few calls, and one of two may be fast only because a stall has just ended.
     if (this.probe) return this.#continueProbe(this.probe, samples[samples.length >> 1], now);
     const latency = samples[(samples.length - 1) >> 1] ?? this.#lowest;
@@ -320,6 +328,7 @@ export class DelayWindow {
       now,
     );
     this.#probedLatency = latency;
+    this.#recentFloor = Infinity;
   }
 
   /** `latency` is that of a round of calls, unless the probe has ended before the round. */
@@ -329,7 +338,7 @@ export class DelayWindow {
     this.#resizedAt = now;
     if (now < probe.endsAt) return;
     const { inFlight } = probe.climb;
-    const targetMax = this.#lenientTarget;
+    const targetMax = this.#lenientTarget();
     const delayMax = targetMax * PROBE_DELAY_SHARE_MAX;
     const cause = probe.cause(delayMax, targetMax * PROBE_URGENT_FACTOR, now);
     if (cause === "queue") return this.#beStrict(probe.latency, inFlight, now);
@@ -341,7 +350,7 @@ export class DelayWindow {
     }
     const delay = Math.min(probe.delay(now), delayMax);
     const target = Math.min(targetFor(PROBE_TARGET_FACTOR * delay), targetMax);
-    // The probe's calls were below this target, so a latency above it needs no trial to show a queue.
+    // The probe has shown a queue, so a latency above this target needs no trial.
     this.#state = { kind: "strict", target, provenAt: now, trial: undefined };
     // Callers in a loop start no calls while theirs are held, so the calls in flight show their load instead.
     const size = inFlight * Math.min(1, target / probe.latency);
@@ -356,14 +365,14 @@ export class DelayWindow {
     this.#state = { kind: "strict", target, provenAt: -Infinity, trial };
   }
 
-  get #lenientTarget(): number {
-    const factor = (LENIENT_SHARE * this.#timeout) / TARGET_MILLISECONDS;
+  #lenientTarget(timeout = this.#timeout): number {
+    const factor = (LENIENT_SHARE * timeout) / TARGET_MILLISECONDS;
     return targetFor(this.#floor) * Math.max(LENIENT_FACTOR_MIN, factor);
   }
 
   /** `delay` is a latency that a smaller window has not lowered. The target is above it. */
   #beLenient(delay: number): void {
-    const target = Math.max(this.#lenientTarget, targetFor(1.5 * delay));
+    const target = Math.max(this.#lenientTarget(), targetFor(1.5 * delay));
     this.#state = { kind: "lenient", target, provenAt: -Infinity, trial: undefined };
   }
 
@@ -384,15 +393,14 @@ export class DelayWindow {
     const half = Math.max(SIZE_MIN, trial.size / 2);
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     const isSteady = this.#size <= half && Math.abs(latency / trial.latency - 1) < STEADY_SHARE;
-    // The windows of other clients hold the latency near the target, however small this one gets.
-    const trialMilliseconds =
-      latency > target * TOLERANCE ? TRIAL_MILLISECONDS : PROOF_MILLISECONDS;
+    // If the store can be faster, other clients' windows may hold the latency near the target, however small this is.
+    const mayBeShared = latency <= target * TOLERANCE && this.#recentFloor < target / TOLERANCE;
     if (isProven && !isSteady) {
       this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {
       state.trial = { ...trial, at: now, latency };
       this.#resize(half, now);
-    } else if (now - trial.at >= trialMilliseconds) {
+    } else if (now - trial.at >= (mayBeShared ? PROOF_MILLISECONDS : TRIAL_MILLISECONDS)) {
       // A pause of the store may have made one of the two latencies far too high.
       const delay = Math.min(latency, trial.latency);
       this.#beLenient(delay);

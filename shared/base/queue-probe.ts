@@ -92,9 +92,9 @@ export class QueueProbe {
     return waited >= this.holdMilliseconds || quiet >= PROBE_QUIET_MILLISECONDS;
   }
 
-  /** Whether no call has arrived since the probe's start. */
+  /** Whether too few calls have arrived since the probe's start to fill its window once. */
   get isUnused(): boolean {
-    return this.#arrivals === 0;
+    return this.#arrivals < this.size;
   }
 
   /** Returns the new calls per millisecond since the probe's start. */
@@ -141,7 +141,7 @@ export class QueueProbe {
   delay(now: number): number {
     // Most calls arrive during the slow rounds. So each round counts with its length, as does the unfinished one.
     const unfinished = now - this.#measuredAt;
-    return (this.#squares + unfinished ** 2) / (this.#sum + unfinished);
+    return (this.#squares + unfinished ** 2) / Math.max(1, this.#sum + unfinished);
   }
 
   /** No target has room for a delay above `delayMax`, and leases can't wait for a proof above `latencyMax`. */

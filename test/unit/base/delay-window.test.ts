@@ -219,6 +219,42 @@ test.for([
   },
 );
 
+test("a few patient calls don't keep a raised target above the timeout of the calls that fail", () => {
+  const driven = new Driven();
+  for (const each of [50, 400, 1200]) driven.respond(each);
+  driven.probe(1300);
+  for (const timeout of [10_000, 3000]) driven.window.arrived(timeout);
+  const size = driven.fail(3000, 1, 40);
+  expect(size).toBe(26);
+  expect(driven.respond(2500, 400)).toBeLessThan(size);
+});
+
+test("on a clock of whole milliseconds, a probe whose calls take no time gives a usable window", () => {
+  const driven = new Driven();
+  for (const latency of [50, 400, 1200]) driven.respond(latency);
+  driven.window.responded(driven.now - 1, (driven.now += 3000));
+  for (let round = 0; round < 100 && driven.window.probe; round += 1) {
+    driven.now += 100;
+    driven.respond(0);
+  }
+  expect([driven.window.probe, driven.window.size]).toEqual([undefined, 13]);
+});
+
+test.for([
+  { calls: 0, goesOn: false },
+  { calls: 2, goesOn: false },
+  { calls: 3, goesOn: true },
+])(
+  "if $calls calls have arrived, a probe with 3 places outlasts an empty window: $goesOn",
+  ({ calls, goesOn }) => {
+    const { window, respond } = new Driven();
+    for (const latency of [50, 400, 1200]) respond(latency);
+    for (let call = 0; call < calls; call += 1) window.arrived(10_000);
+    window.idle(0);
+    expect(window.size).toBe(goesOn ? 3 : Infinity);
+  },
+);
+
 test("after an unclear probe, the window has room for the load that it has held back", () => {
   const driven = new Driven();
   for (const latency of [50, 400, 1200]) driven.respond(latency);
@@ -361,6 +397,14 @@ test("while other clients hold the latency near the target, a window waits long 
   expect(Math.max(...sizes)).toBeLessThan(20);
   for (let interval = 0; interval < 12; interval += 1) respond(1100, 400);
   expect(respond(1100, 400)).toBeGreaterThan(40);
+});
+
+test("a delay near the target ends a window's trial soon, if even its probe was no faster", () => {
+  const driven = new Driven();
+  for (const latency of [50, 400, 8000]) driven.respond(latency);
+  expect(driven.probe(1100)).toBe(5);
+  for (let interval = 0; interval < 14; interval += 1) driven.respond(1100, 400);
+  expect(driven.window.size).toBeGreaterThan(40);
 });
 
 test("a window that has taken others' queue for a delay returns to its target once it adds to it", () => {
