@@ -394,7 +394,7 @@ export class DelayWindow {
     const isProven = now - state.provenAt < PROOF_MILLISECONDS;
     const isSteady = this.#size <= half && Math.abs(latency / trial.latency - 1) < STEADY_SHARE;
     // If the store can be faster, other clients' windows may hold the latency near the target, however small this is.
-    const mayBeShared = latency <= target * TOLERANCE && this.#recentFloor < target / TOLERANCE;
+    const mayBeShared = latency <= target * TOLERANCE && this.#recentFloor < target;
     if (isProven && !isSteady) {
       this.#resize(this.#size * Math.max(SHRINK_MIN, Math.min(SHRINK_MAX, target / latency)), now);
     } else if (this.#size > half) {

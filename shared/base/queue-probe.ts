@@ -92,9 +92,9 @@ export class QueueProbe {
     return waited >= this.holdMilliseconds || quiet >= PROBE_QUIET_MILLISECONDS;
   }
 
-  /** Whether too few calls have arrived since the probe's start to fill its window once. */
+  /** Whether no call has arrived since the probe's start. Even a trickle may be the beginning of a peak. */
   get isUnused(): boolean {
-    return this.#arrivals < this.size;
+    return this.#arrivals === 0;
   }
 
   /** Returns the new calls per millisecond since the probe's start. */

@@ -242,8 +242,7 @@ test("on a clock of whole milliseconds, a probe whose calls take no time gives a
 
 test.for([
   { calls: 0, goesOn: false },
-  { calls: 2, goesOn: false },
-  { calls: 3, goesOn: true },
+  { calls: 1, goesOn: true },
 ])(
   "if $calls calls have arrived, a probe with 3 places outlasts an empty window: $goesOn",
   ({ calls, goesOn }) => {
@@ -391,13 +390,19 @@ test("a steady delay just after a peak doesn't shrink a window to nothing", () =
   expect(window.size).toBeGreaterThan(20);
 });
 
-test("while other clients hold the latency near the target, a window waits long before it outbids them", () => {
-  const { respond } = new Driven().limit();
-  const sizes = Array.from({ length: 12 }, () => respond(1100, 400));
-  expect(Math.max(...sizes)).toBeLessThan(20);
-  for (let interval = 0; interval < 12; interval += 1) respond(1100, 400);
-  expect(respond(1100, 400)).toBeGreaterThan(40);
-});
+test.for([50, 900])(
+  "while other clients hold the latency near the target, a window whose probe took %i ms waits long before it outbids them",
+  (delay) => {
+    const driven = new Driven();
+    const { respond } = driven;
+    for (const latency of [50, 400, 8000]) respond(latency);
+    driven.probe(delay);
+    const sizes = Array.from({ length: 12 }, () => respond(1100, 400));
+    expect(Math.max(...sizes)).toBeLessThanOrEqual(5);
+    for (let interval = 0; interval < 12; interval += 1) respond(1100, 400);
+    expect(respond(1100, 400)).toBeGreaterThan(40);
+  },
+);
 
 test("a delay near the target ends a window's trial soon, if even its probe was no faster", () => {
   const driven = new Driven();
