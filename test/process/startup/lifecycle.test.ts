@@ -2,7 +2,7 @@
  * Tests startup, shutdown and signals of real members: their log, leadership handover on shutdown,
  * and the executable under an older Node.
  */
-import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -273,8 +273,10 @@ test("the hash of the whole state is the same after a restart", async () => {
   expect(hashes[3]).not.toBe(hashes[2]);
 });
 
-const oldNode = findOldNode();
-if (oldNode === undefined) console.warn("skipped: no Node between 20 and 23 is installed");
+const DOWNLOADED_NODE = new URL("../../../node_modules/.bin/node", import.meta.url);
+// An install on a new Node downloads none. An older one then refuses to start, which `old-node.test.ts` tests.
+const oldNode = existsSync(DOWNLOADED_NODE) ? findOldNode() : undefined;
+if (oldNode === undefined) console.warn("skipped: the install didn't run on a Node from 20 to 23");
 
 const EXECUTABLE = fileURLToPath(new URL("../../../node-runner/bin/quorate.js", import.meta.url));
 
