@@ -150,9 +150,12 @@ async function play(run: Run): Promise<void> {
     platform.deploy();
     await sleep(SETTLE_MILLISECONDS);
   }
+  const { onCall } = platform;
   platform.onCall = ({ label }) =>
     run.check(label !== "fetch jobs", () => "the store never sleeps");
   await sleep(SETTLE_MILLISECONDS / 2);
+  // The read below ends the idle time, and a voter that it wakes may look for due jobs.
+  platform.onCall = onCall;
   const ran = new Set(done.jobs);
   const ticks = [...done.ticks].sort((one, other) => one - other);
 
