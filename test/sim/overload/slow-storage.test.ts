@@ -9,14 +9,14 @@ import { startVoters } from "./deployments.ts";
 const NO_COSTS = { call: 0, entry: 0, handshake: 0 };
 
 /** Returns the outcomes of the puts that `play` has started. */
-async function outcomesOf(play: (run: Run) => Promise<string[]>): Promise<Set<string>> {
+async function outcomesOf(play: (run: Run) => Promise<string[]>): Promise<string[]> {
   let outcomes: string[] = [];
   const { failure } = await runScenario(
     { faultMilliseconds: 0, play: async (run) => void (outcomes = await play(run)) },
     { seed: 1 },
   );
   expect(failure).toBeUndefined();
-  return new Set(outcomes);
+  return outcomes;
 }
 
 /** Starts `count` puts at a fixed rate, `group` at a time, and returns their outcomes. */
@@ -56,7 +56,8 @@ test.for([
         (clients[index % clients.length] as Store<string>).put(`${index}`, "v"),
       );
     });
-    expect(outcomes).toEqual(new Set(["succeeded"]));
+    expect(outcomes).toHaveLength(perSecond * seconds);
+    expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
   },
 );
 
@@ -86,7 +87,7 @@ test.for([
       run.faults.flushMilliseconds = () => flushes[slowFlushes++ % flushes.length] as number;
       return await paced({ count: 2000, pause: 20 }, (index) => put(`${index}`));
     });
-    expect(outcomes).toEqual(new Set(["succeeded"]));
+    expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
   },
 );
 
@@ -108,6 +109,6 @@ test.for([
       setTimeout(() => setTimeout(deployment.outages.down(), outage), 2000);
       return await paced({ count: 900, pause: 25 }, (index) => client.put(`${index}`, "v"));
     });
-    expect(outcomes).toEqual(new Set(["succeeded"]));
+    expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
   },
 );
