@@ -55,6 +55,8 @@ export interface Host {
    * it if its log reports writes as durable at once, and delays the messages instead. It is called once a tick.
    */
   readonly outputDelay?: ((now: number) => number) | undefined;
+  /** Whether a flush blocks the event loop, as in self-hosted workerd. The first call may take milliseconds. */
+  readonly flushesOnLoop?: (() => boolean) | undefined;
   /** Unpredictable bytes, for ids and seeds. */
   randomBytes(count: number): Bytes;
   sha256(): Hasher;

@@ -120,6 +120,7 @@ export function intercept(
     itemLimit: services.itemLimit,
     streams: services.streams,
     storage: services.storage,
+    busy: services.busy,
     functions: services.functions,
     order: services.order,
     relay: services.relay,

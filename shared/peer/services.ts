@@ -524,6 +524,8 @@ export interface Services {
   readonly reports?: ReportService | undefined;
   /** @internal What a member thinks of its storage, and its error for requests while it serves none. */
   readonly storage?: { readonly state: StorageState; refusal(): RpcError | undefined } | undefined;
+  /** @internal How long the event loop has been busy. Only a member has it. */
+  readonly busy?: { called(): void; read(): number | undefined } | undefined;
   /** Absent unless the app's functions run beside this member. */
   readonly functions?: FunctionService | undefined;
   /** Absent at a replica, which takes no writes. */

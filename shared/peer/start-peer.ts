@@ -50,6 +50,7 @@ import { WatchStreams } from "./service/watch/watch-service.ts";
 import type { Services } from "./services.ts";
 import { sleepTraits } from "./sleep-traits.ts";
 import { intercept } from "./interceptor.ts";
+import { BusyMeter } from "./link/busy-meter.ts";
 import { Sleeper } from "./sleeper.ts";
 import { StallGuard } from "./stall/stall-guard.ts";
 import { StateMachine } from "./state/state-machine.ts";
@@ -184,6 +185,7 @@ class RunningPeer implements Peer {
       isReceivingSnapshot: () => this.#incoming.isReceiving,
     });
     const { metering, reports } = memberActivity(context);
+    const busy = new BusyMeter(host, consensus);
     const services: Services = {
       get appliedIndex() {
         return state.appliedIndex;
@@ -204,6 +206,7 @@ class RunningPeer implements Peer {
       auth: new ReplicatedUsers(context, tokens),
       reports,
       storage: this.#storage,
+      busy,
       functions: config.app?.functions,
       order: {
         isKept: true,
@@ -249,6 +252,7 @@ class RunningPeer implements Peer {
       this.#cluster,
       this.#outgoing,
       this.#incoming,
+      busy,
     ];
     this.#sleeper =
       host.sleep &&

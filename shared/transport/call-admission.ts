@@ -17,7 +17,12 @@ import { isWorkerd } from "../base/is-workerd.ts";
 import { linkCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
 import { isRelease } from "../wire/is-release.ts";
-import { isKeyWrite, type LinkRequest } from "../wire/link.ts";
+import {
+  isKeyWrite,
+  type LinkRequest,
+  type LinkResponse,
+  type LinkResponseOf,
+} from "../wire/link.ts";
 import {
   CHECK_MILLISECONDS,
   CONVOY_GAP_MILLISECONDS,
@@ -52,6 +57,12 @@ export interface Ticket {
   readonly expiresAt: number;
 }
 
+/** A call without an error has succeeded, even if nobody has decoded its response. */
+export interface CallEnd {
+  readonly error?: unknown;
+  readonly response?: LinkResponse | undefined;
+}
+
 interface WaitingCall extends Queued {
   settle(result: Ticket | RpcError): void;
 }
@@ -62,11 +73,8 @@ class CallWindow {
   readonly tickets = new Set<Ticket>();
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly #kind: CallKind;
-  started = 0;
   /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
   waiting = 0;
-  /** When a call last started or succeeded. */
-  activeAt = 0;
   /** The start of the newest call that has had a response, and the time of the last response. */
   #servedUpTo = -Infinity;
   #servedAt = -Infinity;
@@ -91,7 +99,7 @@ class CallWindow {
     return this.#health.get(name);
   }
 
-  ended(startedAt: number, error: unknown, now: number): void {
+  ended(startedAt: number, { error, response }: CallEnd, now: number): void {
     this.#isUnanswered = isOutage(error);
     if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
     if (error === undefined) this.#outageAt = -Infinity;
@@ -100,8 +108,8 @@ class CallWindow {
     if (error !== undefined || this.#kind === "function") return;
     this.#servedUpTo = Math.max(this.#servedUpTo, startedAt);
     this.#servedAt = now;
-    this.activeAt = now;
-    this.limit.responded(startedAt, now);
+    const { busyMilliseconds = 0 } = (response ?? {}) as Partial<LinkResponseOf<"put">>;
+    this.limit.responded(startedAt, now, busyMilliseconds);
   }
 
   /**
@@ -115,7 +123,7 @@ class CallWindow {
   }
 
   update(now: number): void {
-    const { tickets, queue, started } = this;
+    const { tickets, queue } = this;
     if (now - this.#prunedAt >= PRUNE_MILLISECONDS) {
       this.#prunedAt = now;
       for (const ticket of tickets) {
@@ -127,13 +135,13 @@ class CallWindow {
       const hasGap = now - this.#servedAt >= CONVOY_GAP_MILLISECONDS;
       for (const { startedAt } of tickets) {
         const isOldest = startedAt >= this.#servedUpTo;
-        if (isOldest) this.limit.waiting(startedAt, tickets.size, started, now);
+        if (isOldest) this.limit.waiting(startedAt, tickets.size, now);
         if (isOldest || !hasGap) break;
       }
     }
     if (queue.load > 0) this.#usedAt = now;
     else this.limit.idle(now - this.#usedAt);
-    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, started, queue.size > 0, now);
+    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, queue.size > 0, now);
     queue.reserveMilliseconds = this.limit.finishMilliseconds;
   }
 
@@ -191,7 +199,7 @@ export class CallAdmission {
     window.limit.arrived(bounds.timeoutMilliseconds);
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
     const isNext = this.#callsMax === Infinity || !window.waiting;
-    if (isNext && this.#hasRoom(window, now)) return this.#issue(window, expiresAt, now);
+    if (isNext && this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
     return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
   }
 
@@ -200,8 +208,8 @@ export class CallAdmission {
     ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
   }
 
-  /** Reports the end of a call, with its error if it has failed. */
-  leave(ticket: Ticket | undefined, error?: unknown): void {
+  /** Reports the end of a call. */
+  leave(ticket: Ticket | undefined, end: CallEnd): void {
     if (ticket === undefined) return;
     const { window, startedAt } = ticket;
     const now = this.#now();
@@ -209,7 +217,7 @@ export class CallAdmission {
     window.update(now);
     window.tickets.delete(ticket);
     this.#calls -= 1;
-    window.ended(startedAt, error, now);
+    window.ended(startedAt, end, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 
@@ -226,20 +234,14 @@ export class CallAdmission {
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
-  #hasRoom(window: CallWindow, now: number, factor = 1): boolean {
-    const { tickets, queue, activeAt } = window;
-    const { size, probe } = window.limit;
+  #hasRoom({ tickets, limit: { size } }: CallWindow, factor = 1): boolean {
     if (this.#calls >= this.#callsMax && tickets.size >= RESERVED_CALLS) return false;
-    return (
-      tickets.size + 1 <= size * factor || !!probe?.releases(queue.waited(now), now - activeAt)
-    );
+    return tickets.size + 1 <= size * factor;
   }
 
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
     const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
-    window.started += 1;
-    window.activeAt = now;
     this.#calls += 1;
     return ticket;
   }
@@ -247,8 +249,8 @@ export class CallAdmission {
   /** Afterwards, the window is full or its queue is empty. */
   #admit(window: CallWindow, now: number): void {
     window.update(now);
-    if (!this.#hasRoom(window, now)) return;
-    while (window.queue.size > 0 && this.#hasRoom(window, now, GROUP_FACTOR)) {
+    if (!this.#hasRoom(window)) return;
+    while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
       const isLate = window.queue.expires(call, now);
       call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
@@ -276,9 +278,8 @@ export class CallAdmission {
         if (!queue.has(call)) return;
         if (queue.expires(call, now)) return fail(window.refusal());
         const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
-        const hold = window.limit.probe?.holdMilliseconds ?? left;
         const milliseconds =
-          left > 0 ? Math.ceil(Math.min(left, hold, CHECK_MILLISECONDS)) : TAIL_CHECK_MILLISECONDS;
+          left > 0 ? Math.ceil(Math.min(left, CHECK_MILLISECONDS)) : TAIL_CHECK_MILLISECONDS;
         cancelTimer = limit({ milliseconds, signal }, check);
       };
       queue.add(call);

@@ -97,7 +97,7 @@ export async function callWithRetries(
   let deadline = options.deadline?.() ?? platform.now() + timeoutMilliseconds;
   const attempts = new Attempts(request, parts, options.identity);
   let last: RpcError | undefined;
-  let finalError: unknown;
+  const end: { error?: unknown; response?: LinkResponse } = {};
   try {
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
     attempts.ticket = entering instanceof Promise ? await entering : entering;
@@ -113,7 +113,7 @@ export async function callWithRetries(
           traceparent,
           requireLeader,
         };
-        return await once(attempts, bounds, attempt);
+        return (end.response = await once(attempts, bounds, attempt));
       } catch (error) {
         const failure = attempts.failed(error);
         if (last?.outcome !== failure.outcome || !(error instanceof ConnectTimeoutError))
@@ -146,12 +146,12 @@ export async function callWithRetries(
       }
     }
   } catch (error) {
-    finalError = error;
+    end.error = error;
     if (options.abandon) attempts.abandonTo(options.abandon);
     throw error;
   } finally {
     attempts.end();
-    admission?.leave(attempts.ticket, finalError);
+    admission?.leave(attempts.ticket, end);
   }
 }
 

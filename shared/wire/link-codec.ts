@@ -14,7 +14,7 @@
  *   watchClose     [7, stream]
  * From the server:
  *   welcome        [16, version, clusterId, memberId, appliedIndex, respondsToPings?, keepsOrder?]
- *   result         [17, id, method, revision, term, ...]
+ *   result         [17, id, method, revision, term, ..., busyMilliseconds?]
  *   error          [18, id, failure]
  *   watchResponse  [19, stream, revision, term, watchId, flags, compactRevision, reason, [event...]]
  *   watchEnd       [20, stream, failure]

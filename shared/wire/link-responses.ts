@@ -39,6 +39,8 @@ const MEMBER = {
   isLearner: isTrue,
 };
 
+const METERED = { busyMilliseconds: optional(countOf) };
+
 const rangesOf = optional(listBy((range) => objectOf(RANGE, listOf(range))));
 
 /** The fields of each method's response, in the order of the method numbers. */
@@ -48,10 +50,11 @@ const RESPONSES = {
     ageMilliseconds: optional(countOf),
     byLease: optional(isTrue),
     expiries: optional(listBy(countOf)),
+    ...METERED,
   },
-  put: RESULTS.put,
-  deleteRange: RESULTS.deleteRange,
-  txn: RESULTS.txn,
+  put: { ...RESULTS.put, ...METERED },
+  deleteRange: { ...RESULTS.deleteRange, ...METERED },
+  txn: { ...RESULTS.txn, ...METERED },
   compact: {},
   leaseGrant: { id: int64Of, ttlSeconds: integerOf },
   leaseRevoke: {},
@@ -77,6 +80,16 @@ export const LINK_METHODS = Object.keys(RESPONSES) as readonly LinkMethod[];
 
 /** Encodes the fields that follow the header. */
 export function encodeResponse(response: LinkResponse): unknown[] {
+  const items = ownItems(response);
+  const { method, busyMilliseconds } = response as LinkResponseOf<"put">;
+  if (busyMilliseconds === undefined) return items;
+  // It is the last field, so optional ones before it are null.
+  return Object.keys(RESPONSES[method]).map((name, place) =>
+    name in METERED ? busyMilliseconds : (items[place] ?? null),
+  );
+}
+
+function ownItems(response: LinkResponse): unknown[] {
   switch (response.method) {
     case "range":
       return [...encodeRangeResult(response), ...optionalItems(response)];

@@ -77,6 +77,15 @@ interface Bounded {
   readonly resultBytesMax?: number | undefined;
 }
 
+/** The response to a call on keys. */
+interface Metered {
+  /**
+   * For how long the member has had no idle time, if that is long enough for calls to have queued (`busy-meter.ts`).
+   * Releases up to 0.5.0 neither send nor read it.
+   */
+  readonly busyMilliseconds?: number | undefined;
+}
+
 /** Each method's request and response. */
 export interface LinkMethods {
   range: {
@@ -89,21 +98,25 @@ export interface LinkMethods {
      * `ageMilliseconds` is an upper bound on the staleness of the result, or undefined if unknown.
      * `byLease` means that a replica served it under its read lease.
      */
-    response: RangeResult & {
-      readonly ageMilliseconds?: number | undefined;
-      readonly byLease?: boolean | undefined;
-      /** For `withExpiries`: each key's expiry in milliseconds since 1970, or 0 if it has no TTL. */
-      readonly expiries?: readonly number[] | undefined;
-    };
+    response: RangeResult &
+      Metered & {
+        readonly ageMilliseconds?: number | undefined;
+        readonly byLease?: boolean | undefined;
+        /** For `withExpiries`: each key's expiry in milliseconds since 1970, or 0 if it has no TTL. */
+        readonly expiries?: readonly number[] | undefined;
+      };
   };
-  put: { request: { readonly op: PutOp }; response: { readonly previous: KeyValue | undefined } };
+  put: {
+    request: { readonly op: PutOp };
+    response: Metered & { readonly previous: KeyValue | undefined };
+  };
   deleteRange: {
     request: { readonly op: DeleteRangeOp };
-    response: { readonly deleted: number; readonly previous: readonly KeyValue[] };
+    response: Metered & { readonly deleted: number; readonly previous: readonly KeyValue[] };
   };
   txn: {
     request: Bounded & { readonly op: TxnOp; readonly serializable: boolean };
-    response: { readonly succeeded: boolean; readonly results: readonly OpResult[] };
+    response: Metered & { readonly succeeded: boolean; readonly results: readonly OpResult[] };
   };
   compact: {
     request: { readonly revision: number; readonly physical: boolean };

@@ -46,6 +46,7 @@ export function createDurableHost(
     transport: options.transport,
     sleep: options.sleep,
     outputDelay: options.outputDelay,
+    flushesOnLoop: () => timers.isSelfHosted,
     now: timers.now,
     wallClock: timers.wallClock,
     schedule: (milliseconds, callback) => timers.after(milliseconds, callback),

@@ -202,6 +202,11 @@ export class ObjectTimers {
     return probedIsolates.get(this.#isolate);
   }
 
+  /** Only on Cloudflare does a timer hold the clock. The first call may take milliseconds. */
+  get isSelfHosted(): boolean {
+    return this.#runtime.isClockFree?.() === true;
+  }
+
   /** From now on, each input reads SQLite's clock. That costs a statement, but no row. */
   correctWith(sql: Sql): void {
     this.#sql = sql;

@@ -48,6 +48,7 @@ export function guardHost(
     defer: (callback) => host.defer(guarded(callback)),
     endOfEvent: host.endOfEvent,
     outputDelay: host.outputDelay,
+    flushesOnLoop: host.flushesOnLoop,
     randomBytes: (count) => host.randomBytes(count),
     sha256: () => host.sha256(),
     passwords: host.passwords,

@@ -265,6 +265,11 @@ export class Consensus {
     return this.#state.isMidEntry || this.#applier.congested;
   }
 
+  /** True while committed entries wait for nothing but their turn of the apply loop. */
+  get hasApplyBacklog(): boolean {
+    return this.#applier.canRun;
+  }
+
   get raft(): RaftNode {
     return this.#raft;
   }

@@ -20,10 +20,11 @@ export function performLinkCall(
   call: CallContext,
 ): Promise<LinkResponse> {
   if (services.relay !== undefined) return services.relay(request, call);
-  const { kv, cluster, maintenance } = services;
+  const { kv, cluster, maintenance, busy } = services;
   const takesAnyState = request.method === "range" && request.serializable;
   const refusal = learnerRefusal(services, takesAnyState || request.method === "status");
   if (refusal !== undefined) return Promise.reject(refusal);
+  busy?.called();
   switch (request.method) {
     case "range": {
       const { serializable, fresh, resultBytesMax } = request;
@@ -31,20 +32,24 @@ export function performLinkCall(
         .range(request.op, { serializable, fresh, resultBytesMax }, call)
         .then((response) => {
           checkGet(response.kvs, resultBytesMax);
-          return { method: "range", ...response };
+          return { method: "range", ...response, busyMilliseconds: busy?.read() };
         });
     }
     case "put":
-      return kv.put(request.op, call).then((response) => ({ method: "put", ...response }));
-    case "deleteRange":
       return kv
-        .deleteRange(request.op, call)
-        .then((response) => ({ method: "deleteRange", ...response }));
+        .put(request.op, call)
+        .then((response) => ({ method: "put", ...response, busyMilliseconds: busy?.read() }));
+    case "deleteRange":
+      return kv.deleteRange(request.op, call).then((response) => ({
+        method: "deleteRange",
+        ...response,
+        busyMilliseconds: busy?.read(),
+      }));
     case "txn": {
       const { serializable, resultBytesMax } = request;
       return kv
         .txn(request.op, { serializable, resultBytesMax, isFromLink: true }, call)
-        .then((response) => ({ method: "txn", ...response }));
+        .then((response) => ({ method: "txn", ...response, busyMilliseconds: busy?.read() }));
     }
     case "compact": {
       const { revision, physical } = request;

@@ -32,6 +32,8 @@ export interface Deployment {
   dials(): number;
   /** Breaks all of those, as a load balancer does when it restarts. */
   disconnect(): void;
+  /** Sets the time that a message takes between the clients and an edge, if there is one. */
+  setLatency?(milliseconds: number): void;
   readonly outages: Outages;
   stop(): void;
 }
@@ -205,6 +207,7 @@ async function throughEdge(run: Run): Promise<Omit<Deployment, "outages" | "stop
     connect: (transport, sdk = connect) =>
       sdk({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
     put,
+    setLatency: (milliseconds) => void (shape.latencyMilliseconds = milliseconds),
     dials: () => line.dials,
     disconnect: () => line.connections.forEach((connection) => connection.reset()),
   };

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
+import { BusyMeter } from "../../../shared/peer/link/busy-meter.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
@@ -133,6 +134,18 @@ test.for([
     using _ = vi.spyOn(prototype, "size", "get").mockReturnValue(Infinity);
     const { phases } = await simulatePeak({ servers: "members", count: 1, callers, readShare }, 1);
     expect(phases[2]?.goodput).toBeLessThan(0.1);
+  },
+);
+
+test.for([
+  { servers: "members", callers: "socket" },
+  { servers: "voters", callers: "openStore" },
+] as const)(
+  "$servers that report no busy time recover after a peak by $callers",
+  async (setting) => {
+    using _ = vi.spyOn(BusyMeter.prototype, "read").mockReturnValue(undefined);
+    const { phases } = await simulatePeak({ ...setting, count: 1, readShare: 0.5 }, 1);
+    expect(phases[3]?.goodput).toBeGreaterThan(0.45);
   },
 );
 

@@ -2,37 +2,30 @@
 import { expect, test } from "vitest";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
 
-/** A window under 50 calls a second, and its clock. */
+/** A window, its clock, and the busy time that its store reports. */
 class Driven {
   readonly window = new DelayWindow();
   now = 0;
+  busy = 4000;
 
   /** Runs an interval in which all calls take `latency`, and returns the window's size. */
-  readonly respond = (latency: number, count = 40, inFlight = 40): number => {
+  readonly respond = (latency: number, count = 40, inFlight = 40, hasQueue = true): number => {
     const startedAt = this.now + 1;
     this.now = startedAt + latency;
-    for (let each = 0; each < count; each += 1) this.window.responded(startedAt, this.now);
-    this.window.adjust(inFlight, this.now / 20, true, this.now);
+    for (let each = 0; each < count; each += 1)
+      this.window.responded(startedAt, this.now, this.busy);
+    this.window.adjust(inFlight, hasQueue, this.now);
     return this.window.size;
   };
 
-  /** Makes the load count as carried. */
-  calm(): this {
-    for (let interval = 0; interval < 300; interval += 1) this.respond(50);
+  idle(): this {
+    this.busy = 0;
     return this;
   }
 
-  /** Runs rounds of calls until the probe has ended, and returns the window's size. */
-  probe(latency: number): number {
-    expect(this.window.probe).toBeDefined();
-    for (let round = 0; round < 200 && this.window.probe; round += 1) this.respond(latency);
-    return this.window.size;
-  }
-
   /** Makes the window strict, with a size of 20. */
-  limit(latencies = [10, 200, 600, 1800]): this {
-    for (const latency of latencies) this.respond(latency);
-    this.probe(50);
+  limit(): this {
+    expect([10, 1800].map((latency) => this.respond(latency))).toEqual([Infinity, 20]);
     return this;
   }
 
@@ -46,235 +39,96 @@ class Driven {
 }
 
 test.for([
-  { calls: "fast", latency: 50, size: 20 },
-  { calls: "fairly fast", latency: 600, size: 20 },
-  { calls: "as slow as before", latency: 1800, size: Infinity },
-])("if a probe's calls are $calls, the window gets size $size", ({ latency, size }) => {
-  const driven = new Driven().calm();
-  expect([400, 1200, 1800].map((each) => driven.respond(each))).toEqual([Infinity, Infinity, 3]);
-  expect(driven.probe(latency)).toBe(size);
-});
-
-test("one fairly fast round among slow ones proves no queue", () => {
-  const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800, 700]) driven.respond(latency);
-  expect(driven.probe(1800)).toBe(Infinity);
-});
-
-test.for([
-  { latencies: "in small steps", step: 100, size: 10 },
-  { latencies: "in one step", step: 2200, size: Infinity },
+  { latency: 900, busy: 4000, size: Infinity },
+  { latency: 1800, busy: 0, size: Infinity },
+  { latency: 1800, busy: 800, size: Infinity },
+  { latency: 1800, busy: 1000, size: 20 },
+  { latency: 8000, busy: 1900, size: Infinity },
+  { latency: 8000, busy: 4000, size: 5 },
 ])(
-  "if latency has risen $latencies to 4 s, a fall to 1.2 s gives the window size $size",
-  ({ step, size }) => {
-    const driven = new Driven().calm();
-    for (const latency of [400, 1200, 1800]) driven.respond(latency);
-    const startedAt = driven.now;
-    for (let latency = 1800 + step; latency <= 4000; latency += step) {
-      driven.now = startedAt + latency;
-      driven.window.responded(startedAt, driven.now);
-    }
-    expect(driven.probe(1200)).toBe(size);
+  "a latency of $latency ms and a busy time of $busy ms give size $size",
+  ({ latency, busy, size }) => {
+    const driven = Object.assign(new Driven(), { busy });
+    driven.respond(10);
+    expect(driven.respond(latency)).toBe(size);
   },
 );
 
-test.for([
-  { latency: 2600, size: 40 },
-  { latency: 3400, size: Infinity },
-])(
-  "if latency has risen gradually to 4 s, and a probe's calls take $latency ms, the window gets size $size",
-  ({ latency, size }) => {
-    const driven = new Driven().calm();
-    for (const each of [400, 1200, 1800]) driven.respond(each);
-    const startedAt = driven.now;
-    for (driven.now += 1900; driven.now <= startedAt + 4000; driven.now += 100)
-      driven.window.responded(startedAt, driven.now);
-    expect(driven.probe(latency)).toBe(size);
-  },
-);
-
-test.for([4000, 5000, 6000, 7000, 8000])(
-  "with a timeout of %i ms, a window whose probe has lowered the latency in part aims at half of that",
-  (timeout) => {
-    const driven = new Driven().calm();
-    for (let call = 0; call < 100; call += 1) driven.window.arrived(timeout);
-    for (const each of [400, 1200, 1800]) driven.respond(each);
-    const startedAt = driven.now;
-    for (driven.now += 1900; driven.now <= startedAt + 4000; driven.now += 100)
-      driven.window.responded(startedAt, driven.now);
-    const size = driven.probe(2600);
-    const grown = driven.respond(timeout / 2 - 100, 400);
-    expect(grown).toBeGreaterThan(size);
-    expect(driven.respond(timeout / 2 + 100, 400)).toBeLessThan(grown);
-  },
-);
-
-test("a probe that has found a queue goes on for a while, so that other clients find it too", () => {
-  const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800]) driven.respond(latency);
-  expect([50, 700, 700, 200].map((each) => driven.respond(each))).toEqual([3, 3, 3, 20]);
-});
-
-test("a probe whose last round was fast gets time for another", () => {
-  const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800, 1800, 2000, 700]) driven.respond(latency);
-  expect(driven.probe(700)).toBe(20);
-});
-
-test("a far store's probe keeps the round trip full", () => {
+test("three calls in flight are no queue", () => {
   const { respond } = new Driven();
-  expect([400, 1000, 2500].map((each) => respond(each, 40, 3000)).at(-1)).toBe(480);
+  expect([10, 5000].map((each) => respond(each, 3, 3))).toEqual([Infinity, Infinity]);
 });
 
-test("after a probe has found no queue, only a far higher latency starts the next one", () => {
-  const driven = new Driven().calm();
-  for (const latency of [400, 1200, 1800]) driven.respond(latency);
-  driven.probe(1800);
-  expect([2000, 3000, 3400].map((each) => driven.respond(each))).toEqual([Infinity, Infinity, 3]);
+test("a burst that already drains leaves the window open", () => {
+  const { respond } = new Driven();
+  respond(10);
+  expect([respond(500, 40, 400), respond(1500, 40, 200)]).toEqual([Infinity, Infinity]);
 });
 
-test("after a jump of the load, a probe holds all calls until the queue has drained", () => {
-  const driven = new Driven();
-  for (const latency of [50, 400, 1200]) driven.respond(latency);
-  driven.window.arrived(4500);
-  expect(driven.window.probe?.holdMilliseconds).toBe(Infinity);
-  driven.respond(1800);
-  expect(driven.window.probe?.holdMilliseconds).toBe(2700);
+test("a response without a busy time doesn't at once outdate one that has it", () => {
+  const { window, respond } = new Driven();
+  respond(10);
+  window.responded(100, 1900, 1800);
+  window.responded(100, 2000, 0);
+  window.adjust(40, false, 2000);
+  expect(window.size).toBe(20);
 });
 
 test.for([
-  { latency: 5000, size: Infinity },
-  { latency: 8000, size: 5 },
+  { busy: 500, size: 100 },
+  { busy: 100, size: Infinity },
 ])(
-  "if a jump has raised latency to $latency ms, and the store stalls, the window gets size $size",
-  ({ latency, size }) => {
-    const driven = new Driven();
-    for (const each of [50, 400, latency]) driven.respond(each);
-    expect(driven.probe(latency)).toBe(size);
+  "if responses stop after a busy time of $busy ms, the window gets size $size",
+  ({ busy, size }) => {
+    const driven = Object.assign(new Driven(), { busy });
+    for (const latency of [10, 100]) driven.respond(latency);
+    driven.window.waiting(driven.now, 200, driven.now + 1100);
+    expect(driven.window.size).toBe(size);
   },
 );
 
-test.for([
-  { timeout: 60_000, hold: 4050 },
-  { timeout: 4500, hold: 810 },
-])("under a carried load, a timeout of $timeout ms gives a hold of $hold", ({ timeout, hold }) => {
-  const driven = new Driven().calm();
-  for (const latency of [50, 400, 1200, 1800]) driven.respond(latency);
-  driven.window.arrived(timeout);
-  expect(driven.window.probe?.holdMilliseconds).toBe(hold);
+test("after a rest, an old busy time doesn't make an outage look like a queue", () => {
+  const { window, respond } = new Driven();
+  respond(10);
+  window.idle(5000);
+  window.waiting(6000, 200, 8000);
+  expect([window.size, window.suspectsQueue]).toEqual([Infinity, false]);
+});
+
+test("a delay that the store had while it was idle raises the target", () => {
+  const driven = new Driven().idle();
+  for (const latency of [10, 3000]) driven.respond(latency);
+  driven.busy = 4000;
+  expect([3900, 4400].map((each) => driven.respond(each))).toEqual([Infinity, 20]);
+});
+
+test("a raised target ends with the first fast call", () => {
+  const driven = new Driven().idle();
+  for (const latency of [10, 3000]) driven.respond(latency);
+  driven.busy = 4000;
+  expect([200, 1800].map((each) => driven.respond(each))).toEqual([Infinity, 20]);
 });
 
 test.for([
-  { perSecond: 50, isLimited: false },
-  { perSecond: 200, isLimited: true },
+  { latency: 600, sizes: [40, 80] },
+  { latency: 3000, sizes: [60, 180] },
 ])(
-  "if responses stop, and 50 calls a second become $perSecond, the window closes early: $isLimited",
-  ({ perSecond, isLimited }) => {
-    const driven = new Driven().calm();
-    for (const latency of [200, 500]) driven.respond(latency, 1, 10);
-    const { window, now } = driven;
-    window.waiting(now - 200, 100, now / 20 + perSecond, now + 1000);
-    expect(window.size < Infinity).toBe(isLimited);
+  "once its store is idle, a window at a latency of $latency ms grows to $sizes",
+  ({ latency, sizes }) => {
+    const { respond } = new Driven().limit().idle();
+    expect([respond(latency, 400), respond(latency, 400)]).toEqual(sizes);
   },
 );
 
-test.for([
-  { before: "slow", latency: 500, probes: true },
-  { before: "fast", latency: 60, probes: false },
-])(
-  "if $before responses stop as the load jumps, a probe starts after a second: $probes",
-  ({ latency, probes }) => {
-    const driven = new Driven().calm();
-    driven.respond(latency, 1, 10);
-    const { window, now } = driven;
-    window.waiting(now + 50, 200, now / 20 + 200, now + 1100);
-    expect([!!window.probe, window.suspectsQueue]).toEqual([probes, probes]);
-  },
-);
-
-test.for([
-  { delay: 800, holds: 1900, shrinks: 2100 },
-  { delay: 1300, holds: 3900, shrinks: 4100 },
-])(
-  "after a jump, a probe whose calls take $delay ms gives a target between $holds and $shrinks ms",
-  ({ delay, holds, shrinks }) => {
-    const driven = new Driven();
-    for (const latency of [50, 400, 1200]) driven.respond(latency);
-    expect(driven.probe(delay)).toBe(40);
-    expect([holds, shrinks].map((each) => driven.respond(each, 400))).toEqual([44, 39]);
-  },
-);
-
-test.for([
-  { latency: 3000, size: 40 },
-  { latency: 8000, size: 20 },
-])(
-  "a failure after $latency ms leaves a window of $size with the target that its probe has raised",
-  ({ latency, size }) => {
-    const driven = new Driven();
-    for (const each of [50, 400, 1200]) driven.respond(each);
-    driven.probe(1300);
-    expect(driven.fail(latency, 1, 40)).toBe(size);
-    expect(driven.respond(2500, 400)).toBeGreaterThan(size);
-  },
-);
-
-test("a few patient calls don't keep a raised target above the timeout of the calls that fail", () => {
-  const driven = new Driven();
-  for (const each of [50, 400, 1200]) driven.respond(each);
-  driven.probe(1300);
-  for (const timeout of [10_000, 3000]) driven.window.arrived(timeout);
-  const size = driven.fail(3000, 1, 40);
-  expect(size).toBe(26);
-  expect(driven.respond(2500, 400)).toBeLessThan(size);
+test("at an idle store, a window for which nothing waits opens at any latency", () => {
+  const { respond } = new Driven().limit().idle();
+  expect(respond(6000, 40, 10, false)).toBe(Infinity);
 });
 
-test("on a clock of whole milliseconds, a probe whose calls take no time gives a usable window", () => {
-  const driven = new Driven();
-  for (const latency of [50, 400, 1200]) driven.respond(latency);
-  driven.window.responded(driven.now - 1, (driven.now += 3000));
-  for (let round = 0; round < 100 && driven.window.probe; round += 1) {
-    driven.now += 100;
-    driven.respond(0);
-  }
-  expect([driven.window.probe, driven.window.size]).toEqual([undefined, 13]);
-});
-
-test.for([
-  { calls: 0, goesOn: false },
-  { calls: 1, goesOn: true },
-])(
-  "if $calls calls have arrived, a probe with 3 places outlasts an empty window: $goesOn",
-  ({ calls, goesOn }) => {
-    const { window, respond } = new Driven();
-    for (const latency of [50, 400, 1200]) respond(latency);
-    for (let call = 0; call < calls; call += 1) window.arrived(10_000);
-    window.idle(0);
-    expect(window.size).toBe(goesOn ? 3 : Infinity);
-  },
-);
-
-test("after an unclear probe, the window has room for the load that it has held back", () => {
-  const driven = new Driven();
-  for (const latency of [50, 400, 1200]) driven.respond(latency);
-  for (let call = 0; call < 800; call += 1) driven.window.arrived(10_000);
-  // That is about 200 calls a second, which need 260 places, and a quarter more to catch up.
-  expect(driven.probe(1300)).toBe(333);
-});
-
-test("a store that is slow by itself is not probed again when its window opens, or after one quick flush", () => {
-  const driven = new Driven();
-  for (const latency of [50, 400, 1700]) driven.respond(latency);
-  driven.probe(1300);
-  driven.window.open(1300);
-  const sizes = [200, 600, 1400, 2400].map((each) => driven.respond(each));
-  expect(new Set(sizes)).toEqual(new Set([Infinity]));
-});
-
-test("after a peak, no load counts as carried at first", () => {
-  const driven = new Driven().calm().limit([400, 1200, 1800]);
-  driven.window.open();
-  expect([50, 400, 1200].map((each) => driven.respond(each))).toEqual([Infinity, Infinity, 3]);
+test("at an idle store, one call that has waited for too long doesn't shrink the window", () => {
+  const driven = new Driven().limit().idle();
+  const size = driven.respond(3000);
+  expect(driven.fail(3000, 1, size)).toBe(size);
 });
 
 test("the front of a convoy doesn't double a window", () => {
@@ -298,7 +152,7 @@ test.for([
   const { window, now } = new Driven().limit();
   for (let call = 0; call < 30; call += 1) {
     window.failed(now, 20, now + 200);
-    if (served > 0) window.responded(now, now + 200);
+    if (served > 0) window.responded(now, now + 200, 4000);
   }
   expect(window.size).toBe(size);
 });
@@ -309,58 +163,30 @@ test.for([
 ])(
   "if $failing times out after two seconds, an open window gets size $size",
   ({ served, size }) => {
-    const { window, respond } = new Driven();
+    const { window, respond } = new Driven().idle();
     for (const latency of [5, 1800]) respond(latency);
     for (let call = 0; call < 40; call += 1) {
       window.failed(2000, 40, 4000);
-      for (let each = 0; each < served; each += 1) window.responded(2000, 4000);
+      for (let each = 0; each < served; each += 1) window.responded(2000, 4000, 0);
     }
     expect(window.size).toBe(size);
   },
 );
 
 test("one lost call doesn't limit a window at a slow store, but four in a row do", () => {
-  const driven = new Driven();
+  const driven = new Driven().idle();
   for (const latency of [5, 1800]) driven.respond(latency);
   const sizes = Array.from({ length: 4 }, () => driven.fail(10_000, 1, 40));
   expect(sizes).toEqual([Infinity, Infinity, Infinity, 4]);
 });
 
 test("one call without a deadline doesn't hide the timeouts of impatient ones", () => {
-  const driven = new Driven();
+  const driven = new Driven().idle();
   driven.window.arrived(Infinity);
   for (let call = 0; call < 100; call += 1) driven.window.arrived(3000);
   for (const latency of [5, 1800]) driven.respond(latency);
   expect(driven.fail(3000, 4, 40)).toBe(13);
 });
-
-test("timeouts of the calls from before a probe end it, and limit the window", () => {
-  const driven = new Driven();
-  for (const latency of [10, 200, 600, 1800]) driven.respond(latency);
-  const { window, now } = driven;
-  for (let call = 0; call < 4; call += 1) window.failed(now - 100, 40, now + 9900);
-  expect([window.probe, window.size]).toEqual([undefined, 4]);
-});
-
-test("timeouts after a probe are no outage, although the last step of the latency was below the target", () => {
-  const driven = new Driven().calm();
-  for (const latency of [300, 600, 950, 1050]) driven.respond(latency);
-  expect(driven.probe(5000)).toBe(Infinity);
-  expect(driven.fail(10_000, 4, 40)).toBe(4);
-});
-
-test.for([
-  { load: "a carried load", isCalm: true, size: 8 },
-  { load: "a new load", isCalm: false, size: 2 },
-])(
-  "after timeouts under $load, a latency of 2 s takes the window from 4 to $size",
-  ({ isCalm, size }) => {
-    const driven = isCalm ? new Driven().calm() : new Driven();
-    for (const latency of [50, 1800]) driven.respond(latency);
-    expect(driven.fail(10_000, 4, 40)).toBe(4);
-    expect(driven.respond(2000)).toBe(size);
-  },
-);
 
 test("a timeout just past the target still shrinks a window", () => {
   expect(new Driven().limit().fail(1010)).toBe(14);
@@ -378,38 +204,24 @@ test("a call's margin covers a recent slow interval, and returns to the usual la
 test("a window that opens forgets its slow calls", () => {
   const { window, respond } = new Driven().limit();
   respond(6000);
-  window.open();
+  window.idle(5000);
   respond(10);
   expect(window.finishMilliseconds).toBe(15);
 });
 
-test("a steady delay just after a peak doesn't shrink a window to nothing", () => {
+test("other work at the store doesn't shrink a window to nothing", () => {
   const { window, respond } = new Driven().limit();
   respond(900);
   for (let interval = 0; interval < 5; interval += 1) respond(1600);
   expect(window.size).toBeGreaterThan(20);
 });
 
-test.for([50, 900])(
-  "while other clients hold the latency near the target, a window whose probe took %i ms waits long before it outbids them",
-  (delay) => {
-    const driven = new Driven();
-    const { respond } = driven;
-    for (const latency of [50, 400, 8000]) respond(latency);
-    driven.probe(delay);
-    const sizes = Array.from({ length: 12 }, () => respond(1100, 400));
-    expect(Math.max(...sizes)).toBeLessThanOrEqual(5);
-    for (let interval = 0; interval < 12; interval += 1) respond(1100, 400);
-    expect(respond(1100, 400)).toBeGreaterThan(40);
-  },
-);
-
-test("a delay near the target ends a window's trial soon, if even its probe was no faster", () => {
-  const driven = new Driven();
-  for (const latency of [50, 400, 8000]) driven.respond(latency);
-  expect(driven.probe(1100)).toBe(5);
-  for (let interval = 0; interval < 14; interval += 1) driven.respond(1100, 400);
-  expect(driven.window.size).toBeGreaterThan(40);
+test("while other clients hold the latency near the target, a window waits long before it outbids them", () => {
+  const { respond } = new Driven().limit();
+  const sizes = Array.from({ length: 12 }, () => respond(1100, 400));
+  expect(Math.max(...sizes)).toBeLessThanOrEqual(20);
+  for (let interval = 0; interval < 20; interval += 1) respond(1100, 400);
+  expect(respond(1100, 400)).toBeGreaterThan(40);
 });
 
 test("a window that has taken others' queue for a delay returns to its target once it adds to it", () => {
@@ -424,19 +236,4 @@ test("a window grows at a steady delay above the lenient target", () => {
   const { window, respond } = new Driven().limit();
   for (let interval = 0; interval < 8; interval += 1) respond(4500, 400);
   expect(window.size).toBeGreaterThan(100);
-});
-
-test("a window that has taken a steady delay for a queue gets room for its former load at once", () => {
-  const { respond } = new Driven().calm().limit([400, 1200, 1800]);
-  const [halved, restored] = [respond(5000), respond(5000)];
-  expect(halved).toBe(10);
-  // At this delay, 50 calls a second need 250 places.
-  expect(restored).toBeGreaterThanOrEqual(250);
-});
-
-test("after a peak, a far store's window doubles while the latency shows no queue", () => {
-  const driven = new Driven();
-  for (const latency of [600, 1500, 5000]) driven.respond(latency, 500, 100);
-  expect(driven.probe(600)).toBe(20);
-  expect([600, 600, 900].map((each) => driven.respond(each, 500))).toEqual([40, 80, 88]);
 });

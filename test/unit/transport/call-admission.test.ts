@@ -2,7 +2,11 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../shared/api/errors.ts";
 import type { DelayWindow } from "../../../shared/base/delay-window.ts";
-import { CallAdmission, type CallBounds } from "../../../shared/transport/call-admission.ts";
+import {
+  CallAdmission,
+  type CallBounds,
+  type CallEnd,
+} from "../../../shared/transport/call-admission.ts";
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
@@ -40,16 +44,34 @@ function flushesOf(times: readonly number[], from: number): Model {
   };
 }
 
+/** The end of a call at a store that has been busy for this long. */
+function served(busyMilliseconds: number): CallEnd {
+  return { response: untyped({ method: "put", busyMilliseconds }) };
+}
+
+/** Offers a load to a store whose latency is a queue, which it reports. */
+function offer(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
+  return run(model, served, { seconds, jumpAt, bounds });
+}
+
+/** Offers a load to a store whose latency is a delay of its disk or network. */
+function offerToIdle(model: Model, seconds = 30, jumpAt = 0, bounds = BOUNDS) {
+  return run(model, () => served(0), { seconds, jumpAt, bounds });
+}
+
 /** Starts 50 puts a second, and a fifth of that before `jumpAt`. */
-async function offer(model: Model, seconds = 30, jumpAt = 0, bounds: CallBounds = BOUNDS) {
+async function run(
+  model: Model,
+  endAfter: (latency: number) => CallEnd,
+  { seconds, jumpAt, bounds }: { seconds: number; jumpAt: number; bounds: CallBounds },
+) {
   const admission = new CallAdmission(Date.now);
-  const counts = { waited: 0, held: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
+  const counts = { waited: 0, failed: 0, late: 0, sent: 0, latency: 0, highest: 0 };
   const call = async (): Promise<void> => {
     const deadline = Date.now() + bounds.timeoutMilliseconds;
     const entering = admission.enter(PUT, bounds);
     if (entering instanceof Promise) counts.waited += 1;
     const ticket = await entering;
-    counts.held = Math.max(counts.held, bounds.timeoutMilliseconds - (deadline - Date.now()));
     const latency = model(Date.now());
     counts.sent += 1;
     if (latency === Infinity) return;
@@ -59,7 +81,7 @@ async function offer(model: Model, seconds = 30, jumpAt = 0, bounds: CallBounds 
       counts.failed += 1;
       counts.late += 1;
     }
-    setTimeout(() => admission.leave(ticket), latency);
+    setTimeout(() => admission.leave(ticket, endAfter(latency)), latency);
   };
   const starting = setInterval(() => {
     if (Date.now() >= jumpAt || Date.now() % 100 === 0) call().catch(() => (counts.failed += 1));
@@ -86,28 +108,25 @@ test.for<[string, Model]>([
   ],
   ["ever slower calls among fast ones", (now) => (now % 60 === 0 ? now / 4 : 5)],
 ])("no call waits because of %s", async ([, model]) => {
-  expect(await offer(model)).toMatchObject({ waited: 0, failed: 0 });
+  expect(await offerToIdle(model)).toMatchObject({ waited: 0, failed: 0 });
 });
 
 test("no call of a rising load waits because responses overtake each other on a longer route", async () => {
   const model: Model = (now) =>
     [5, 300][Math.floor(now / 2000)] ?? (now < 4400 ? 900 : 1100) + (now % 40) * 15;
-  expect(await offer(model, 30, 3000)).toMatchObject({ waited: 0, failed: 0 });
-});
-
-test("a load that has risen on a longer route counts as carried there", async () => {
-  const disk = flushesOf([300, 300, 500, 900, 900, 400], 24_000);
-  const model: Model = (now) => (now < 2000 ? 5 : Math.max(120, disk(now)));
-  expect(await offer(model, 30, 3000)).toMatchObject({ waited: 0, failed: 0 });
+  expect(await offerToIdle(model, 30, 3000)).toMatchObject({ waited: 0, failed: 0 });
 });
 
 test.for<[string, Model]>([
   ["in steps", (now) => [5, 300, 900][Math.floor(now / 3000)] ?? 1500],
   ["steadily to 2 s", (now) => Math.min(2000, now / 10)],
   ["to just above the target", (now) => Math.min(1300, now / 10)],
-])("no call fails if latency climbs %s, whatever the load", async ([, model]) => {
-  expect((await offer(model, 60)).failed).toBe(0);
-});
+])(
+  "no call fails if latency climbs %s at a store that is busy with other work",
+  async ([, model]) => {
+    expect((await offer(model, 60)).failed).toBe(0);
+  },
+);
 
 const ERRATIC_FLUSHES = [150, 400, 1900, 1700, 200, 900, 1500, 2000, 120, 700, 1300];
 
@@ -141,44 +160,22 @@ test.for<[string, Model, number]>([
   ],
   ["it swings up to 6 s", (now) => 3005 - 3000 * Math.cos(Math.max(0, now - 12_000) / 3000), 0],
   ["latency climbs to 6 s in the load's first 10 s", (now) => Math.min(6000, 5 + 0.6 * now), 0],
+  ["latency leaps to 9 s", (now) => Math.min(9000, Math.max(5, 9 * (now - 12_000))), 0],
+  [
+    "it does so as the load jumps",
+    (now) => Math.min(9000, Math.max(5, 9 * (now - 12_000))),
+    12_000,
+  ],
   ["latency climbs to 3 s in as many", (now) => Math.min(3000, Math.max(5, now - 12_000)), 0],
-])("no call fails if %s", async ([, model, jumpAt]) => {
-  expect((await offer(model, 50, jumpAt)).failed).toBe(0);
-});
-
-test.for([
-  { timeoutMilliseconds: 60_000, heldMax: 4100 },
-  { timeoutMilliseconds: 6000, heldMax: 2050 },
-])(
-  "under a steady load with a timeout of $timeoutMilliseconds ms, a probe holds no call for over $heldMax ms",
-  async ({ timeoutMilliseconds, heldMax }) => {
-    const model: Model = (now) => Math.min(3800, Math.max(5, 2 * (now - 12_000)));
-    const { held, failed } = await offer(model, 30, 0, { ...BOUNDS, timeoutMilliseconds });
-    expect(failed).toBe(0);
-    expect(held).toBeGreaterThan(0);
-    expect(held).toBeLessThan(heldMax);
-  },
-);
-
-test("a quiet tenant's new calls don't keep a busy tenant's calls held", async () => {
-  let calls = 0;
-  const bounds = {
-    timeoutMilliseconds: 10_000,
-    get flow() {
-      return (calls += 1) % 10 === 0 ? 1 : 2;
-    },
-  };
-  const model: Model = (now) => Math.min(6000, Math.max(5, 0.6 * (now - 12_000)));
-  const { held, failed } = await offer(model, 40, 0, bounds);
-  expect(failed).toBe(0);
-  expect(held).toBeLessThan(4100);
+])("no call waits if %s", async ([, model, jumpAt]) => {
+  expect(await offerToIdle(model, 50, jumpAt)).toMatchObject({ waited: 0, failed: 0 });
 });
 
 test.for([
   { call: "a write", request: PUT },
   { call: "a revocation", request: REVOCATION },
 ])(
-  "on a link, $call doesn't overtake the writes that a probe's end has admitted",
+  "on a link, $call doesn't overtake the writes that a larger window has admitted",
   async ({ request }) => {
     const admission = new CallAdmission(Date.now, 1000);
     const sent: string[] = [];
@@ -192,15 +189,15 @@ test.for([
     const size = vi.spyOn(limit, "size", "get").mockReturnValue(1);
     const calls = [send("held")];
     size.mockRestore();
-    calls.push(send("ends the probe"), send("last", request));
+    calls.push(send("finds room"), send("last", request));
     await Promise.all(calls);
-    expect(sent).toEqual(["first", "held", "ends the probe", "last"]);
+    expect(sent).toEqual(["first", "held", "finds room", "last"]);
   },
 );
 
 test("no call of a steady load waits because latency jumps up twice, and falls again", async () => {
   const latencies = [600, 1800, 1800, 1800, 50, 50];
-  const counts = await offer((now) =>
+  const counts = await offerToIdle((now) =>
     now < 12_000 ? 50 : (latencies[Math.floor(now / 1000) % 6] ?? 0),
   );
   expect(counts).toMatchObject({ waited: 0, failed: 0 });
@@ -215,16 +212,16 @@ test.for([
   async ({ callers, timeoutMilliseconds, pause }) => {
     const admission = new CallAdmission(Date.now);
     let busyUntil = 0;
-    let served = 0;
+    let count = 0;
     let slowest = 0;
     const loop = async (): Promise<void> => {
       while (Date.now() < 25_000) {
         const began = Date.now();
         const ticket = await admission.enter(PUT, { ...BOUNDS, timeoutMilliseconds });
-        served += 1;
-        busyUntil = Math.max(busyUntil, Date.now()) + 50 + (served === 300 ? pause : 0);
+        count += 1;
+        busyUntil = Math.max(busyUntil, Date.now()) + 50 + (count === 300 ? pause : 0);
         await new Promise((resolve) => setTimeout(resolve, busyUntil - Date.now()));
-        admission.leave(ticket);
+        admission.leave(ticket, served(Date.now()));
         slowest = Math.max(slowest, Date.now() - began);
       }
     };
@@ -257,7 +254,8 @@ test.for<{ name: string; model: () => Model; hasOtherCalls: boolean }>([
       const entering = admission.enter(PUT, BOUNDS);
       if (entering instanceof Promise) waited += 1;
       const ticket = await entering;
-      setTimeout(() => admission.leave(ticket), latencyOf(Date.now()));
+      const latency = latencyOf(Date.now());
+      setTimeout(() => admission.leave(ticket, served(latency)), latency);
     };
     await call();
     if (hasOtherCalls) setInterval(() => void call(), 100);
@@ -331,7 +329,9 @@ test("a store that has lost capacity is limited before calls with a short timeou
 
 test("no call with a timeout of 3 s fails if latency climbs to 1.8 s", async () => {
   const model: Model = (now) => Math.min(1800, Math.max(5, 0.6 * (now - 12_000)));
-  expect((await offer(model, 40, 0, { ...BOUNDS, timeoutMilliseconds: 3000 })).failed).toBe(0);
+  expect((await offerToIdle(model, 40, 0, { ...BOUNDS, timeoutMilliseconds: 3000 })).failed).toBe(
+    0,
+  );
 });
 
 test("a call that has just timed out keeps its place until it reports that", async () => {
@@ -374,7 +374,7 @@ test("a window keeps its limit between two convoys of calls, and opens after a r
   const sizeAfter = async (milliseconds: number) => {
     vi.setSystemTime(Date.now() + milliseconds);
     const ticket = await admission.enter(PUT, BOUNDS);
-    admission.leave(ticket, new Error("not a sample"));
+    admission.leave(ticket, { error: new Error("not a sample") });
     return ticket?.window.limit.size;
   };
   await vi.runAllTimersAsync();
@@ -406,10 +406,9 @@ test("a call that waits through an outage fails as unreachable and not sent, wit
   const admission = new CallAdmission(Date.now, 8);
   const ahead = Array.from({ length: 9 }, () => admission.enter(PUT, BOUNDS));
   const last = Promise.resolve(admission.enter(PUT, BOUNDS)).catch((error: unknown) => error);
-  admission.leave(
-    await ahead[0],
-    new RpcError("unavailable", "secret", { code: "unreachable", outcome: "unknown" }),
-  );
+  admission.leave(await ahead[0], {
+    error: new RpcError("unavailable", "secret", { code: "unreachable", outcome: "unknown" }),
+  });
   await vi.advanceTimersByTimeAsync(10_000);
   expect(String(await last)).not.toContain("secret");
   expect(await last).toMatchObject({ code: "unreachable", outcome: "none" });
@@ -424,7 +423,7 @@ test.for([
     const ticket = await admission.enter(PUT, BOUNDS);
     vi.advanceTimersByTime(milliseconds);
     for (let others = 0; others < 3; others += 1) void admission.enter(PUT, BOUNDS);
-    admission.leave(ticket);
+    admission.leave(ticket, served(0));
   };
   await call(5);
   await call(latency);
@@ -432,6 +431,6 @@ test.for([
   const tickets = await Promise.all([1, 2, 3, 4].map(async () => admission.enter(PUT, BOUNDS)));
   vi.advanceTimersByTime(10_000);
   for (let others = 0; others < 3; others += 1) void admission.enter(PUT, BOUNDS);
-  for (const ticket of tickets) admission.leave(ticket, timeout);
+  for (const ticket of tickets) admission.leave(ticket, { error: timeout });
   expect(admission.enter(PUT, BOUNDS) instanceof Promise).toBe(waits);
 });

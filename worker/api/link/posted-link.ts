@@ -11,6 +11,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { isOverloaded } from "../../../shared/base/cloudflare-errors.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import type { CallEnd } from "../../../shared/transport/call-admission.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import type { CallFrame } from "../../../shared/transport/unary-call.ts";
 import {
@@ -86,19 +87,20 @@ async function whenAdmitted(
   }
   try {
     const replies = await serve(admitted);
-    admission.leave(ticket, failureIn(replies));
+    admission.leave(ticket, endOf(replies));
     return replies;
   } catch (error) {
-    admission.leave(ticket, error);
+    admission.leave(ticket, { error });
     throw error;
   }
 }
 
-/** A quick refusal must not pass for the latency of a store that has time. */
-function failureIn(replies: MemberReplies): RpcError | undefined {
-  if (!(replies instanceof Uint8Array) || replies.length > REFUSAL_BYTES_MAX) return undefined;
+/** A quick refusal must not pass for the latency of a store that has time. Long replies aren't decoded. */
+function endOf(replies: MemberReplies): CallEnd {
+  if (!(replies instanceof Uint8Array) || replies.length > REFUSAL_BYTES_MAX) return {};
   const last = knownFrames(replies).at(-1);
-  return last !== undefined && "failure" in last ? errorOf(last.failure) : undefined;
+  if (last?.kind === "result") return { response: last.response };
+  return last !== undefined && "failure" in last ? { error: errorOf(last.failure) } : {};
 }
 
 function withTimeout(batch: PostedBatch, timeoutMilliseconds: number): PostedBatch {

@@ -21,7 +21,6 @@ export class ReadWindow {
   readonly #limit = new DelayWindow();
   readonly #running = new Map<LongRead, { readonly startedAt: number; steps: number }>();
   readonly #queue = new AdmissionQueue<LongRead>(this.#running);
-  #started = 0;
 
   add(read: LongRead): void {
     this.#limit.arrived(read.expiresAt - read.queuedAt);
@@ -48,33 +47,27 @@ export class ReadWindow {
     const place = this.#running.get(read);
     if (place === undefined) return;
     this.#running.delete(read);
-    if (hasSucceeded) this.#limit.responded(place.startedAt, now);
+    // A long read waits for nothing but the member's time.
+    if (hasSucceeded) this.#limit.responded(place.startedAt, now, Infinity);
     else this.#limit.failed(place.startedAt, this.#running.size, now);
     this.#admit(now);
     // Reads come in no convoys here, so an empty window needs no time to show that a peak is over.
     if (this.#running.size === 0) this.#limit.idle(Infinity);
   }
 
-  /** No read is ever lost, so a quiet time means nothing to a probe. */
-  #hasRoom(now: number): boolean {
-    const { size, probe } = this.#limit;
-    return this.#running.size < size || !!probe?.releases(this.#queue.waited(now), 0);
-  }
-
   #admit(now: number): void {
     const queue = this.#queue;
     if (this.#limit.isDue(now)) {
       const hasQueue = queue.load > this.#limit.size;
-      this.#limit.adjust(this.#running.size, this.#started, hasQueue, now);
+      this.#limit.adjust(this.#running.size, hasQueue, now);
     }
     queue.reserveMilliseconds = this.#limit.finishMilliseconds;
-    while (queue.size > 0 && this.#hasRoom(now)) {
+    while (queue.size > 0 && this.#running.size < this.#limit.size) {
       const read = queue.shift() as LongRead;
       if (queue.expires(read, now)) {
         read.refused(queue.pushback(now));
       } else {
         this.#running.set(read, { startedAt: now, steps: 0 });
-        this.#started += 1;
         read.admitted();
       }
     }
