@@ -11,6 +11,11 @@
 const SIZE = { min: 4, initial: 256 };
 /** The work that a full window holds while the apply loop is behind. */
 const BACKLOG_MILLISECONDS = 500;
+/**
+ * The members share the apply loop in proportion to their windows. With equal ones, callers that rotate between
+ * members would all end up in one member's queue. So this share of a queue's wait is added to its backlog, up to twice.
+ */
+const WAIT_SHARE = 1 / 16;
 /** The time over which the rate of a lagging apply loop is measured. */
 const MEASURED_MILLISECONDS = 250;
 /** The log has each member's proposals in runs, so one member's rate is averaged over several periods. */
@@ -28,6 +33,8 @@ export interface TurnEnd {
   readonly isBehind: boolean;
   /** Whether proposals wait for room. */
   readonly hasQueue: boolean;
+  /** How long the last one to leave that queue has waited; 0 without a queue. */
+  readonly waited: number;
   readonly inFlight: number;
   /** The number of this member's proposals that were ever applied. */
   readonly appliedCount: number;
@@ -61,7 +68,7 @@ export class ProposalWindow {
     return this.#usedAt === Number.NEGATIVE_INFINITY;
   }
 
-  turnEnded({ isBehind, hasQueue, inFlight, appliedCount }: TurnEnd, now: number): void {
+  turnEnded({ isBehind, hasQueue, waited, inFlight, appliedCount }: TurnEnd, now: number): void {
     if (isBehind || hasQueue || inFlight * GROWTH > this.#size) {
       this.#usedAt = now;
     } else if (now - this.#usedAt > UNUSED_MILLISECONDS) {
@@ -75,7 +82,7 @@ export class ProposalWindow {
       const period = { milliseconds: now - mark.at, applied: appliedCount - mark.appliedCount };
       if (mark.isBehind) {
         if (isBehind && period.milliseconds < MEASURED_MILLISECONDS) return;
-        this.#fitToRate(period, isBehind);
+        this.#fitToRate(period, isBehind, waited);
       } else if (hasQueue && !isBehind) {
         if (period.applied < this.#size && period.milliseconds < GROWTH_MILLISECONDS) return;
         this.#grow(period);
@@ -85,12 +92,13 @@ export class ProposalWindow {
   }
 
   /** Follows a period in which the apply loop was behind. */
-  #fitToRate({ milliseconds, applied }: Period, isStillBehind: boolean): void {
+  #fitToRate({ milliseconds, applied }: Period, isStillBehind: boolean, waited: number): void {
     if (milliseconds === 0) return;
     const weight = this.#rate === 0 ? 1 : Math.min(1, milliseconds / SMOOTHED_MILLISECONDS);
     this.#rate += weight * (applied / milliseconds - this.#rate);
+    const backlog = BACKLOG_MILLISECONDS + Math.min(BACKLOG_MILLISECONDS, WAIT_SHARE * waited);
     // Adding the minimum lets a member with few writes gain on one with many.
-    const size = SIZE.min + this.#rate * BACKLOG_MILLISECONDS;
+    const size = SIZE.min + this.#rate * backlog;
     // A backlog that has ended is no reason to shrink, and a short one gives only a rough rate.
     this.#resize(isStillBehind ? size : Math.min(Math.max(size, this.#size), this.#size + applied));
   }

@@ -189,7 +189,7 @@ export class Proposals {
     if (!isBehind && !hasQueue && this.#window.isAtRest) return;
     const { appliedCount } = this;
     this.#window.turnEnded(
-      { isBehind, hasQueue, inFlight: this.#inFlight, appliedCount },
+      { isBehind, hasQueue, waited: this.#waiting.waited, inFlight: this.#inFlight, appliedCount },
       clock.now(),
     );
   }

@@ -50,10 +50,15 @@ export class WriteQueue<Write extends QueuedWrite> {
     return this.#queue.size;
   }
 
+  /** How long the last write to leave has waited; 0 while the queue is empty. */
+  get waited(): number {
+    return this.size > 0 ? this.#waitedMilliseconds : 0;
+  }
+
   get counts(): WriteQueueCounts {
     return {
       writesQueued: this.size,
-      writeQueueMilliseconds: this.size > 0 ? this.#waitedMilliseconds : 0,
+      writeQueueMilliseconds: this.waited,
       writesRefused: this.#refusedCount,
     };
   }
