@@ -96,13 +96,6 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size + this.#inFlight.size;
   }
 
-  /** Returns how long the oldest work has waited; 0 if there is none. It looks at every flow. */
-  waited(now: number): number {
-    let oldest = now;
-    for (const { next } of this.#flows.values()) oldest = Math.min(oldest, (next as Work).queuedAt);
-    return now - oldest;
-  }
-
   has(work: Work): boolean {
     return !!work.next;
   }

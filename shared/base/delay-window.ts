@@ -5,22 +5,22 @@
  *     open --latency passes the target at a busy store, or slow calls fail in a row--> strict
  *     strict --half the window doesn't lower latency---------------------------------> lenient
  *     lenient --latency passes the lenient target------------------------------------> strict
- *     any --nothing waits, and latency is low or the store has idle time-------------> open
+ *     any --the store reports no queue, or nothing waits and latency is low----------> open
  *
  * An open window has no limit. Latency alone can't show a queue: a disk or a network that gets worse makes it climb
  * too, and a limit would then only fail calls. So, as with TCP's explicit congestion notification, the store says
- * whether it is the cause. Each response tells for how long it has had no idle time (`busy-meter.ts`). A call that waits
- * here while the store is busy would only have waited there. While the store is not busy, the window doubles.
+ * whether it is the cause. Each response tells for how long its input has queued (`busy-meter.ts`). The store is busy
+ * if that can explain the latency. While it is not, a limited window at least doubles with each round trip.
  *
  * At a busy store, a window shrinks while the latency exceeds its target, and grows otherwise. Targets are rounded to
  * powers of two, so that the clients of one store mostly arrive at the same one.
  *
- * A store may be busy with other work, such as the calls of clients without a window. A lenient window keeps its share
- * there, until its latency puts leases or its calls in danger. It then returns to the strict target, or clients that
- * take each other's queue for such work would outbid each other without end.
+ * A store may be busy with other work, such as its other members' writes. A lenient window keeps its share there, until
+ * its latency puts leases or its calls in danger. It then returns to the strict target, or clients that take each
+ * other's queue for such work would outbid each other without end.
  *
  * As in CoDel, an open window's signal is the lowest latency in an interval, so that one slow call counts for nothing.
- * A full window's calls travel in convoys, whose first calls find no queue. So its signal is the median of a whole window.
+ * A full window's calls travel in convoys, whose first calls find no queue. So its signal is the median of a window.
  */
 import { FINISH_FACTOR } from "./admission-tuning.ts";
 import {
@@ -52,6 +52,8 @@ import {
 } from "./delay-tuning.ts";
 
 interface Limit {
+  /** Whether failures have closed the window. Its store may then have a queue that it doesn't report. */
+  readonly isFromFailures?: boolean | undefined;
   /** A strict window has none. */
   readonly lenientTarget?: number;
   /** When a smaller window last brought the latency down. That shows a queue, whoever holds the latency up later. */
@@ -118,7 +120,7 @@ export class DelayWindow {
     this.#timeout = Math.max(timeout, this.#timeout * TIMEOUT_DECAY);
   }
 
-  /** Reports the store's response to a call, and for how long the store has had no idle time. */
+  /** Reports the store's response to a call, and the busy time in it. */
   responded(startedAt: number, now: number, busyMilliseconds: number): void {
     this.#failures = 0;
     if (busyMilliseconds >= this.#busy || now - this.#busyAt > BUSY_NEWS_MILLISECONDS) {
@@ -153,7 +155,7 @@ export class DelayWindow {
     const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     const isQueue = !!this.#limit && !this.#limit.lenientTarget && this.#isBusyFor(this.#latency);
     if (!isQueue && this.#failures < needed) return;
-    this.#limit = { provenAt: now, trial: undefined };
+    this.#limit = { isFromFailures: !isQueue, provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     this.#resize(Math.min(this.#size, inFlight) * Math.min(SHRINK_MIN, target / latency), now);
   }
@@ -163,7 +165,10 @@ export class DelayWindow {
    * convoys. After a jump of the load, seconds of work would be sent before the next one, so this call's age counts.
    */
   waiting(startedAt: number, inFlight: number, now: number): void {
-    if (!this.#limit && this.suspectsQueue) this.#limitQueue(now - startedAt, inFlight, now);
+    // The busy time of an earlier burst says nothing about this call.
+    const isNews = startedAt - this.#busyAt <= BUSY_NEWS_MILLISECONDS;
+    if (!this.#limit && this.suspectsQueue && isNews)
+      this.#limitQueue(now - startedAt, inFlight, now);
   }
 
   /** Whether an interval has ended, so that `adjust` must be called. */
@@ -194,6 +199,7 @@ export class DelayWindow {
       if (isBusy) this.#limitQueue(latency, inFlight, now);
       return;
     }
+    if (this.#busy === 0 && !limit.isFromFailures) return this.#open();
     const { trial } = limit;
     const target = this.#target;
     if (trial && (!isBusy || latency <= Math.max(target, trial.latency / TOLERANCE))) {

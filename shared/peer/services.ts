@@ -96,6 +96,8 @@ export interface CallContext {
   readonly requireLeader: boolean;
   /** Whether etcd's NOSPACE alarm leaves the caller a reserve. etcd's own protocols get none. */
   readonly hasReserve?: boolean | undefined;
+  /** @internal Whether the caller sends less if its results report a busy time. */
+  readonly hasWindow?: boolean | undefined;
   /** Whether this is the commit of a function that has run beside this member. */
   readonly isLocalFunction?: boolean | undefined;
   /** Deduplicates a write that may be retried. */
@@ -524,8 +526,8 @@ export interface Services {
   readonly reports?: ReportService | undefined;
   /** @internal What a member thinks of its storage, and its error for requests while it serves none. */
   readonly storage?: { readonly state: StorageState; refusal(): RpcError | undefined } | undefined;
-  /** @internal How long the event loop has been busy. Only a member has it. */
-  readonly busy?: { called(): void; read(): number | undefined } | undefined;
+  /** @internal Returns the busy time for a call's result. Only a member has it. */
+  readonly busy?: { read(call: CallContext): number | undefined } | undefined;
   /** Absent unless the app's functions run beside this member. */
   readonly functions?: FunctionService | undefined;
   /** Absent at a replica, which takes no writes. */

@@ -214,7 +214,11 @@ class RunningPeer implements Peer {
         isReadOnlyFunction: (name) => config.app?.functions?.isReadOnly(name) === true,
       },
     };
-    this.services = intercept(services, [metering, guarding(this.#storage, this.#stall)]);
+    this.services = intercept(services, [
+      metering,
+      busy.interceptor,
+      guarding(this.#storage, this.#stall),
+    ]);
     this.#backup =
       config.backup &&
       new ContinuousBackup(context, config.backup, {

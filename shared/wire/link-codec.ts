@@ -4,7 +4,8 @@
  * frame can grow at its end.
  *
  * From the client:
- *   hello          [0, version, role, token or [secret, user, password], asksForOrder?, asksForProgress?]
+ *   hello          [0, version, role, token or [secret, user, password], asksForOrder?, asksForProgress?,
+ *                  hasWindow?]
  *   call           [1, id, timeout, flags, method, ..., traceparent, identity]
  *   cancel         [2, id]
  *   watchOpen      [3, stream, flags, traceparent?]
@@ -126,7 +127,7 @@ const NO_FAILURE = {
 export function encodeCallFrame(frame: LinkCallFrame): Bytes {
   switch (frame.kind) {
     case "hello": {
-      const flags = [frame.asksForOrder === true, frame.asksForProgress === true];
+      const flags = [frame.asksForOrder, frame.asksForProgress, frame.hasWindow].map(isTrue);
       const asks = flags.slice(0, flags.lastIndexOf(true) + 1);
       return encodeCbor([0, frame.version, ROLES.indexOf(frame.role), frame.token, ...asks]);
     }
@@ -375,6 +376,7 @@ export function callFrameOf(value: unknown): LinkCallFrame {
         token: presentedTokenOf(fields[3]),
         ...(fields[4] === true && { asksForOrder: true }),
         ...(fields[5] === true && { asksForProgress: true }),
+        ...(fields[6] === true && { hasWindow: true }),
       };
     case 1: {
       const flags = countOf(fields[3], "flags");

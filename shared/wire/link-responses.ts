@@ -83,9 +83,9 @@ export function encodeResponse(response: LinkResponse): unknown[] {
   const items = ownItems(response);
   const { method, busyMilliseconds } = response as LinkResponseOf<"put">;
   if (busyMilliseconds === undefined) return items;
-  // It is the last field, so optional ones before it are null.
+  // It is the last field, so absent ones before it are undefined. Release 0.1.0 refuses a null there.
   return Object.keys(RESPONSES[method]).map((name, place) =>
-    name in METERED ? busyMilliseconds : (items[place] ?? null),
+    name in METERED ? busyMilliseconds : items[place],
   );
 }
 

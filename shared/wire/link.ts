@@ -80,7 +80,7 @@ interface Bounded {
 /** The response to a call on keys. */
 interface Metered {
   /**
-   * For how long the member has had no idle time, if that is long enough for calls to have queued (`busy-meter.ts`).
+   * For how long the member's input has queued without a break (`busy-meter.ts`).
    * Releases up to 0.5.0 neither send nor read it.
    */
   readonly busyMilliseconds?: number | undefined;
@@ -333,6 +333,8 @@ export type LinkCallFrame =
       readonly asksForOrder?: true | undefined;
       /** Asks an edge for a `sync` now and then while the handshake waits in its queue. Those need no response. */
       readonly asksForProgress?: true | undefined;
+      /** The caller sends less if results report a busy time. Without this, they report none. */
+      readonly hasWindow?: true | undefined;
     }
   | {
       readonly kind: "call";

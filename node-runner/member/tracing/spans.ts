@@ -74,6 +74,10 @@ export class TracedCall implements Required<CallContext> {
     return this.#call.identity;
   }
 
+  get hasWindow(): boolean | undefined {
+    return this.#call.hasWindow;
+  }
+
   get hasReserve(): boolean | undefined {
     return this.#call.hasReserve;
   }

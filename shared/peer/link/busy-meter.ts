@@ -1,21 +1,28 @@
 /**
- * Measures for how long a member's input has queued without a break. Calls that it has not read yet wait where it can't
- * see them: in sockets' buffers, or in an object's input queue. Each result reports this *busy time*, so that a client
- * can tell an overloaded member from a slow disk or network (`delay-window.ts`).
+ * Measures for how long a member's input has queued without a break. Calls that it has not read yet wait where it
+ * can't see them: in sockets' buffers, or in an object's input queue. Results report this *busy time*, so that a
+ * client can tell an overloaded member from a slow disk or network (`delay-window.ts`).
  *
  * A Durable Object has no figure for its CPU time, so the meter takes samples. A sample is a timer and then a deferred
  * callback, which together wait behind the input that has arrived. As in CoDel, one short wait ends a busy period.
  *
- * Self-hosted workerd flushes on its event loop, so a slow disk makes samples wait too. But then nothing runs for a long
- * time, while an overloaded member keeps reading calls and responding. So such a stall counts against the busy time.
+ * Self-hosted workerd flushes on its event loop, so a slow disk makes samples wait too. But then nothing runs for a
+ * long time, while an overloaded member keeps reading calls and responding. So a stall counts against the busy time.
+ *
+ * Callers without a window, such as etcd's clients, take whatever room the others give up. So while they make a good
+ * part of the calls, nothing is reported. A client that sent less would shorten no queue, and only fail its own calls.
  */
 import { BUSY_MILLISECONDS_MAX } from "../../base/delay-tuning.ts";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { Duty } from "../duty.ts";
 import type { Host } from "../host.ts";
+import type { Interceptor } from "../interceptor.ts";
+import type { CallContext } from "../services.ts";
 
 /** The time between samples, outside and within a busy period. */
 const PAUSE_MILLISECONDS = { idle: 100, busy: 25 };
+/** An object may finish each queued read before it sees the next, so calls that don't overlap start a sample too. */
+const UNSAMPLED_CALLS_MAX = 32;
 /** A sample that waits so long has found a queue. Windows' timers have a resolution of 16 ms. */
 const WAIT_MILLISECONDS = 20;
 /** A longer time without a call, a result or a sample is a stall. */
@@ -24,11 +31,25 @@ const STALL_MILLISECONDS = 400;
 const STALL_SHARE = 0.5;
 /** A shorter time is not reported, so that ordinary results keep their size. */
 const REPORTED_MILLISECONDS_MIN = 50;
+/** A busy time is reported only while callers with a window make this share of the calls. */
+const WINDOW_SHARE_MIN = 0.8;
+/** The counts of calls are halved this often. */
+const HALF_LIFE_MILLISECONDS = 2000;
 
 type Timers = Pick<Host, "now" | "schedule" | "defer" | "flushesOnLoop">;
 type Backlog = Pick<Consensus, "hasApplyBacklog">;
+type Call = Pick<CallContext, "hasWindow">;
 
 export class BusyMeter implements Duty {
+  /** Shows the meter the calls on keys, by whatever protocol they arrive. */
+  readonly interceptor: Interceptor = {
+    kv: {
+      range: (next) => (query, level, call, taker) => next(query, level, this.called(call), taker),
+      put: (next) => (op, call) => next(op, this.called(call)),
+      deleteRange: (next) => (op, call) => next(op, this.called(call)),
+      txn: (next) => (op, options, call) => next(op, options, this.called(call)),
+    },
+  };
   readonly #host: Timers;
   readonly #consensus: Backlog;
   /** Undefined while no sample is pending. */
@@ -37,7 +58,15 @@ export class BusyMeter implements Duty {
   #since = Infinity;
   /** A call can outlast its busy period, as when it then waits for a flush. So that period fades until this time. */
   #fadesAt = -Infinity;
+  #calls = { all: 0, withWindow: 0, agedAt: -Infinity };
+  /** The last call with a window: when it came, and whether no result has followed it yet. */
   #calledAt = -Infinity;
+  #isAwaited = false;
+  /** The calls since one last started a sample. */
+  #unsampled = 0;
+  /** Whether calls have overlapped or a sample has waited. Only then do calls pay for reading the clock. */
+  #suspectsQueue = false;
+  /** The last reading of the clock. */
   #activeAt = -Infinity;
   #isStopped = false;
 
@@ -46,19 +75,32 @@ export class BusyMeter implements Duty {
     this.#consensus = consensus;
   }
 
-  /** Reports a new call. Calls that are far apart form no queue, and so cost no timer. */
-  called(): void {
-    const now = this.#now();
-    if (this.#cancelSample === undefined && now - this.#calledAt < PAUSE_MILLISECONDS.idle) {
-      this.#since = now + PAUSE_MILLISECONDS.idle;
-      this.#sampleAt(this.#since, now);
+  /** Counts a new call, and returns it. Calls that overlap start a sample. */
+  called<Context extends Call>(call: Context): Context {
+    if (call.hasWindow === true) {
+      this.#unsampled += 1;
+      this.#suspectsQueue ||= this.#isAwaited;
+      const startsSample =
+        this.#cancelSample === undefined &&
+        (this.#isAwaited || this.#unsampled >= UNSAMPLED_CALLS_MAX);
+      if (startsSample || this.#suspectsQueue) this.#calledAt = this.#now();
+      if (startsSample) this.#startSample(this.#calledAt);
+      this.#isAwaited = true;
+      this.#calls.withWindow += 1;
+    } else {
+      this.#now();
     }
-    this.#calledAt = now;
+    this.#calls.all += 1;
+    return call;
   }
 
-  /** Returns the busy time in whole milliseconds, unless it is too short to report. */
-  read(): number | undefined {
+  /** Returns the busy time for this call's result, in whole milliseconds, if there is one to report. */
+  read({ hasWindow }: Call): number | undefined {
+    this.#isAwaited = false;
+    if (!this.#suspectsQueue || hasWindow !== true) return undefined;
     const now = this.#now();
+    if (this.#cancelSample === undefined && now >= this.#fadesAt) this.#suspectsQueue = false;
+    if (this.#calls.withWindow < WINDOW_SHARE_MIN * this.#calls.all) return undefined;
     const milliseconds = Math.max(this.#periodAt(now), this.#fadesAt - now);
     return milliseconds < REPORTED_MILLISECONDS_MIN ? undefined : Math.floor(milliseconds);
   }
@@ -72,14 +114,25 @@ export class BusyMeter implements Duty {
     return Math.min(BUSY_MILLISECONDS_MAX, now - this.#since);
   }
 
-  /** Reads the clock, and accounts for a stall since the last reading. */
+  /** Reads the clock. It ages the counts of calls, and accounts for a stall since the last reading. */
   #now(): number {
     const now = this.#host.now();
+    const calls = this.#calls;
+    if (now - calls.agedAt >= HALF_LIFE_MILLISECONDS) {
+      const kept = 2 ** ((calls.agedAt - now) / HALF_LIFE_MILLISECONDS);
+      this.#calls = { all: calls.all * kept, withWindow: calls.withWindow * kept, agedAt: now };
+    }
     const gap = now - this.#activeAt;
     if (gap > STALL_MILLISECONDS && this.#since < now && this.#host.flushesOnLoop?.())
       this.#since = now - Math.max(0, this.#periodAt(this.#activeAt) - STALL_SHARE * gap);
     this.#activeAt = now;
     return now;
+  }
+
+  #startSample(now: number): void {
+    this.#unsampled = 0;
+    this.#since = now + PAUSE_MILLISECONDS.idle;
+    this.#sampleAt(this.#since, now);
   }
 
   #sampleAt(dueAt: number, now: number): void {
@@ -92,6 +145,7 @@ export class BusyMeter implements Duty {
     const now = this.#now();
     // On Cloudflare the clock stands still between the turns of the apply loop, so a sample can't time those.
     const isBusy = now - dueAt >= WAIT_MILLISECONDS || this.#consensus.hasApplyBacklog;
+    this.#suspectsQueue ||= isBusy;
     // Work without calls, such as a compaction, needs no samples.
     if (isBusy && now - this.#calledAt < BUSY_MILLISECONDS_MAX)
       return this.#sampleAt(now + PAUSE_MILLISECONDS.busy, now);

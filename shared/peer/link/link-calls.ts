@@ -24,7 +24,6 @@ export function performLinkCall(
   const takesAnyState = request.method === "range" && request.serializable;
   const refusal = learnerRefusal(services, takesAnyState || request.method === "status");
   if (refusal !== undefined) return Promise.reject(refusal);
-  busy?.called();
   switch (request.method) {
     case "range": {
       const { serializable, fresh, resultBytesMax } = request;
@@ -32,24 +31,24 @@ export function performLinkCall(
         .range(request.op, { serializable, fresh, resultBytesMax }, call)
         .then((response) => {
           checkGet(response.kvs, resultBytesMax);
-          return { method: "range", ...response, busyMilliseconds: busy?.read() };
+          return { method: "range", ...response, busyMilliseconds: busy?.read(call) };
         });
     }
     case "put":
       return kv
         .put(request.op, call)
-        .then((response) => ({ method: "put", ...response, busyMilliseconds: busy?.read() }));
+        .then((response) => ({ method: "put", ...response, busyMilliseconds: busy?.read(call) }));
     case "deleteRange":
       return kv.deleteRange(request.op, call).then((response) => ({
         method: "deleteRange",
         ...response,
-        busyMilliseconds: busy?.read(),
+        busyMilliseconds: busy?.read(call),
       }));
     case "txn": {
       const { serializable, resultBytesMax } = request;
       return kv
         .txn(request.op, { serializable, resultBytesMax, isFromLink: true }, call)
-        .then((response) => ({ method: "txn", ...response, busyMilliseconds: busy?.read() }));
+        .then((response) => ({ method: "txn", ...response, busyMilliseconds: busy?.read(call) }));
     }
     case "compact": {
       const { revision, physical } = request;

@@ -116,6 +116,7 @@ export interface LinkOptions {
 /** An idle session as plain data, so that its host can hibernate with the socket open. */
 export interface SavedLink {
   readonly token: PresentedToken;
+  readonly hasWindow?: true;
   readonly credit?: SavedCredit;
   readonly streams: readonly {
     readonly number: number;
@@ -184,6 +185,7 @@ class LinkCall implements CallContext {
   carrier: LinkCarrier | undefined;
   origin: CallContext["origin"];
   readonly hasReserve = true;
+  hasWindow = false;
   /** The check that delays its write, if there is one. */
   check: Promise<void> | undefined;
   /** Tells the sequencer whether the call has succeeded. */
@@ -247,6 +249,7 @@ class ServedLink implements LinkSession {
   #flushing = false;
   #greeted = false;
   #isEdge = false;
+  #hasWindow = false;
   /** The credentials from the hello, used while authentication is enabled. */
   #caller: Credentials = {};
   #token: PresentedToken = "";
@@ -313,12 +316,14 @@ class ServedLink implements LinkSession {
       streams.push({ number, requireLeader: call.requireLeader, watch: saved, ...eager });
     }
     const credit = this.#credit.save();
-    return { token: this.#token, streams, ...(credit && { credit }) };
+    const window = this.#hasWindow && ({ hasWindow: true } as const);
+    return { token: this.#token, streams, ...window, ...(credit && { credit }) };
   }
 
-  restore({ token, streams, credit }: SavedLink): boolean {
+  restore({ token, streams, credit, hasWindow }: SavedLink): boolean {
     const { auth } = this.#services;
     this.#token = token;
+    this.#hasWindow = hasWindow === true;
     this.#caller = presentedInHello(token).caller;
     if (auth.isEnabled && !auth.opens(this.#caller)) return false;
     this.#greeted = true;
@@ -396,6 +401,7 @@ class ServedLink implements LinkSession {
     this.#caller = caller;
     this.#token = frame.token;
     this.#isEdge = frame.role === "edge";
+    this.#hasWindow = frame.hasWindow === true;
     if (this.#isOver()) return;
     if (!this.#services.auth.isEnabled && !this.#options.accepts(secret)) {
       this.#bye(CLOSE_POLICY_VIOLATION, rpcError("invalidAuthToken"));
@@ -432,6 +438,7 @@ class ServedLink implements LinkSession {
     }
     const call = new LinkCall(this.#caller, this.#options.from, frame);
     call.connection = this.#options.connection ?? this;
+    call.hasWindow = this.#hasWindow;
     this.#calls.set(id, call);
     if (frame.identity?.isOrdered === true) this.#sequence(frame, call);
     else this.#start(frame, call);

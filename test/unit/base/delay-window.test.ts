@@ -18,8 +18,9 @@ class Driven {
     return this.window.size;
   };
 
-  idle(): this {
-    this.busy = 0;
+  /** From now on, the store reports too short a busy time for the tests' latencies. */
+  idle(busy = 100): this {
+    this.busy = busy;
     return this;
   }
 
@@ -87,12 +88,13 @@ test.for([
   },
 );
 
-test("after a rest, an old busy time doesn't make an outage look like a queue", () => {
+test("the busy time of an earlier burst doesn't make an outage look like a queue", () => {
   const { window, respond } = new Driven();
   respond(10);
+  window.waiting(1000, 200, 3000);
+  expect(window.size).toBe(Infinity);
   window.idle(5000);
-  window.waiting(6000, 200, 8000);
-  expect([window.size, window.suspectsQueue]).toEqual([Infinity, false]);
+  expect(window.suspectsQueue).toBe(false);
 });
 
 test("a delay that the store had while it was idle raises the target", () => {
@@ -119,6 +121,17 @@ test.for([
     expect([respond(latency, 400), respond(latency, 400)]).toEqual(sizes);
   },
 );
+
+test("once its store reports no busy time, a window opens although calls wait", () => {
+  expect(new Driven().limit().idle(0).respond(3000)).toBe(Infinity);
+});
+
+test("a window that timeouts have closed only doubles, because its store may report no queue at all", () => {
+  const driven = new Driven().idle(0);
+  for (const latency of [5, 1800]) driven.respond(latency);
+  expect(driven.fail(10_000, 4, 100)).toBe(10);
+  expect([driven.respond(900), driven.respond(900)]).toEqual([20, 40]);
+});
 
 test("at an idle store, a window for which nothing waits opens at any latency", () => {
   const { respond } = new Driven().limit().idle();

@@ -101,6 +101,7 @@ const TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 const callFrames: readonly LinkCallFrame[] = [
   { kind: "hello", version: 1, role: "edge", token: "secret" },
+  { kind: "hello", version: 1, role: "client", token: "", hasWindow: true },
   ...requests.map((request, position) => ({
     kind: "call" as const,
     id: position * 100_000,

@@ -23,7 +23,7 @@ const HELLO_BYTES_MAX = 2 * LIMITS.jwtBytesMax;
 export interface PostedBatch {
   readonly grant: Grant;
   /** The edge's hello for a member, and the frames that are allowed to follow it. */
-  readonly hello: LinkCallFrame;
+  readonly hello: Hello;
   readonly frames: readonly LinkCallFrame[];
   /** The errors for the frames that were rejected here. */
   readonly refusals: readonly LinkReplyFrame[];

@@ -76,14 +76,14 @@ async function whenAdmitted(
       return request.signal;
     },
   });
-  let admitted = batch;
+  let admitted: PostedBatch = { ...batch, hello: { ...batch.hello, hasWindow: true } };
   if (ticket instanceof Promise) {
     try {
       ticket = await ticket;
     } catch (error) {
       return encodeReplies([...batch.refusals, ...calls.map((frame) => errorReply(frame, error))]);
     }
-    admitted = withTimeout(batch, Math.ceil(timeLeft(call)));
+    admitted = withTimeout(admitted, Math.ceil(timeLeft(call)));
   }
   try {
     const replies = await serve(admitted);

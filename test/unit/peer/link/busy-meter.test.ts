@@ -2,6 +2,8 @@
 import { expect, test } from "vitest";
 import { BusyMeter } from "../../../../shared/peer/link/busy-meter.ts";
 
+const CALL = { hasWindow: true };
+
 class Loop {
   time = 0;
   hasApplyBacklog = false;
@@ -27,7 +29,7 @@ class Loop {
   run(milliseconds: number, { calls = 1, stall = 0 } = {}): number | undefined {
     for (const end = this.time + milliseconds; this.time < end;) {
       for (let call = 0; call < calls; call += 1) {
-        this.meter.called();
+        this.meter.called(CALL);
         this.time += 10;
       }
       this.time += stall;
@@ -36,7 +38,7 @@ class Loop {
         timer.run();
       }
     }
-    return this.meter.read();
+    return this.meter.read(CALL);
   }
 }
 
@@ -53,8 +55,8 @@ test("the busy time grows while calls wait, up to four seconds", () => {
 
 test("a result in the middle of a long iteration reports that iteration", () => {
   const loop = new Loop();
-  for (; loop.time < 1500; loop.time += 10) loop.meter.called();
-  expect(loop.meter.read()).toBe(1390);
+  for (; loop.time < 1500; loop.time += 10) loop.meter.called(CALL);
+  expect(loop.meter.read(CALL)).toBe(1390);
 });
 
 test("a busy period fades over its own length", () => {
@@ -85,10 +87,28 @@ test("a stall between seconds of calls leaves most of the busy time", () => {
   expect(loop.run(20_000, { calls: 200, stall: 1000 })).toBeGreaterThan(3000);
 });
 
-test("calls that are far apart cost no timer", () => {
-  const loop = new Loop();
-  for (; loop.time < 5000; loop.time += 150) loop.meter.called();
-  expect(loop.timers.size).toBe(0);
+test.for([
+  { others: 20, isReported: true },
+  { others: 80, isReported: false },
+])(
+  "beside $others calls without a window, 300 with one get a busy time: $isReported",
+  ({ others, isReported }) => {
+    const loop = new Loop();
+    loop.run(3000, { calls: 20 });
+    for (let call = 0; call < others; call += 1) loop.meter.called({});
+    expect(loop.meter.read(CALL) !== undefined).toBe(isReported);
+    expect(loop.meter.read({})).toBeUndefined();
+    expect(loop.run(8000, { calls: 20 })).toBe(4000);
+  },
+);
+
+test("of calls that don't overlap, only the 32nd starts a sample", () => {
+  const { meter, timers } = new Loop();
+  const counts = Array.from({ length: 32 }, () => {
+    meter.read(meter.called(CALL));
+    return timers.size;
+  });
+  expect(counts.indexOf(1)).toBe(31);
 });
 
 test("the samples end soon after the calls, even if other work goes on", () => {

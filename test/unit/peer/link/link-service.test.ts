@@ -5,7 +5,7 @@ import { textOf, utf8 } from "../../../../shared/base/bytes.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
 import { exchangeLink } from "../../../../shared/peer/link/link-exchange.ts";
-import { serveLink } from "../../../../shared/peer/link/link-service.ts";
+import { serveLink, type SavedLink } from "../../../../shared/peer/link/link-service.ts";
 import type { Services } from "../../../../shared/peer/services.ts";
 import {
   CLOSE_POLICY_VIOLATION,
@@ -79,6 +79,26 @@ function linkTo(services: Services, accepts = (_token: string) => true) {
 }
 
 describe("a link's session", () => {
+  test.for([
+    { hasWindow: true, busyMilliseconds: 700 },
+    { hasWindow: undefined, busyMilliseconds: undefined },
+  ] as const)(
+    "remembers hasWindow: $hasWindow through a hibernation",
+    async ({ hasWindow, busyMilliseconds }) => {
+      const busy: Services["busy"] = {
+        read: (each) => (each.hasWindow === true ? 700 : undefined),
+      };
+      const services = Object.assign(new MemoryServices(), { busy });
+      const [before, after] = [linkTo(services), linkTo(services)];
+      before.session.receive(batchOf({ ...hello, hasWindow }));
+      await before.settled();
+      expect(after.session.restore(before.session.save() as SavedLink)).toBe(true);
+      after.session.receive(batchOf(call(1, put("a"))));
+      await after.settled();
+      expect(after.replies).toMatchObject([{ kind: "result", response: { busyMilliseconds } }]);
+    },
+  );
+
   test("sends its welcome, then responds to pipelined calls in few batches", async () => {
     const link = openLink();
     link.session.receive(batchOf(hello, call(1, put("a")), call(2, put("b"))));
