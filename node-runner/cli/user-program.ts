@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { once } from "node:events";
 import { createRequire } from "node:module";
-import type CrossSpawn from "cross-spawn";
+import type * as CrossSpawn from "cross-spawn";
 
 export interface ProgramOptions {
   readonly env: NodeJS.ProcessEnv;
@@ -52,6 +52,6 @@ async function start(
     if (process.platform !== "win32" || !BATCH_FILE_ERRORS.has(code)) throw error;
     // In the executable's bundle, `import()` would make Node print a warning.
     const crossSpawn = createRequire(import.meta.url)("cross-spawn") as typeof CrossSpawn;
-    return crossSpawn(program, args, options);
+    return crossSpawn.spawn(program, args, options);
   }
 }

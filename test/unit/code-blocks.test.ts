@@ -135,18 +135,16 @@ function typeErrors(programs: readonly Block[], globals: string, options: object
     cwd: folder,
     encoding: "utf8",
   });
-  return (
-    `${stdout}${stderr}`
-      .split(/\n(?! )/)
-      // Readers compile against declarations, so errors in the sources under their libraries don't count.
-      .filter((error) => error !== "" && !error.startsWith("../"))
-      .map((error) =>
-        error.replace(/^(\d+)\.\w+\((\d+),\d+\)/, (_, position: string, line: string) => {
-          const block = programs[Number(position)];
-          return `${block?.path}:${(block?.line ?? 0) + Number(line)}`;
-        }),
-      )
-  );
+  return `${stdout}${stderr}`
+    .split(/\n(?! )/)
+    // Readers compile against declarations, so errors in the sources under their libraries don't count.
+    .filter((error) => error !== "" && !error.startsWith("../"))
+    .map((error) =>
+      error.replace(/^(\d+)\.\w+\((\d+),\d+\)/, (_, position: string, line: string) => {
+        const block = programs[Number(position)];
+        return `${block?.path}:${(block?.line ?? 0) + Number(line)}`;
+      }),
+    );
 }
 
 /** A block that must fail, which shows that the compiler ran and knows the store's type. */

@@ -157,19 +157,17 @@ const production = sources.filter(({ path }) => !path.startsWith("test/"));
 
 function listSources(): readonly Source[] {
   const listed = execFileSync("git", ["ls-files", "-co", "--exclude-standard"], { cwd: root });
-  return (
-    listed
-      .toString()
-      .split("\n")
-      // Frameworks prescribe the names and imports of these apps' files.
-      .filter((path) => !path.startsWith("test/package/apps/"))
-      .filter((path) => /^(shared|node-runner|worker|examples|test)\/.*\.(tsx?|js)$/.test(path))
-      .filter((path) => !path.startsWith("shared/api/gen/") && existsSync(join(root, path)))
-      .map((path) => {
-        const text = readFileSync(join(root, path), "utf8");
-        return { path, text, lines: text.split("\n") };
-      })
-  );
+  return listed
+    .toString()
+    .split("\n")
+    // Frameworks prescribe the names and imports of these apps' files.
+    .filter((path) => !path.startsWith("test/package/apps/"))
+    .filter((path) => /^(shared|node-runner|worker|examples|test)\/.*\.(tsx?|js)$/.test(path))
+    .filter((path) => !path.startsWith("shared/api/gen/") && existsSync(join(root, path)))
+    .map((path) => {
+      const text = readFileSync(join(root, path), "utf8");
+      return { path, text, lines: text.split("\n") };
+    });
 }
 
 function layerOf(path: string): string {
