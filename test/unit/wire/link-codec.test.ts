@@ -101,7 +101,6 @@ const TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 const callFrames: readonly LinkCallFrame[] = [
   { kind: "hello", version: 1, role: "edge", token: "secret" },
-  { kind: "hello", version: 1, role: "client", token: "", hasWindow: true },
   ...requests.map((request, position) => ({
     kind: "call" as const,
     id: position * 100_000,
@@ -133,6 +132,7 @@ const callFrames: readonly LinkCallFrame[] = [
   { kind: "watchCancel", stream: 1, watchId: 3n },
   { kind: "watchProgress", stream: 1 },
   { kind: "watchClose", stream: 1 },
+  { kind: "hello", version: 1, role: "client", token: "", hasWindow: true },
 ];
 
 const kv = {
