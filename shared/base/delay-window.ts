@@ -5,11 +5,11 @@
  *     open --latency passes the target at a busy store, or slow calls fail in a row--> strict
  *     strict --half the window doesn't lower latency---------------------------------> lenient
  *     lenient --latency passes the lenient target------------------------------------> strict
- *     any --the store reports no queue, or nothing waits and latency is low----------> open
+ *     any --nothing waits, and latency is low or the store is not busy---------------> open
  *
  * An open window has no limit. Latency alone can't show a queue: a disk or a network that gets worse makes it climb
  * too, and a limit would then only fail calls. So, as with TCP's explicit congestion notification, the store says
- * whether it is the cause. Each response tells for how long its input has queued (`busy-meter.ts`). The store is busy
+ * whether it is the cause. Its results tell for how long its input has queued (`busy-meter.ts`). The store is busy
  * if that can explain the latency. While it is not, a limited window at least doubles with each round trip.
  *
  * At a busy store, a window shrinks while the latency exceeds its target, and grows otherwise. Targets are rounded to
@@ -52,8 +52,6 @@ import {
 } from "./delay-tuning.ts";
 
 interface Limit {
-  /** Whether failures have closed the window. Its store may then have a queue that it doesn't report. */
-  readonly isFromFailures?: boolean | undefined;
   /** A strict window has none. */
   readonly lenientTarget?: number;
   /** When a smaller window last brought the latency down. That shows a queue, whoever holds the latency up later. */
@@ -155,7 +153,7 @@ export class DelayWindow {
     const needed = latency > this.#lenientTarget ? Math.min(inFlight, QUEUE_CALLS_MIN) : inFlight;
     const isQueue = !!this.#limit && !this.#limit.lenientTarget && this.#isBusyFor(this.#latency);
     if (!isQueue && this.#failures < needed) return;
-    this.#limit = { isFromFailures: !isQueue, provenAt: now, trial: undefined };
+    this.#limit = { provenAt: now, trial: undefined };
     // A call that had little of its timeout left fails long before it would have been served.
     this.#resize(Math.min(this.#size, inFlight) * Math.min(SHRINK_MIN, target / latency), now);
   }
@@ -199,7 +197,6 @@ export class DelayWindow {
       if (isBusy) this.#limitQueue(latency, inFlight, now);
       return;
     }
-    if (this.#busy === 0 && !limit.isFromFailures) return this.#open();
     const { trial } = limit;
     const target = this.#target;
     if (trial && (!isBusy || latency <= Math.max(target, trial.latency / TOLERANCE))) {

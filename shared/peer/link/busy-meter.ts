@@ -22,7 +22,7 @@ import type { CallContext } from "../services.ts";
 /** The time between samples, outside and within a busy period. */
 const PAUSE_MILLISECONDS = { idle: 100, busy: 25 };
 /** An object may finish each queued read before it sees the next, so calls that don't overlap start a sample too. */
-const UNSAMPLED_CALLS_MAX = 32;
+const UNTIMED_CALLS_MAX = 32;
 /** A sample that waits so long has found a queue. Windows' timers have a resolution of 16 ms. */
 const WAIT_MILLISECONDS = 20;
 /** A longer time without a call, a result or a sample is a stall. */
@@ -33,6 +33,8 @@ const STALL_SHARE = 0.5;
 const REPORTED_MILLISECONDS_MIN = 50;
 /** A busy time is reported only while callers with a window make this share of the calls. */
 const WINDOW_SHARE_MIN = 0.8;
+/** A read needs no entry, and a long one has its own queue. So it counts for this much of a write. */
+const READ_WEIGHT = 0.1;
 /** The counts of calls are halved this often. */
 const HALF_LIFE_MILLISECONDS = 2000;
 
@@ -44,7 +46,8 @@ export class BusyMeter implements Duty {
   /** Shows the meter the calls on keys, by whatever protocol they arrive. */
   readonly interceptor: Interceptor = {
     kv: {
-      range: (next) => (query, level, call, taker) => next(query, level, this.called(call), taker),
+      range: (next) => (query, level, call, taker) =>
+        next(query, level, this.called(call, READ_WEIGHT), taker),
       put: (next) => (op, call) => next(op, this.called(call)),
       deleteRange: (next) => (op, call) => next(op, this.called(call)),
       txn: (next) => (op, options, call) => next(op, options, this.called(call)),
@@ -62,8 +65,8 @@ export class BusyMeter implements Duty {
   /** The last call with a window: when it came, and whether no result has followed it yet. */
   #calledAt = -Infinity;
   #isAwaited = false;
-  /** The calls since one last started a sample. */
-  #unsampled = 0;
+  /** The calls since one last asked for a sample. */
+  #untimed = 0;
   /** Whether calls have overlapped or a sample has waited. Only then do calls pay for reading the clock. */
   #suspectsQueue = false;
   /** The last reading of the clock. */
@@ -75,22 +78,20 @@ export class BusyMeter implements Duty {
     this.#consensus = consensus;
   }
 
-  /** Counts a new call, and returns it. Calls that overlap start a sample. */
-  called<Context extends Call>(call: Context): Context {
+  /** Counts a new call with this weight, and returns it. Calls that overlap start a sample. */
+  called<Context extends Call>(call: Context, weight = 1): Context {
     if (call.hasWindow === true) {
-      this.#unsampled += 1;
+      this.#untimed += 1;
       this.#suspectsQueue ||= this.#isAwaited;
-      const startsSample =
-        this.#cancelSample === undefined &&
-        (this.#isAwaited || this.#unsampled >= UNSAMPLED_CALLS_MAX);
-      if (startsSample || this.#suspectsQueue) this.#calledAt = this.#now();
-      if (startsSample) this.#startSample(this.#calledAt);
+      const wantsSample = this.#isAwaited || this.#untimed >= UNTIMED_CALLS_MAX;
+      if (wantsSample || this.#suspectsQueue) this.#calledAt = this.#now();
+      if (wantsSample) this.#ensureSample(this.#calledAt);
       this.#isAwaited = true;
-      this.#calls.withWindow += 1;
+      this.#calls.withWindow += weight;
     } else {
       this.#now();
     }
-    this.#calls.all += 1;
+    this.#calls.all += weight;
     return call;
   }
 
@@ -129,8 +130,9 @@ export class BusyMeter implements Duty {
     return now;
   }
 
-  #startSample(now: number): void {
-    this.#unsampled = 0;
+  #ensureSample(now: number): void {
+    this.#untimed = 0;
+    if (this.#cancelSample !== undefined) return;
     this.#since = now + PAUSE_MILLISECONDS.idle;
     this.#sampleAt(this.#since, now);
   }

@@ -1,4 +1,4 @@
-/** Callers without a window keep a store busy, each with one call in flight. A light client beside them loses none. */
+/** A client beside callers without a window: it loses no call to their load, and no protection from its own. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { connect } from "../../../shared/sdk/client/index.ts";
@@ -6,7 +6,7 @@ import { outcomeOf } from "../../support/open-loop.ts";
 import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, type CostlyStore } from "./peak.ts";
 
-/** They raise the latency to about 3.5 s. */
+/** With one call in flight each, they raise the latency to about 3.5 s. */
 const CALLERS = 350;
 const COSTS = { readShare: 0.1, putMilliseconds: 10 };
 
@@ -50,3 +50,28 @@ test.runIf(hasLastRelease()).for([1, 40])(
     });
   },
 );
+
+test.runIf(hasLastRelease()).for([
+  { name: "30 gets a second", getsAt: (step: number) => (step % 2) + 1 },
+  { name: "one burst of 2000 gets", getsAt: (step: number) => (step === 300 ? 2000 : 0) },
+])("beside $name of 0.5.0, a peak costs no lease", async ({ getsAt }) => {
+  const released = await importReleased<{ connect: typeof connect }>(
+    "shared/sdk/client/index.ts",
+    "c17cb2c",
+  );
+  await onCostlyStore({ servers: "voters", count: 1, readShare: 0.5 }, 1, async (deployment) => {
+    await using store = deployment.connect("socket");
+    await using reader = deployment.connect("socket", released.connect);
+    await using bystander = deployment.connect("socket");
+    const [lease] = await Promise.all([bystander.lease(10), store.put("k", "v"), reader.get("k")]);
+    const puts: Promise<string>[] = [];
+    for (let step = 0; step < 800; step += 1) {
+      for (let each = 0; each < 5; each += 1) puts.push(outcomeOf(store.put("k", "v")));
+      for (let each = 0; each < getsAt(step); each += 1) void outcomeOf(reader.get("k"));
+      await sleep(50);
+    }
+    const succeeded = (await Promise.all(puts)).filter((each) => each === "succeeded");
+    expect(lease.signal.aborted).toBe(false);
+    expect(succeeded.length).toBeGreaterThan(0.8 * 40 * deployment.capacity);
+  });
+});

@@ -122,8 +122,8 @@ test.for([
   },
 );
 
-test("once its store reports no busy time, a window opens although calls wait", () => {
-  expect(new Driven().limit().idle(0).respond(3000)).toBe(Infinity);
+test("if its store stops reporting a busy time, a window doesn't release all waiting calls at once", () => {
+  expect(new Driven().limit().idle(0).respond(900)).toBe(40);
 });
 
 test("a window that timeouts have closed only doubles, because its store may report no queue at all", () => {

@@ -111,6 +111,12 @@ test("of calls that don't overlap, only the 32nd starts a sample", () => {
   expect(counts.indexOf(1)).toBe(31);
 });
 
+test("an iteration of calls that don't overlap is no stall", () => {
+  const loop = new Loop({ flushesOnLoop: true });
+  for (; loop.time < 3000; loop.time += 2) loop.meter.read(loop.meter.called(CALL));
+  expect(loop.run(1, { calls: 0, stall: 1 })).toBeGreaterThan(2500);
+});
+
 test("the samples end soon after the calls, even if other work goes on", () => {
   const loop = new Loop();
   loop.run(1000, { calls: 20 });
