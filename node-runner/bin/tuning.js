@@ -10,22 +10,19 @@ import { availableParallelism } from "node:os";
  * per request. Smaller sizes cost about a tenth more CPU, so only containers of under 1 GiB get them.
  */
 function semiSpaceMebibytes() {
-  const limitMebibytes = (process.constrainedMemory?.() || Infinity) / 2 ** 20;
+  const limitMebibytes = (process.constrainedMemory() || Infinity) / 2 ** 20;
   if (limitMebibytes >= 1024) return 16;
   return limitMebibytes >= 512 ? 8 : 4;
 }
 
 /** Internal flags of V8, by Node's major version. Node refuses to start with a flag that its V8 doesn't know. */
 const INTERNAL_FLAGS = {
-  24: [
+  26: [
     // Maglev frees a function's compilation state at once. This saves 10 MB on a lightly loaded member.
     "--no-maglev-destroy-on-background",
     // Otherwise buffers count as old generation (`Heap::OldGenerationSpaceAvailable`), and every 50 MB of short-lived
     // ones causes a full collection: 40 % of the CPU time of a member with large values or 1000 watchers.
     "--external-memory-accounted-in-global-limit",
-    // Young buffers are collected at 8 MB instead of 64 (`Heap::AllocateExternalBackingStore`). The size of the young
-    // generation still comes from `--max-semi-space-size`.
-    "--scavenger-max-new-space-capacity-mb=4",
     // The heap grows by half between full collections. With V8's default, a member under writes needs a third more.
     "--heap-growing-percent=50",
     // The memory reducer's collection, about 9 s after a start, discards over 100 optimized functions. Without it, a

@@ -12,7 +12,7 @@ const MIB = 2 ** 20;
 
 function under(limitBytes: number) {
   using _limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(limitBytes);
-  return { share: memoryShare(), ...tuning({ nodeMajor: 24, execArgv: [], env: {} }) };
+  return { share: memoryShare(), ...tuning({ nodeMajor: 26, execArgv: [], env: {} }) };
 }
 
 test.each([0, 1024 * MIB, 2 ** 64])("a limit of %d changes nothing", (limit) => {
