@@ -21,13 +21,13 @@ const CONDA_PACKAGES: Readonly<Record<string, string>> = {
   "kube-apiserver": "kubernetes-server",
   kubectl: "kubernetes-client",
   weed: "seaweedfs",
-  go: "go-nocgo",
 };
 
 const GENERATORS: readonly string[] = ["openapi-python-client", "oapi-codegen"];
 export const PATRONI_TOOLS: readonly string[] = ["patroni", "patronictl", "initdb", "psql"];
 
 function describePackage(name: string): string {
+  if (name === "go") return "Go 1.27 or newer";
   if (GENERATORS.includes(name)) return "see install_generators in .ci/run";
   if (PATRONI_TOOLS.includes(name)) return "see install_patroni in .ci/run";
   const conda = CONDA_PACKAGES[name];
