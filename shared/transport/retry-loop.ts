@@ -280,7 +280,7 @@ export class Attempts {
       throw error;
     }
     const known = this.#overall(error);
-    if (mayRepeat(error) || late || isBackpressure(error)) return known;
+    if (late || isBackpressure(error) || mayRepeat(error)) return known;
     throw known;
   }
 
