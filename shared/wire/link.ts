@@ -82,6 +82,7 @@ interface Metered {
   /**
    * For how long the member's input has queued without a break (`busy-meter.ts`).
    * Releases up to 0.5.0 neither send nor read it.
+   * @internal
    */
   readonly busyMilliseconds?: number | undefined;
 }
