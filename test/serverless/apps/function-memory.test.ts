@@ -150,7 +150,7 @@ const anyCall: fc.Arbitrary<Call> = fc.oneof(
 );
 
 test("no generated call takes more than 62 MiB", async () => {
-  const property = fc.asyncProperty(anyCall, async (call) => {
+  const property = fc.property(anyCall, async (call) => {
     expect((await measure([call])).bytes).toBeLessThan(CALL_BYTES_MAX);
   });
   await fc.assert(property, { numRuns: Number(process.env["CALLS"] ?? 20), ...RUN });
@@ -158,7 +158,7 @@ test("no generated call takes more than 62 MiB", async () => {
 
 test("a generated mix of calls stays within the isolate's budget", async () => {
   const mixes = fc.array(anyCall, { minLength: 8, maxLength: 8 });
-  const property = fc.asyncProperty(mixes, async (calls) => {
+  const property = fc.property(mixes, async (calls) => {
     expect((await measure(calls)).bytes).toBeLessThan(RUNS_BYTES_MAX);
   });
   await fc.assert(property, { numRuns: 1, ...RUN });

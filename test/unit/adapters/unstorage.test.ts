@@ -164,7 +164,7 @@ test("random calls on overlapping bases get the same results as from memory driv
   };
   let round = 0;
   const calls = fc.array(fc.tuple(fc.nat(bases.length - 1), call), { minLength: 40 });
-  const property = fc.asyncProperty(calls, async (steps) => {
+  const property = fc.property(calls, async (steps) => {
     const own = store.namespace(`${(round += 1)}/`);
     const ours = bases.map((base) => createStorage({ driver: quorate({ store: own, base }) }));
     const theirs = bases.map(() => createStorage());

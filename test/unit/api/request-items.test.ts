@@ -106,12 +106,12 @@ test("a value is one item, whatever it holds", () => {
   expect(jsonExceeds(JSON.stringify({ value: '\\",[{'.repeat(5000) }), 2)).toBe(false);
 });
 
-test("the count of JSON is at least its values, and at most twice that", () => {
+test("the count of JSON is at least its values, and at most twice that", async () => {
   const valuesIn = (value: unknown): number =>
     typeof value === "object" && value !== null
       ? Object.values(value).reduce((sum: number, each) => sum + valuesIn(each), 1)
       : 1;
-  assert(
+  await assert(
     property(array(jsonValue()), (value) => {
       const [text, values] = [JSON.stringify(value), valuesIn(value)];
       expect([jsonExceeds(text, values - 1), jsonExceeds(text, 2 * values)]).toEqual([true, false]);

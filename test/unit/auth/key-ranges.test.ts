@@ -39,10 +39,10 @@ function keysIn({ key, rangeEnd }: KeyRange): Uint8Array[] {
   );
 }
 
-test("a covered range has only covered keys (random ranges)", () => {
+test("a covered range has only covered keys (random ranges)", async () => {
   const anyKey = fc.constantFrom(...WORLD);
   const anyRange = fc.record({ key: anyKey, rangeEnd: fc.oneof(anyKey, fc.constant(EMPTY)) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyRange, { maxLength: 6 }), anyRange, (granted, asked) => {
       const ranges = new KeyRanges(granted);
       const isGranted = (key: Uint8Array): boolean =>

@@ -18,8 +18,8 @@ const bytes = fc
   .array(fc.constantFrom(0, 0x80, 0xff), { maxLength: 3 })
   .map((each) => Uint8Array.from(each));
 
-test("binary strings convert back, and sort and match prefixes as their bytes do", () => {
-  fc.assert(
+test("binary strings convert back, and sort and match prefixes as their bytes do", async () => {
+  await fc.assert(
     fc.property(bytes, bytes, (a, b) => {
       const [textA, textB] = [toBinaryString(a), toBinaryString(b)];
       expect(fromBinaryString(textA)).toEqual(a);

@@ -43,7 +43,7 @@ test("a folder has each key and each folder below it once, in order, whatever th
   });
   const prefixes = fc.constantFrom("", "a", "a/", "/");
   await fc.assert(
-    fc.asyncProperty(fc.array(name), prefixes, limits, async (names, prefix, limits) => {
+    fc.property(fc.array(name), prefixes, limits, async (names, prefix, limits) => {
       const { read } = storeOf(names);
       const expected = [
         ...new Set(

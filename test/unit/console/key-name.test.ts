@@ -16,8 +16,8 @@ const ofText = (text: string): string => nameOf(new TextEncoder().encode(text));
 const names = fc.uint8Array({ maxLength: 40 }).map(nameOf);
 const texts = fc.string({ unit: "binary", maxLength: 20 }).map(ofText);
 
-test("any key survives being displayed, typed, and encoded in the URL", () => {
-  fc.assert(
+test("any key survives being displayed, typed, and encoded in the URL", async () => {
+  await fc.assert(
     fc.property(fc.oneof(names, texts), (name) => {
       expect(typed(shown(name))).toBe(name);
       expect(fromAddress(toAddress(name))).toBe(name);

@@ -6,9 +6,9 @@ import { parseSearch } from "../../../shared/console/page/keys/key-pattern.ts";
 
 const isMatch = (pattern: string, name: string) => parseSearch(pattern).matches?.(typed(name));
 
-test("a pattern matches what the equivalent regular expression does", () => {
+test("a pattern matches what the equivalent regular expression does", async () => {
   const text = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(text("a", "é", "😀", "*", "*", "?"), text("a", "é", "😀"), (pattern, name) => {
       fc.pre(/[*?]/.test(pattern));
       const source = pattern.replaceAll("?", ".").replaceAll("*", ".*");

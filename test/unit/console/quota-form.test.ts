@@ -3,14 +3,14 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { fromFields, toFields } from "../../../shared/console/page/quotas/quota-form.ts";
 
-test("unedited limits are saved unchanged", () => {
+test("unedited limits are saved unchanged", async () => {
   const amount = fc.oneof(
     fc.constant(undefined),
     fc.constant(0),
     fc.maxSafeNat(),
     fc.nat().map((n) => n * 2 ** 20),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(amount, amount, (bytesMax, keysMax) => {
       expect(fromFields(toFields({ bytesMax, keysMax }))).toEqual({ bytesMax, keysMax });
     }),

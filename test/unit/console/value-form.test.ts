@@ -21,8 +21,8 @@ const values = fc.oneof(
   fc.string({ unit: fc.constantFrom("a", "ü", "\n", "\r", "\r\n", "\t", "\0") }).map(utf8),
 );
 
-test("a value that a text field shows as text or hex is read back as it was", () => {
-  fc.assert(
+test("a value that a text field shows as text or hex is read back as it was", async () => {
+  await fc.assert(
     fc.property(values, fc.constantFrom("text" as const, "hex" as const), (value, form) => {
       const text = written(value, form);
       if (text === undefined) return;
@@ -31,8 +31,8 @@ test("a value that a text field shows as text or hex is read back as it was", ()
   );
 });
 
-test("JSON with line breaks means the same, and keeps what parsing would change", () => {
-  fc.assert(
+test("JSON with line breaks means the same, and keeps what parsing would change", async () => {
+  await fc.assert(
     fc.property(fc.json(), fc.nat(3), (json, space) => {
       const spaced = JSON.stringify(JSON.parse(json), undefined, space);
       expect(JSON.parse(indented(spaced))).toEqual(JSON.parse(json));

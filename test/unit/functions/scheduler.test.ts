@@ -102,7 +102,7 @@ test("what the calls of an ended request hold is free again after their timeout"
   expect(scheduler.reservedBytes).toBe(2 * MIB);
 });
 
-test("no sequence of runs exceeds the budget, and all get their turn", () => {
+test("no sequence of runs exceeds the budget, and all get their turn", async () => {
   const bytes = fc.nat(100).map((step) => Math.floor(RUN_BYTES_MAX ** (1 - step / 200)));
   const step = fc.record({
     kind: fc.constantFrom("start", "start", "resize", "borrow", "restart", "leave"),
@@ -139,5 +139,5 @@ test("no sequence of runs exceeds the budget, and all get their turn", () => {
     }
     expect(scheduler.reservedBytes).toBe(0);
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });

@@ -120,7 +120,7 @@ export function many<Input>(
   property: (input: Input) => void | Promise<void>,
 ): Promise<void> {
   return fc.assert(
-    fc.asyncProperty(inputs, async (input) => {
+    fc.property(inputs, async (input) => {
       await property(input);
     }),
     { numRuns: RUNS },

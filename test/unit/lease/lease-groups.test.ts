@@ -75,14 +75,14 @@ describe("groups of leases", () => {
     expect(leases.renewed).toEqual([head]);
   });
 
-  test("every id gets a result, and no lease is renewed that wasn't named", () => {
+  test("every id gets a result, and no lease is renewed that wasn't named", async () => {
     const lists = [[1n, 2n, 3n], [4n], [2n, 5n]];
     const parts = oneof(
       bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((id) => [id]),
       constantFrom(...lists, ...lists.map(listOf), ...lists.map((list) => short(...list))),
       constantFrom(...lists).map((list) => listOf(list).slice(0, -1)),
     );
-    assert(
+    await assert(
       property(array(array(parts, { maxLength: 6 }), { maxLength: 6 }), (calls) => {
         const leases = new Leases(1n, 2n, 3n, 4n, 5n);
         for (const each of calls) {

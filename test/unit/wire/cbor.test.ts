@@ -22,8 +22,8 @@ const { value } = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof({ maxDepth: 4 }, leaf, fc.array(tie("value"), { maxLength: 3 })),
 }));
 
-test("values round-trip between this codec and a full one, in either direction", () => {
-  fc.assert(
+test("values round-trip between this codec and a full one, in either direction", async () => {
+  await fc.assert(
     fc.property(value, (written) => {
       const bytes = encodeCbor(written);
       expect(decodeCbor(bytes)).toEqual(written);
@@ -82,8 +82,8 @@ test.each([
   else expect(() => decodeCbor(input)).toThrow(WireError);
 });
 
-test("any input is a value or a WireError", () => {
-  fc.assert(
+test("any input is a value or a WireError", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (input) => {
       try {
         decodeCbor(input);

@@ -346,8 +346,8 @@ const entryArbitrary: fc.Arbitrary<LogCommand> = fc.record({
 });
 
 /** Byte strings of a decoded entry are views, which `toEqual` tells apart by nothing but their content. */
-test("random entries round-trip", () => {
-  fc.assert(
+test("random entries round-trip", async () => {
+  await fc.assert(
     fc.property(entryArbitrary, (command) => {
       const data = encodeCommand(command);
       expect(decodeCommand(data)).toEqual(command);
@@ -392,7 +392,7 @@ describe("what can't be read stops the reader with a CommandError", () => {
     expect(decodeCommand(encodeCommand(entry(txn.success[0] as TxnOp)))).toBeDefined();
   });
 
-  test("random bytes and cut entries never throw anything else", () => {
+  test("random bytes and cut entries never throw anything else", async () => {
     const attempt = (data: Bytes) => {
       try {
         decodeCommand(data);
@@ -400,14 +400,14 @@ describe("what can't be read stops the reader with a CommandError", () => {
         expect(error).toBeInstanceOf(CommandError);
       }
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (data) => {
         attempt(data);
         attempt(Uint8Array.of(1, (data[0] ?? 0) % 10, 0, ...data));
       }),
       { numRuns: 1000 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(entryArbitrary, fc.nat(200), (command, cut) => {
         const data = encodeCommand(command);
         if (cut < data.length)

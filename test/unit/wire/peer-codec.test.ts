@@ -254,9 +254,9 @@ describe("malformed input", () => {
     expect(frame.kind).toBe("malformed");
   });
 
-  test("no bytes crash the decoder, also not altered ones of real frames", () => {
+  test("no bytes crash the decoder, also not altered ones of real frames", async () => {
     const encoded = frames.map(encodePeerFrame);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...encoded),
         fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 }),

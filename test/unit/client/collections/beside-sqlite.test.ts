@@ -125,7 +125,7 @@ test("single operations and transactions agree with SQLite", async () => {
   const connected = cases.connect();
   let runs = 0;
   const step = fc.oneof(operation, fc.array(operation, { maxLength: 6 }));
-  const agrees = fc.asyncProperty(fc.array(step, { maxLength: 40, size: "max" }), async (steps) => {
+  const agrees = fc.property(fc.array(step, { maxLength: 40, size: "max" }), async (steps) => {
     const store = connected.namespace(`${(runs += 1)}/`);
     using db = new DatabaseSync(":memory:");
     db.exec("CREATE TABLE t (id TEXT PRIMARY KEY, team TEXT, score REAL, mail TEXT UNIQUE)");

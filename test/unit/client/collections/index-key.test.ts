@@ -14,31 +14,31 @@ const order = (a: IndexKey, b: IndexKey): number => compareBytes(utf8(stored(a))
 const natural = (a: number | bigint, b: number | bigint): number => (a < b ? -1 : Number(a > b));
 const text = fc.string({ unit: fc.constantFrom(...Array.from('\0 !"#/a~é\uffff😀')) });
 
-test("numbers, bigints and dates sort by value", () => {
+test("numbers, bigints and dates sort by value", async () => {
   const double = fc.double({ noNaN: true });
   const integer = fc.oneof(fc.integer(), fc.bigInt());
   for (const number of [double, integer] as fc.Arbitrary<number | bigint>[]) {
-    fc.assert(
+    await fc.assert(
       fc.property(number, number, (a, b) => order(a, b) === natural(a, b)),
       { numRuns: 2000 },
     );
   }
   const date = fc.date({ noInvalidDate: true });
-  fc.assert(
+  await fc.assert(
     fc.property(date, date, (a, b) => order(a, b) === natural(+a, +b)),
     { numRuns: 2000 },
   );
 });
 
-test("a tuple sorts by its first part, then by its second", () => {
+test("a tuple sorts by its first part, then by its second", async () => {
   const pair = fc.tuple(text, fc.integer());
   const holds = (a: [string, number], b: [string, number]): boolean =>
     order(a, b) === (compareBytes(utf8(a[0]), utf8(b[0])) || natural(a[1], b[1]));
-  fc.assert(fc.property(pair, pair, holds), { numRuns: 2000 });
+  await fc.assert(fc.property(pair, pair, holds), { numRuns: 2000 });
   expect(order(["a"], ["a", null])).toBe(-1);
 });
 
-test("the ID is recovered whatever the key and the ID contain", () => {
+test("the ID is recovered whatever the key and the ID contain", async () => {
   const key = fc.array(fc.oneof(text, fc.double({ noNaN: true }), fc.boolean(), fc.uint8Array()));
-  fc.assert(fc.property(key, text, (parts, id) => idAfterKey(stored(parts, id)) === id));
+  await fc.assert(fc.property(key, text, (parts, id) => idAfterKey(stored(parts, id)) === id));
 });

@@ -19,7 +19,12 @@ const PAGE = { subject: "ada", tenant: "ada", isAdmin: false };
 
 async function call(body: Body, secret: string, caller: typeof PAGE | undefined) {
   let logged = "";
-  const peek = defineFunction({ readOnly: true, run: async (tx) => void (await body(secret, tx)) });
+  const peek = defineFunction({
+    readOnly: true,
+    run: async (tx) => {
+      await body(secret, tx);
+    },
+  });
   const runner = defineFunctions({ peek }).serve({
     scheduler: new Scheduler(),
     timers: RUNTIME_TIMERS,
@@ -46,7 +51,7 @@ const ACCIDENTS: Readonly<Record<string, Body>> = {
 };
 
 test.each(Object.entries(ACCIDENTS))("%s quotes a secret only in the log", async (_, body) => {
-  const property = fc.asyncProperty(fc.stringMatching(/^sk_[a-z0-9]{6}$/), async (secret) => {
+  const property = fc.property(fc.stringMatching(/^sk_[a-z0-9]{6}$/), async (secret) => {
     const { shown, logged } = await call(body, secret, PAGE);
     expect(shown).not.toContain(secret);
     expect(logged).toContain(secret);

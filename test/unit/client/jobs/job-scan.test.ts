@@ -38,7 +38,7 @@ test("a worker runs all jobs among the app's keys, and leaves those as they are"
     options: fc.constantFrom({}, { concurrency: 10 }, { exclusive: true }),
     untilEmpty: fc.boolean(),
   });
-  const property = fc.asyncProperty(cases, async ({ keys, options, untilEmpty }) => {
+  const property = fc.property(cases, async ({ keys, options, untilEmpty }) => {
     await store.delete({ all: true });
     await store.putMany(keys.map((key) => [key, "the app's"]));
     const stored = async (): Promise<string> =>

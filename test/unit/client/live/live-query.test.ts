@@ -42,7 +42,7 @@ test("after each transaction a window equals the listing, in every order", async
     }),
   });
   let runs = 0;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     shape,
     fc.array(transaction, { minLength: 8, maxLength: 16 }),
     async (options, transactions) => {

@@ -8,7 +8,7 @@ import { countIn, cutPage, decodeCursor } from "../../../../shared/sdk/client/da
 const key = fc.uint8Array({ min: 0, max: 1, minLength: 1, maxLength: 4 });
 const twoKeys = fc.uniqueArray(key, { minLength: 2, maxLength: 2, selector: String });
 
-test("a cursor has the released form, and lies between its page and the next key", () => {
+test("a cursor has the released form, and lies between its page and the next key", async () => {
   const counts = new Set<number | undefined>();
   const property = fc.property(twoKeys, fc.boolean(), (keys, reverse) => {
     const ascending = keys.toSorted(compareBytes);
@@ -23,6 +23,6 @@ test("a cursor has the released form, and lies between its page and the next key
     expect(ascending.map((each) => compareBytes(each, cursor.place) < 0)).toEqual([true, false]);
     counts.add(countIn(cursor, listing));
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
   expect(counts).toEqual(new Set([19_999, undefined]));
 });

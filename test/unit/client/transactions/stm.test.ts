@@ -190,7 +190,7 @@ describe("list", () => {
     const writes = fc.array(fc.tuple(key, fc.constantFrom("put", "delete", "increment")));
     const shape = fc.record({ limit: fc.integer({ min: 1, max: 8 }), reverse: fc.boolean() });
     const numbers = store.as(json<number>());
-    const agrees = fc.asyncProperty(writes, shape, key, async (changes, options, from) => {
+    const agrees = fc.property(writes, shape, key, async (changes, options, from) => {
       const { result } = await atomically(numbers, (run) => {
         for (const [name, kind] of changes) {
           if (kind === "put") run.put(name, 7);

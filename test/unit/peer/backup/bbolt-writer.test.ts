@@ -65,7 +65,7 @@ function branchesOf(file: Bytes): number[] {
   return counts;
 }
 
-test("rows of any size are read back in order", () => {
+test("rows of any size are read back in order", async () => {
   const bytesOf = (length: number, seed: number) => new Uint8Array(length).fill(seed);
   const value = fc
     .tuple(fc.oneof(fc.nat(40), fc.nat(5000), fc.nat(200_000)), fc.nat(255))
@@ -74,7 +74,7 @@ test("rows of any size are read back in order", () => {
   const rows = fc
     .uniqueArray(row, { maxLength: 300, selector: ([key]) => Buffer.from(key).toString("hex") })
     .map((all) => all.sort(([a], [b]) => compareBytes(a, b)));
-  fc.assert(
+  await fc.assert(
     fc.property(rows, rows, (first, second) => {
       const file = write({ empty: [], first, second });
       expect(read(file, "empty")).toEqual([]);

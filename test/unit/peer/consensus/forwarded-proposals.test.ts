@@ -72,8 +72,8 @@ test("changes of the members and entries without a request are always taken", ()
     expect([leader.take([each]), leader.take([each])]).toEqual([1, 1]);
 });
 
-test("a window detects duplicates like a set, and treats numbers that are too old as seen", () => {
-  fc.assert(
+test("a window detects duplicates like a set, and treats numbers that are too old as seen", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer({ min: 1, max: 120 }), { maxLength: 200 }), (sequences) => {
       const window = new SequenceWindow(SIZE);
       const model = new Set<number>();

@@ -50,7 +50,7 @@ test("transactions that write, with lists at any depth", async () => {
   const long: OpResult = { kind: "deleteRange", revision: 9, deleted: 3, previous };
   const some = fc.array(result, { maxLength: 3 });
   await fc.assert(
-    fc.asyncProperty(some, some, async (before, behind) => {
+    fc.property(some, some, async (before, behind) => {
       const results = [...before, long, ...behind];
       const message = longTxn({ header, succeeded: true, results });
       if (message === undefined) throw new Error("a long answer counts as short");

@@ -104,12 +104,12 @@ function describeDecoder<Schema extends DescMessage>(
   const encoded = messages.map((message) => toBinary(schema, create(schema, message)));
 
   describe(schema.name, () => {
-    test("requests of all shapes", () => {
-      fc.assert(fc.property(encoded, agree), { numRuns: 500 });
+    test("requests of all shapes", async () => {
+      await fc.assert(fc.property(encoded, agree), { numRuns: 500 });
     });
 
-    test("two requests in a row, which protobuf merges, and a cut or changed one", () => {
-      fc.assert(
+    test("two requests in a row, which protobuf merges, and a cut or changed one", async () => {
+      await fc.assert(
         fc.property(encoded, encoded, fc.nat(), fc.nat(255), (first, second, place, byte) => {
           const both = Uint8Array.from([...first, ...second]);
           agree(both);
@@ -121,8 +121,8 @@ function describeDecoder<Schema extends DescMessage>(
       );
     });
 
-    test("any bytes, most of them no request", () => {
-      fc.assert(fc.property(fc.uint8Array({ maxLength: 30 }), agree), { numRuns: 1000 });
+    test("any bytes, most of them no request", async () => {
+      await fc.assert(fc.property(fc.uint8Array({ maxLength: 30 }), agree), { numRuns: 1000 });
     });
   });
 }

@@ -60,9 +60,9 @@ function agree(ours: BytesInParts, theirs: Uint8Array): void {
   expect(Buffer.from(wholeOf(ours)).toString("hex")).toBe(Buffer.from(theirs).toString("hex"));
 }
 
-test("put", () => {
+test("put", async () => {
   const answers = fc.record({ header, previous: fc.option(keyValue, { nil: undefined }) });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const message = create(PutResponseSchema, {
         header: headerMessage(answer.header),
@@ -73,9 +73,9 @@ test("put", () => {
   );
 });
 
-test("range", () => {
+test("range", async () => {
   const answers = fc.record({ header, kvs: fc.array(keyValue), count, more: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const message = create(
         RangeResponseSchema,
@@ -111,13 +111,13 @@ test("a range whose key-values fill several parts, one of them larger than any",
   agree(parts, wholeOf(encodeRangeResponse(answer)));
 });
 
-test("a single key with a long value, which is sent as it is", () => {
+test("a single key with a long value, which is sent as it is", async () => {
   const value = fc
     .integer({ min: 16_384, max: 17_000 })
     .map((length) => new Uint8Array(length).fill(length));
   const long = fc.tuple(keyValue, value).map(([kv, value]) => ({ ...kv, value }));
   const answers = fc.record({ header, kvs: fc.tuple(long), count, more: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const message = create(
         RangeResponseSchema,
@@ -130,9 +130,9 @@ test("a single key with a long value, which is sent as it is", () => {
   );
 });
 
-test("delete range", () => {
+test("delete range", async () => {
   const answers = fc.record({ header, deleted: count, previous: fc.array(keyValue) });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const message = create(DeleteRangeResponseSchema, {
         header: headerMessage(answer.header),
@@ -144,7 +144,7 @@ test("delete range", () => {
   );
 });
 
-test("transactions, nested ones too", () => {
+test("transactions, nested ones too", async () => {
   const kvs = fc.array(keyValue, { maxLength: 4 });
   const { result } = fc.letrec<{ result: OpResult }>((tie) => ({
     result: fc.oneof(
@@ -173,7 +173,7 @@ test("transactions, nested ones too", () => {
     ),
   }));
   const answers = fc.record({ header, succeeded: fc.boolean(), results: fc.array(result) });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const message = create(TxnResponseSchema, {
         header: headerMessage(answer.header),
@@ -185,14 +185,14 @@ test("transactions, nested ones too", () => {
   );
 });
 
-test("transactions whose ranges were encoded while they were read", () => {
+test("transactions whose ranges were encoded while they were read", async () => {
   const range = fc.record({
     kind: fc.constant("range" as const),
     revision: count,
     result: fc.record({ kvs: fc.array(keyValue, { maxLength: 30 }), count, more: fc.boolean() }),
   });
   const answers = fc.record({ header, succeeded: fc.boolean(), results: fc.array(range) });
-  fc.assert(
+  await fc.assert(
     fc.property(answers, (answer) => {
       const encoded = answer.results.map(({ result }) => new EncodedKeyValues().parts(result.kvs));
       const results = answer.results.map((each) => ({
@@ -204,8 +204,8 @@ test("transactions whose ranges were encoded while they were read", () => {
   );
 });
 
-test("lease keepalive", () => {
-  fc.assert(
+test("lease keepalive", async () => {
+  await fc.assert(
     fc.property(fc.record({ header, id: int64, ttlSeconds: count }), (answer) => {
       const message = create(LeaseKeepAliveResponseSchema, {
         header: headerMessage(answer.header),
@@ -217,10 +217,10 @@ test("lease keepalive", () => {
   );
 });
 
-test("list of leases", () => {
+test("list of leases", async () => {
   const edges = [53n, 56n, 63n].flatMap((bits) => [2n ** bits - 1n, -(2n ** bits)]);
   const leaseId = fc.oneof(int64, fc.constantFrom(...edges, 2n ** 53n, 2n ** 56n));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.record({ header, ids: fc.array(leaseId) }), (answer) => {
       const message = create(LeaseLeasesResponseSchema, {
         header: headerMessage(answer.header),
@@ -232,7 +232,7 @@ test("list of leases", () => {
   );
 });
 
-test("watch, for the first watcher and for later ones that share its events", () => {
+test("watch, for the first watcher and for later ones that share its events", async () => {
   const events = fc.array(
     fc.record({
       type: fc.constantFrom("put" as const, "delete" as const),
@@ -250,7 +250,7 @@ test("watch, for the first watcher and for later ones that share its events", ()
     fragment: fc.boolean(),
     events,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(responses, id, (shape, otherId) => {
       const first: WatchResponse = { ...shape, encoded: new Map() };
       const second: WatchResponse = { ...first, watchId: BigInt.asIntN(64, otherId) };

@@ -125,8 +125,8 @@ describe("all or nothing", () => {
 /** Each id is a voter, a learner or no member. */
 const roles = fc.array(fc.constantFrom("voter", "learner", "none"), { minLength: 6, maxLength: 6 });
 
-test("table and raft agree on every change, in it and behind it", () => {
-  fc.assert(
+test("table and raft agree on every change, in it and behind it", async () => {
+  await fc.assert(
     fc.property(fc.nat({ max: 3 }), fc.nat({ max: 2 }), roles, (voters, learners, wanted) => {
       const tested = new Tested(voters + 1, learners);
       const steps = wanted.flatMap((role, place): MemberStep[] => {

@@ -77,7 +77,7 @@ test("a header in a joint change names the old voters, as version 2", () => {
   expect(hexOf(encodeHeader(joint)).slice(0, 4)).toBe("0102");
 });
 
-test("any content round-trips row by row, in chunks of bounded size", () => {
+test("any content round-trips row by row, in chunks of bounded size", async () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 2000 });
   const value = fc.nat(100_000).map((length) => new Uint8Array(length).fill(length));
   const row = fc.tuple(fc.constantFrom(...TABLES), bytes, value);
@@ -86,7 +86,7 @@ test("any content round-trips row by row, in chunks of bounded size", () => {
   const full = TABLES.flatMap((table) =>
     Array.from({ length: 9 }, (_, n): [Table, Bytes, Bytes] => [table, Uint8Array.of(n), quarter]),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array<[Table, Bytes, Bytes]>(row, { maxLength: 60 }), (rows) => {
       const backend = backendOf(rows);
       const copy = new MemoryBackend();
@@ -115,8 +115,8 @@ describe("refuses", () => {
     }
   });
 
-  test("random chunks, with a SnapshotError and nothing else", () => {
-    fc.assert(
+  test("random chunks, with a SnapshotError and nothing else", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         expect(() => decodeChunk(bytes)).toThrow(SnapshotError);
       }),

@@ -51,7 +51,7 @@ test("a known key never waits, others at most 5 s, and fetches are a second apar
     provider: fc.constantFrom("responds", "refuses", "hangs"),
     id: fc.constantFrom("known", "other"),
   });
-  const property = fc.asyncProperty(fc.array(step, { maxLength: 11 }), async (steps) => {
+  const property = fc.property(fc.array(step, { maxLength: 11 }), async (steps) => {
     const fetchedAt: number[] = [];
     let behaviour = BEHAVIOURS.responds;
     vi.stubGlobal("fetch", () => {

@@ -58,7 +58,7 @@ function page({ caller = "ada", write = [] as string[], limits = new CallerCount
   };
 }
 
-test("no sequence of requests holds over 1000 keys or 1 MiB, and leaving frees all", () => {
+test("no sequence of requests holds over 1000 keys or 1 MiB, and leaving frees all", async () => {
   const burst = fc.record({
     lease: fc.nat(3),
     rooms: fc.constantFrom(1, 70, 600),
@@ -84,7 +84,7 @@ test("no sequence of requests holds over 1000 keys or 1 MiB, and leaving frees a
     const results = Array.from({ length: 64 }, (_, room) => ada.put(0, `${room}`, 16_384));
     expect(results.indexOf("resourceExhausted")).toBe(63);
   });
-  fc.assert(property, { numRuns: 30 });
+  await fc.assert(property, { numRuns: 30 });
 });
 
 test("a value, a key and a TTL are bounded, unless the caller may write", () => {

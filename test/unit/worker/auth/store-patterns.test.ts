@@ -15,14 +15,14 @@ const pattern = fc.oneof(
 );
 const orEmpty = fc.oneof(name, fc.constant(""));
 
-test("a listing finds each permitted name once, in order", () => {
+test("a listing finds each permitted name once, in order", async () => {
   const inputs = [
     fc.uniqueArray(name, { minLength: 10 }),
     fc.array(pattern),
     orEmpty,
     orEmpty,
   ] as const;
-  fc.assert(
+  await fc.assert(
     fc.property(...inputs, (unsorted, patterns, prefix, after) => {
       const names = unsorted.toSorted();
       const listed = nameRanges(patterns, { prefix, after }).flatMap(({ from, to }) =>

@@ -131,8 +131,8 @@ const steps = array(
   { minLength: 60, maxLength: 200 },
 );
 
-function mostHeld(limits: Partial<ReaderLimits>): void {
-  assert(
+async function mostHeld(limits: Partial<ReaderLimits>): Promise<void> {
+  await assert(
     property(steps, (each) => {
       const { readers, clock, enter, ended } = start(limits);
       const all = Array.from({ length: 10 }, (_, n) => enter(`${n}`));
@@ -157,12 +157,12 @@ function mostHeld(limits: Partial<ReaderLimits>): void {
   );
 }
 
-test("whatever they do, the bound of all holds and every byte is accounted for", () => {
-  mostHeld({});
+test("whatever they do, the bound of all holds and every byte is accounted for", async () => {
+  await mostHeld({});
 });
 
-test("negative control: without bounds more is held", () => {
+test("negative control: without bounds more is held", async () => {
   const none = Number.POSITIVE_INFINITY;
   const limits = { bytesMax: none, readerBytesMax: none, stallMilliseconds: none };
-  expect(() => mostHeld(limits)).toThrow();
+  await expect(mostHeld(limits)).rejects.toThrow("Property failed");
 });

@@ -39,7 +39,7 @@ function turns() {
   };
 }
 
-test("holders stay within their budget, and those that vanish leave it whole", () => {
+test("holders stay within their budget, and those that vanish leave it whole", async () => {
   vi.useFakeTimers();
   const totalBytes = 24 * MIB;
   const steps = fc.array(fc.tuple(fc.nat(15), fc.nat(16 * MIB)), { minLength: 20 });
@@ -54,7 +54,7 @@ test("holders stay within their budget, and those that vanish leave it whole", (
     vi.advanceTimersByTime(1001);
     expect(budget.join()(1)).toBe(totalBytes);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("the windows of an isolate's relays shrink to equal shares of one budget", async () => {

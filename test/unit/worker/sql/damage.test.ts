@@ -37,7 +37,7 @@ function contentAfter(sql: NodeSql, statement: string): string {
   }
 }
 
-test("no row but the newest record can be lost unnoticed, and none cut short", () => {
+test("no row but the newest record can be lost unnoticed, and none cut short", async () => {
   const sizes = fc.array(fc.constantFrom(1, 1, 9, 30, 60), {
     minLength: 2,
     maxLength: 130,
@@ -66,7 +66,7 @@ test("no row but the newest record can be lost unnoticed, and none cut short", (
       }
     }
   });
-  fc.assert(property, { numRuns: 6 });
+  await fc.assert(property, { numRuns: 6 });
 });
 
 test.each([

@@ -48,7 +48,7 @@ const ORDERS = {
   scattered: (step: number) => (step * 377) % 1000,
 };
 
-test("any order of long keys, with or without deletes, gives a flat tree", () => {
+test("any order of long keys, with or without deletes, gives a flat tree", async () => {
   const workload = fc.record({
     lengths: fc.array(fc.constantFrom(0, 60, 100, 130, 700), { minLength: 1, maxLength: 3 }),
     order: fc.constantFrom("ascending", "descending", "inwards", "scattered"),
@@ -75,7 +75,7 @@ test("any order of long keys, with or without deletes, gives a flat tree", () =>
     tree.merge(keysOf(tree).map((key) => [key, DELETED]));
     expect(storedBytes()).toBe(0);
   });
-  fc.assert(property, { numRuns: Number(process.env["COUNT"] ?? 30) });
+  await fc.assert(property, { numRuns: Number(process.env["COUNT"] ?? 30) });
 });
 
 const version = (main: number): Bytes =>

@@ -22,8 +22,8 @@ test.each([
   expect(quote(value)).toBe(text);
 });
 
-test("what was quoted is read back, whatever the bytes", () => {
-  assert(
+test("what was quoted is read back, whatever the bytes", async () => {
+  await assert(
     property(uint8Array({ maxLength: 20 }), (bytes) => {
       const read = unquote(`${quote(bytes)} rest`);
       expect(read?.rest).toBe(" rest");

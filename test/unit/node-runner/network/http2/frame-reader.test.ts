@@ -39,8 +39,8 @@ describe("frames", () => {
     .tuple(fc.nat(255), fc.nat(255), fc.nat(0x7fff_ffff), fc.uint8Array({ maxLength: 100 }))
     .map(([type, flags, id, payload]) => frame(type, flags, id, payload));
 
-  test("come out the same however the input is cut", () => {
-    fc.assert(
+  test("come out the same however the input is cut", async () => {
+    await fc.assert(
       fc.property(fc.array(anyFrame, { maxLength: 8 }), sizes, (frames, sizes) => {
         const whole = Buffer.concat([PREFACE, ...frames]);
         const uncut = readFrames([whole]);
@@ -90,9 +90,9 @@ describe("messages", () => {
     return { messages, held, refusals, isAtBoundary: reader.isAtBoundary };
   }
 
-  test("come out the same however the body is cut, and nothing stays held", () => {
+  test("come out the same however the body is cut, and nothing stays held", async () => {
     const message = fc.uint8Array({ maxLength: 120 }).map((bytes) => grpcMessage(bytes));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message, { maxLength: 8 }), sizes, (all, sizes) => {
         const whole = Buffer.concat(all);
         const read = readMessages(pieces(whole, sizes));

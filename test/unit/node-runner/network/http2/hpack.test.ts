@@ -141,8 +141,8 @@ describe("RFC 7541 appendix C", () => {
 });
 
 describe("Huffman code", () => {
-  test("any octets survive encoding and decoding", () => {
-    fc.assert(
+  test("any octets survive encoding and decoding", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (octets) => {
         const text = Buffer.from(octets).toString("latin1");
         const encoded = new Uint8Array(huffmanEncodedBytes(text));
@@ -199,7 +199,7 @@ describe("a malformed block is refused", () => {
     expect(decodeBlock(new HeaderDecoder(), whole)).toHaveLength(5);
   });
 
-  test("random blocks leave the dynamic table within its bound", () => {
+  test("random blocks leave the dynamic table within its bound", async () => {
     // Random bytes alone are refused long before the table is full. 6.2.1: a literal that enters it.
     const text = fc
       .integer({ min: 1, max: 126 })
@@ -207,7 +207,7 @@ describe("a malformed block is refused", () => {
     const literal = fc.tuple(text, text).map(([name, value]) => [0x40, ...name, ...value]);
     const literals = fc.array(literal, { maxLength: 60 });
     const noise = fc.array(fc.uint8Array({ maxLength: 20 }), { maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(literals, noise, (valid, random) => {
         const decoder = new HeaderDecoder();
         for (const bytes of [...valid, ...random]) {

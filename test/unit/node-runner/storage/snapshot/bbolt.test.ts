@@ -121,8 +121,8 @@ test("a page that leads back to its own tree is refused, not followed for ever",
   expect(readAll(damaged)).toBe("refused");
 });
 
-test("any cut is refused or read, and with the hash check always refused", () => {
-  fc.assert(
+test("any cut is refused or read, and with the hash check always refused", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: SNAPSHOT.length - 1 }), (length) => {
       const cut = SNAPSHOT.slice(0, length);
       readAll(cut);
@@ -133,12 +133,12 @@ test("any cut is refused or read, and with the hash check always refused", () =>
   );
 });
 
-test("changed bits anywhere are refused or read, and with the hash check always refused", () => {
+test("changed bits anywhere are refused or read, and with the hash check always refused", async () => {
   const change = fc.record({
     at: fc.integer({ min: 0, max: SNAPSHOT.length - 1 }),
     bits: fc.integer({ min: 1, max: 255 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 20 }), (changes) => {
       const damaged = SNAPSHOT.slice();
       for (const { at, bits } of changes) damaged[at] = (damaged[at] ?? 0) ^ bits;
@@ -152,14 +152,14 @@ test("changed bits anywhere are refused or read, and with the hash check always 
   );
 });
 
-test("changed heads of pages and elements are refused or read", () => {
+test("changed heads of pages and elements are refused or read", async () => {
   const pages = Math.floor(SNAPSHOT.length / PAGE_BYTES);
   const change = fc.record({
     page: fc.integer({ min: 0, max: pages - 1 }),
     offset: fc.integer({ min: 0, max: 120 }),
     byte: fc.integer({ min: 0, max: 255 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 6 }), (changes) => {
       const damaged = SNAPSHOT.slice();
       for (const { page, offset, byte } of changes) damaged[page * PAGE_BYTES + offset] = byte;

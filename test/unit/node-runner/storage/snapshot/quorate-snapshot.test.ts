@@ -55,7 +55,7 @@ test("its content is a store with the revisions and the hash that were saved", (
   cursor.close();
 });
 
-test("cuts and changed bits are refused or harmless, and with the hash check always refused", () => {
+test("cuts and changed bits are refused or harmless, and with the hash check always refused", async () => {
   const damage = fc.record({
     length: fc.integer({ min: 0, max: file.length }),
     changes: fc.array(
@@ -66,7 +66,7 @@ test("cuts and changed bits are refused or harmless, and with the hash check alw
       { maxLength: 5 },
     ),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(damage, ({ length, changes }) => {
       const damaged = file.slice();
       for (const { at, bits } of changes) damaged[at] = (damaged[at] ?? 0) ^ bits;

@@ -116,10 +116,10 @@ describe("txn", () => {
     expect(txnCode(deep)).toBe("tooManyOps");
   });
 
-  test("deletes in any order cover what each of them covers (against a plain scan)", () => {
+  test("deletes in any order cover what each of them covers (against a plain scan)", async () => {
     const letter = fc.constantFrom("a", "b", "c", "d", "e", "f", "\0");
     const cases = fc.tuple(fc.array(fc.tuple(letter, fc.oneof(fc.constant(""), letter))), letter);
-    fc.assert(
+    await fc.assert(
       fc.property(cases, ([ranges, key]) => {
         const covered = ranges.some(([start, end]) => {
           if (end === "") return start === key;

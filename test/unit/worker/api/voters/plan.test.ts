@@ -29,11 +29,11 @@ const hasQuorum = (seats: readonly SurveyedSeat[]): boolean => {
   return voters.filter(({ status }) => status.state === "up").length > voters.length / 2;
 };
 
-test("every step keeps a quorum, and the steps reach the goal unless a voter that stays is down", () => {
+test("every step keeps a quorum, and the steps reach the goal unless a voter that stays is down", async () => {
   const state = fc.constantFrom<State>("up", "up", "lost", "unreachable");
   const voter = fc.record({ state, isReplaced: fc.boolean() });
   const counts = fc.integer({ min: 1, max: 7 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(voter, { minLength: 1, maxLength: 7 }), counts, (voters, count) => {
       let seats = voters.map((each, number) => seatOf(number, each.state));
       fc.pre(hasQuorum(seats));

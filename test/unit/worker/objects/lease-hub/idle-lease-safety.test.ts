@@ -6,7 +6,7 @@
  *
  * @module-tag slow
  */
-import { array, assert, asyncProperty, constantFrom, double, nat, record } from "fast-check";
+import { array, assert, property, constantFrom, double, nat, record } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { IdleBelief } from "../../../../../shared/sdk/client/coordination/idle-lease.ts";
 import { pongOf } from "../../../../../shared/wire/idle-lease.ts";
@@ -84,7 +84,7 @@ describe("belief in an idle lease", () => {
     async (_name, levels) => {
       let beliefs = 0;
       await assert(
-        asyncProperty(rates, steps, async (drift, each) => {
+        property(rates, steps, async (drift, each) => {
           beliefs += await run(drift, each, "none", levels);
         }),
         { numRuns: 15, endOnFailure: true },
@@ -127,7 +127,7 @@ describe("belief in an idle lease", () => {
   ])("negative control: %s is caught", PATIENCE, async (_name, mistake, prepare) => {
     prepare?.();
     const found = assert(
-      asyncProperty(steps, async (each) => {
+      property(steps, async (each) => {
         await run(APART, each, mistake, ONE_HUB);
       }),
       { numRuns: 300, seed: 1, endOnFailure: true },

@@ -4,7 +4,7 @@
  * jumps by a day; the hub is evicted or runs twice. After each step, no client may assume a later
  * expiry than the cluster has granted.
  */
-import { array, assert, asyncProperty, constantFrom, double, nat, record } from "fast-check";
+import { array, assert, property, constantFrom, double, nat, record } from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { LeaseKeeper } from "../../../../../shared/sdk/client/store/lease.ts";
 import { defaultPlatform } from "../../../../../shared/transport/platform.ts";
@@ -216,7 +216,7 @@ describe("belief in a lease", () => {
   test("is never longer than what the cluster granted, whatever happens to hub, members and clocks", async () => {
     let beliefs = 0;
     await assert(
-      asyncProperty(rates, steps, async (drift, each) => {
+      property(rates, steps, async (drift, each) => {
         beliefs += await run(drift, each, "none");
       }),
       { numRuns: 40 },
@@ -242,7 +242,7 @@ describe("belief in a lease", () => {
     ["clocks further apart than the margin", "none", { client: 0.9, cluster: 1.1 }],
   ])("negative control: %s is caught", async (_name, mistake, drift) => {
     const found = assert(
-      asyncProperty(steps, async (each) => {
+      property(steps, async (each) => {
         await run(drift, each, mistake);
       }),
       { numRuns: 200, seed: 1, endOnFailure: true },

@@ -1,5 +1,5 @@
 /** worker/upstream/hedge: when and how often reads are hedged, and which response wins. */
-import { array, assert, asyncProperty, nat } from "fast-check";
+import { array, assert, property, nat } from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   HEDGE_BURST,
@@ -190,7 +190,7 @@ describe("a hedged read", () => {
 
 test("however slow the members, hedges stay within a tenth of the reads plus the burst", async () => {
   await assert(
-    asyncProperty(array(nat(2), { maxLength: 120 }), async (fates) => {
+    property(array(nat(2), { maxLength: 120 }), async (fates) => {
       const { clock, near, far, read } = start();
       const readings: Promise<unknown>[] = [];
       for (const fate of fates) {

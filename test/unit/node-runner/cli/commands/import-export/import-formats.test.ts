@@ -25,9 +25,9 @@ const item = (key: string, value: string, more: object = {}) => ({
   ...more,
 });
 
-test("any key, value and lease is read as it was written", () => {
+test("any key, value and lease is read as it was written", async () => {
   const bytes = uint8Array({ maxLength: 30 });
-  assert(
+  await assert(
     property(bytes, bytes, bigInt({ min: 0n, max: 2n ** 63n - 1n }), (key, value, lease) => {
       const expected = { key: Buffer.from(key), value: Buffer.from(value), lease };
       expect(readRecord(writeLine({ key, value, lease }), noSkip)).toEqual([expected]);
