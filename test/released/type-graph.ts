@@ -5,10 +5,10 @@
  * A type of another package is known only by its name and arguments. A type that depends on a type
  * parameter in a way that the compiler can't resolve, such as a conditional type, is known by its text.
  */
-import { SyntaxKind } from "typescript/unstable/ast";
-import type { Node, ParameterDeclaration, TypeParameterDeclaration } from "typescript/unstable/ast";
-import { API, ObjectFlags, SignatureKind, SymbolFlags } from "typescript/unstable/sync";
-import type { Checker, Signature, Symbol as TypeSymbol, Type } from "typescript/unstable/sync";
+import { SyntaxKind } from "typescript/ast";
+import type { Node, ParameterDeclaration, TypeParameterDeclaration } from "typescript/ast";
+import { API, ObjectFlags, SignatureKind, SymbolFlags, TypeFormatFlags } from "typescript/sync";
+import type { Checker, Signature, Symbol as TypeSymbol, TupleType, Type } from "typescript/sync";
 
 /** A position in `TypeGraph.shapes`. */
 export type ShapeId = number;
@@ -63,8 +63,7 @@ export interface TypedModule {
 /** This bounds the expansion of a recursive generic type. The package has a few thousand shapes. */
 const SHAPES_MAX = 50_000;
 
-/** The compiler's format flags `NoTruncation` and `InTypeAlias`. */
-const FULL_TEXT = 1 | (1 << 23);
+const FULL_TEXT: TypeFormatFlags = TypeFormatFlags.NoTruncation | TypeFormatFlags.InTypeAlias;
 
 /** `internals` are the names of types whose members are left out. */
 export function readTypes(
@@ -75,9 +74,9 @@ export function readTypes(
   const openProjects = [...new Set(modules.map(({ project }) => project))];
   const compiler = new API();
   try {
-    const snapshot = compiler.updateSnapshot({ openProjects });
+    const snapshot = compiler.createSnapshot({ openProjects });
     for (const path of openProjects) {
-      const { checker, program } = found(snapshot.getProject(path), path);
+      const { checker, program } = found(snapshot.getConfiguredProject(path), path);
       const reader = new TypeReader(checker, graph, internals);
       for (const { name, file } of modules.filter(({ project }) => project === path)) {
         const source = found(program.getSourceFile(file), file);
@@ -155,7 +154,7 @@ class TypeReader {
       const parts = [type.getTarget(), ...checker.getTypeArguments(type)];
       return { kind: "applied", name, parts: parts.map((each) => this.#add(each)) };
     }
-    if (type.isTupleType()) return { kind: "text", name: tupleName(type) };
+    if (type.isTupleTypeTarget()) return { kind: "text", name: tupleName(type) };
     if (isNamed && symbol !== undefined && isForeign(symbol)) return { kind: "text", name };
     if (!this.#hasKnownMembers(type)) return { kind: "text", name: this.#textOf(type) };
     return {
@@ -244,8 +243,8 @@ function isForeign({ declarations }: TypeSymbol): boolean {
   return declarations.some(({ path }) => /\/node_modules\/|\/(platform|react)\.d\.ts$/.test(path));
 }
 
-/** The flags say which elements are optional. The compiler sends none for the empty tuple. */
-function tupleName({ elementFlags = [] }: { readonly elementFlags?: readonly number[] }): string {
+/** The flags say which elements are optional. */
+function tupleName({ elementFlags }: TupleType): string {
   return `a tuple (${elementFlags.join()})`;
 }
 

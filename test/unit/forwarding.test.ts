@@ -7,8 +7,8 @@
  */
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import * as ast from "typescript/unstable/ast";
-import { API, type Checker, type Type } from "typescript/unstable/sync";
+import * as ast from "typescript/ast";
+import { API, type Checker, type Type } from "typescript/sync";
 import { expect, onTestFinished, test } from "vitest";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
@@ -113,7 +113,7 @@ function droppedFields(root: string): string[] {
   const path = join(root, "tsconfig.json");
   const compiler = new API();
   onTestFinished(() => compiler.close());
-  const project = compiler.updateSnapshot({ openProjects: [path] }).getProject(path);
+  const project = compiler.createSnapshot({ openProjects: [path] }).getConfiguredProject(path);
   if (project === undefined) throw new Error(`the compiler can't open ${path}`);
   const found: string[] = [];
   for (const file of project.program.getSourceFileNames()) {
