@@ -113,11 +113,15 @@ const TABLES: Record<string, () => (name: string, number: number) => unknown> = 
   },
 };
 
+/** No name is used twice in this file: one that equals a string in an earlier table may take no memory. */
+let namesMade = 0;
+
 /** Returns the growth of the heap for each new name, once the table is full. */
 async function bytesPerName(use: (name: string, number: number) => unknown): Promise<number> {
   const heapAfter = async (from: number): Promise<number> => {
     for (let number = from; number < from + NAMES; number += 1) {
-      use(Buffer.from(String(number).padStart(NAME_BYTES)).toString(), number);
+      namesMade += 1;
+      use(Buffer.from(String(namesMade).padStart(NAME_BYTES)).toString(), number);
     }
     await new Promise((resolve) => setImmediate(resolve));
     return heapBytes();
@@ -142,7 +146,7 @@ test("control: a table without a bound is noticed", async () => {
 test("a voter forgets the chunks of a snapshot that it has read", async () => {
   const survivors = new Survivors();
   const chunks = new PushedChunks(async (given) => {
-    for await (const chunk of given) void chunk;
+    for await (const _ of given);
   });
   for (let count = 0; count < 50; count += 1) await chunks.take(survivors.inMessage(utf8("rows")));
   expect(await survivors.count()).toBeLessThan(3);
