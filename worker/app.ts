@@ -246,6 +246,7 @@ function routerBelow(basePath: string): Hono<AppTypes> {
     // Keys keep their trailing slash, since they come from the URL.
     getPath(request): string {
       setRoutedUrl(request, stripped(request));
+      // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- Hono reads only the URL
       return getPathNoStrict({ url: routedUrl(request) } as Request);
     },
   });

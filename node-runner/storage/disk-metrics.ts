@@ -1,8 +1,8 @@
 /** etcd's disk latency histograms, which its dashboards and alerts rely on. */
 import { statfs } from "node:fs/promises";
-import { exponentialBuckets, Gauge, type Registry } from "prom-client";
+import { exponentialBuckets, type Registry } from "prom-client";
 import { Distributions } from "../system/metrics/distribution.ts";
-import { readMetrics } from "../system/metrics/read-metrics.ts";
+import { readMetrics, registerGauge } from "../system/metrics/read-metrics.ts";
 
 /** Receives disk latencies, in seconds. */
 export interface DiskTimes {
@@ -62,8 +62,8 @@ export function addDiskSpaceMetrics(
     data: dataDir,
     ...(walDir !== undefined && { wal: walDir }),
   });
-  const add = (name: string, help: string, blocks: "blocks" | "bavail"): void =>
-    void new Gauge({
+  const add = (name: string, help: string, blocks: "blocks" | "bavail") =>
+    registerGauge({
       name,
       help,
       labelNames: ["directory"],

@@ -28,6 +28,7 @@ export function overloadError(pushbackMilliseconds: number): OverloadError {
   if (latest.pushbackMilliseconds === pushbackMilliseconds) return latest;
   latest = new OverloadError(pushbackMilliseconds);
   // Until an error's stack is read, V8 keeps its frames' objects alive, which would include an evicted member.
+  // oxlint-disable-next-line typescript/no-meaningless-void-operator -- the read releases the frames
   void latest.stack;
   return latest;
 }

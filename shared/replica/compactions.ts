@@ -63,8 +63,9 @@ export class Compactions {
     const opening = source?.watch(
       { ...ONE_KEY, startRevision },
       {
-        response: ({ canceled, compactRevision }) =>
-          void (canceled && told.resolve(compactRevision)),
+        response: ({ canceled, compactRevision }) => {
+          if (canceled) told.resolve(compactRevision);
+        },
         end: () => told.resolve(0),
       },
     );

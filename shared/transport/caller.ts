@@ -147,7 +147,7 @@ export function isClosed(error: unknown): boolean {
 }
 
 /** Whether the call had no effect and a retry may succeed. */
-export function mayRepeat(error: unknown): error is RpcError {
+export function mayRepeat(error: unknown): error is RpcError & { readonly outcome: "none" } {
   return error instanceof RpcError && error.outcome === "none" && error.status === "unavailable";
 }
 

@@ -81,9 +81,12 @@ function httpCalls(url: string, { store, token }: Identity): Calls {
       const version = Number(response.headers.get("x-quorate-version"));
       return { value: await response.text(), version };
     },
-    put: async (key, value, lease) =>
-      void (await (await send("PUT", `/kv/${key}${lease ? `?lease=${lease}` : ""}`, value)).text()),
-    run: async (name, ...args) => void (await json(`/functions/${name}`, JSON.stringify(args))),
+    put: async (key, value, lease) => {
+      await (await send("PUT", `/kv/${key}${lease ? `?lease=${lease}` : ""}`, value)).text();
+    },
+    run: async (name, ...args) => {
+      await json(`/functions/${name}`, JSON.stringify(args));
+    },
     grant: async () => (await json("/lease", '{ "ttl": 600 }')).id,
     renew: (ids) => Promise.all(ids.map(async (id) => (await json(`/lease/${id}/keepalive`)).ttl)),
   };

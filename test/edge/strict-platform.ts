@@ -98,7 +98,9 @@ export function platformAt(url: string): Platform {
   const ask = async (method: string, body: string | null = null): Promise<Report> =>
     (await (await fetch(url + PLATFORM_PATH, { method, body })).json()) as Report;
   return {
-    set: async (rules) => void (await ask("PATCH", JSON.stringify(rules))),
+    set: async (rules) => {
+      await ask("PATCH", JSON.stringify(rules));
+    },
     report: () => ask("GET"),
     clear: () => ask("DELETE"),
   };

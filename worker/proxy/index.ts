@@ -52,7 +52,8 @@ export function createProxy(settings: ProxySettings, options: ProxyOptions = {})
   const env = edgeEnv(settings, options);
   const { permissions, fetchKeys, functions } = options;
   const edge = createApp({ permissions, fetchKeys, functions });
-  const proxy = new Hono().all("*", async (context) => {
+  const proxy = new Hono();
+  proxy.all("*", async (context) => {
     const original = context.req.raw;
     const url = withoutBasePath(original.url, basePath);
     if (url === undefined) {

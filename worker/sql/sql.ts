@@ -45,5 +45,5 @@ export function textOfColumn(value: SqlValue | undefined): string {
 
 /** Runs a statement to its end: some runtimes start it only when its rows are read. */
 export function consume(rows: Iterable<unknown>): void {
-  for (const row of rows) void row;
+  for (const _ of rows);
 }

@@ -46,9 +46,11 @@ export function clientRoutes(
 
 /** Creates an app that leaves errors to the listener. Hono would print them. */
 function newApp(): Hono {
-  return new Hono().onError((error) => {
+  const app = new Hono();
+  app.onError((error) => {
     throw error;
   });
+  return app;
 }
 
 /** The routes of `--listen-metrics-urls`, which the client port has too. */

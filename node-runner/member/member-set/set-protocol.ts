@@ -126,7 +126,8 @@ export interface SetHandlers {
 
 /** The routes. `secrets` are the accepted peer secrets; it is empty if none is required. */
 export function setRoutes(handlers: SetHandlers, secrets: readonly string[]): Hono {
-  const app = new Hono().onError((error, context) => context.text(messageOf(error), 503));
+  const app = new Hono();
+  app.onError((error, context) => context.text(messageOf(error), 503));
   app.use(`${SET_PATH}/*`, async (context, next) => {
     const presented = context.req.header("authorization") ?? "";
     if (secrets.length > 0 && !secrets.some((each) => sameSecret(presented, `Bearer ${each}`))) {

@@ -2,15 +2,15 @@
  * Exports the expiry of this member's certificates, including the peer certificate that no client
  * sees.
  */
-import { Gauge } from "prom-client";
 import type { Registry } from "prom-client";
+import { registerGauge } from "../../system/metrics/read-metrics.ts";
 import type { TlsIdentity } from "../../network/tls/tls-identity.ts";
 
 export function addCertificateMetrics(
   registry: Registry,
   shown: Readonly<Record<"client" | "peer", Pick<TlsIdentity, "end">>>,
 ): void {
-  void new Gauge({
+  registerGauge({
     name: "quorate_certificate_end_seconds",
     help: "Expiry of this member's certificate, in Unix seconds.",
     labelNames: ["endpoint"],

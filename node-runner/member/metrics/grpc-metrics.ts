@@ -3,11 +3,11 @@
  * which are read at scrape time. As in etcd, every method and code starts at zero, so that rates
  * include the first call.
  */
-import { Counter, Histogram, type Registry } from "prom-client";
+import { Histogram, type Registry } from "prom-client";
 import { STATUS } from "../../../shared/api/errors.ts";
 import type { GrpcQueue } from "../../network/grpc/grpc-queue.ts";
 import type { GrpcObserver, MethodInfo } from "../../network/grpc/service.ts";
-import { readMetrics } from "../../system/metrics/read-metrics.ts";
+import { readMetrics, registerCounter } from "../../system/metrics/read-metrics.ts";
 
 /**
  * Distinct client API versions in the metrics. Each is a row of /metrics, and clients choose
@@ -78,7 +78,7 @@ export function createGrpcMetrics(options: GrpcMetricsOptions): GrpcObserver {
     help: string,
     value: (each: MethodCounts) => number,
   ): void => {
-    void new Counter({
+    registerCounter({
       name,
       help,
       labelNames: labels,
@@ -92,7 +92,7 @@ export function createGrpcMetrics(options: GrpcMetricsOptions): GrpcObserver {
   countMethods("grpc_server_started_total", "Calls started.", (each) => each.started);
   countMethods("grpc_server_msg_received_total", "Messages received.", (each) => each.received);
   countMethods("grpc_server_msg_sent_total", "Messages sent.", (each) => each.sent);
-  void new Counter({
+  registerCounter({
     name: "grpc_server_handled_total",
     help: "Calls completed, by code.",
     labelNames: ["grpc_code", ...labels],
@@ -156,7 +156,7 @@ function countVersion(counts: VersionCounts, version: string): void {
 }
 
 function countClients(registers: Registry[], byType: Record<string, VersionCounts>): void {
-  void new Counter({
+  registerCounter({
     name: "etcd_server_client_requests_total",
     help: "Calls and streams that began, by the API version of the client.",
     labelNames: ["client_api_version", "type"],
@@ -177,7 +177,7 @@ function countBytes(
   direction: "received" | "sent",
   value: () => number,
 ): void {
-  void new Counter({
+  registerCounter({
     name: `etcd_network_client_grpc_${direction}_bytes_total`,
     help: `Bytes ${direction} by gRPC clients' calls.`,
     registers,

@@ -2,14 +2,14 @@
  * A member's metrics under etcd's names, read at scrape time. Metrics that Quorate doesn't count
  * are absent, since a constant zero would mislead.
  */
-import { Counter, Gauge } from "prom-client";
+import { Gauge } from "prom-client";
 import type { Registry } from "prom-client";
 import { backupMetrics, COUNT_METRICS, STATUS_METRICS } from "../../../shared/peer/metrics.ts";
 import type { Peer } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from "../../../shared/api/versions.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
-import { readMetrics } from "../../system/metrics/read-metrics.ts";
+import { readMetrics, registerCounter, registerGauge } from "../../system/metrics/read-metrics.ts";
 
 const BETA_GATES: ReadonlySet<string> = new Set([
   "AllBeta",
@@ -56,7 +56,7 @@ export function addFeatureMetrics(registry: Registry, gates: ReadonlyMap<string,
 }
 
 function addAlarms(registers: Registry[], peer: Peer): void {
-  void new Gauge({
+  registerGauge({
     name: "etcd_debugging_server_alarms",
     help: "Alarms that are raised.",
     labelNames: ["alarm_type", "server_id"],
@@ -72,7 +72,7 @@ function addAlarms(registers: Registry[], peer: Peer): void {
 }
 
 function addPromotions(registers: Registry[], peer: Peer): void {
-  void new Counter({
+  registerCounter({
     name: "etcd_server_learner_promote_failures",
     help: "Learners that this member refused to promote as the leader.",
     labelNames: ["Reason"],

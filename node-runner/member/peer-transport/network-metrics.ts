@@ -1,6 +1,7 @@
 /** etcd's metrics of the connections between members. */
 import { Counter, exponentialBuckets, Gauge } from "prom-client";
 import type { Registry } from "prom-client";
+import { registerCounter } from "../../system/metrics/read-metrics.ts";
 import type { PeerTransport } from "../../../shared/peer/host.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { Services } from "../../../shared/peer/services.ts";
@@ -40,7 +41,7 @@ function bytesBy(
 ): (member: string, bytes: number) => void {
   const sums = new Map<string, number>();
   const direction = label === "To" ? "sent" : "received";
-  void new Counter({
+  registerCounter({
     name: `etcd_network_peer_${direction}_bytes_total`,
     help: `Bytes ${direction}, by the other member.`,
     labelNames: [label],

@@ -162,7 +162,8 @@ export async function fetchHttp(
   const response = await sendHttp(endpoint, request, options);
   const receivedAt = Date.now();
   const end = endpoint.isSecure
-    ? (response.socket as TLSSocket).getPeerCertificate().valid_to
+    ? // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- `node:https` made the socket
+      (response.socket as TLSSocket).getPeerCertificate().valid_to
     : undefined;
   if (request.acceptsAnyStatus !== true) await assertOk(response, options.signal);
   const body = await readBody(response, options.signal);

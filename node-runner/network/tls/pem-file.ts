@@ -35,9 +35,9 @@ export function readPem({ flag, path, kind }: PemFile): Buffer {
     );
   }
   const pem = Buffer.from(text);
+  const parse = kind === "key" ? createPrivateKey : (bytes: Buffer) => new X509Certificate(bytes);
   try {
-    if (kind === "key") createPrivateKey(pem);
-    else void new X509Certificate(pem);
+    parse(pem);
   } catch (cause) {
     const isLocked = text.includes("ENCRYPTED");
     const reason = isLocked

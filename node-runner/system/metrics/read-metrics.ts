@@ -1,8 +1,22 @@
 /** Metrics that are read from `source` at scrape time, instead of being updated. */
 import { Counter, Gauge } from "prom-client";
-import type { Registry } from "prom-client";
+import type { CounterConfiguration, GaugeConfiguration, Registry } from "prom-client";
 
 type AddMetric<Source> = (name: string, help: string, value: (source: Source) => number) => void;
+
+/** Adds a gauge to its `registers`. Nothing else needs to keep it, because its `collect` sets it. */
+export function registerGauge<Label extends string>(
+  config: GaugeConfiguration<Label>,
+): Gauge<Label> {
+  return new Gauge(config);
+}
+
+/** Like `registerGauge`, for a counter. */
+export function registerCounter<Label extends string>(
+  config: CounterConfiguration<Label>,
+): Counter<Label> {
+  return new Counter(config);
+}
 
 export function readMetrics<Source>(
   registry: Registry,
@@ -11,7 +25,7 @@ export function readMetrics<Source>(
   const registers = [registry];
   return {
     gauge(name, help, value) {
-      void new Gauge({
+      registerGauge({
         name,
         help,
         registers,
@@ -21,7 +35,7 @@ export function readMetrics<Source>(
       });
     },
     counter(name, help, value) {
-      void new Counter({
+      registerCounter({
         name,
         help,
         registers,

@@ -114,7 +114,9 @@ export class LivePort implements RunPort {
 }
 
 /** Whether a member has compacted the requested revision, or has not yet applied it. */
-export function isRevisionError(error: unknown): error is RpcError {
+export function isRevisionError(
+  error: unknown,
+): error is RpcError & { readonly code: "compacted" | "futureRev" } {
   return error instanceof RpcError && (error.code === "compacted" || error.code === "futureRev");
 }
 

@@ -108,9 +108,13 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
     },
     setItem: write,
     setItemRaw: write,
-    removeItem: async (key) => void (await items.remove(key)),
+    removeItem: async (key) => {
+      await items.remove(key);
+    },
     getKeys: (prefix = "") => items.names(prefix),
-    clear: async (prefix = "") => void (await items.clear(prefix)),
+    clear: async (prefix = "") => {
+      await items.clear(prefix);
+    },
     migrate: () => items.migrate(),
     watch: async (onChange) => {
       const request = ownRequest("a watch");
@@ -143,7 +147,9 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
         }
       })();
       // Another Worker request's watch ends with that request.
-      return () => void (request.isHere() && ended.abort());
+      return () => {
+        if (request.isHere()) ended.abort();
+      };
     },
     dispose: () => {
       if (typeof store !== "object") whole.close();

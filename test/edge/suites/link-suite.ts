@@ -68,8 +68,10 @@ export function linkSuite(edgeOf: () => Edge): void {
 
   test("a page's WebSocket gets the subprotocol that carries its token", async () => {
     const { url } = edgeOf();
-    if (url === undefined)
-      return void (await problemOf(await edgeOf().refusedUpgrade("/v3/watch"), 501));
+    if (url === undefined) {
+      await problemOf(await edgeOf().refusedUpgrade("/v3/watch"), 501);
+      return;
+    }
     const socket = new WebSocket(`${url.replace("http", "ws")}/v3/watch`, ["Bearer", "token"]);
     const reply = await new Promise((resolve, reject) => {
       socket.addEventListener("open", () => socket.send('{"create_request":{"key":"YQ=="}}'));

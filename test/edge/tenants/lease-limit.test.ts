@@ -38,7 +38,9 @@ test("Node members limit each tenant's leases, and their edge points to the flag
   const peers = cluster.addresses.map((address) => `http://${address}`);
   const edge = await startOnNode(peers, TOKENS);
   const mistaken = await startOnNode(peers, { QUORATE_MAX_LEASES_PER_CALLER: "2" });
-  onTestFinished(async () => void (await Promise.all([edge.stop(), mistaken.stop()])));
+  onTestFinished(async () => {
+    await Promise.all([edge.stop(), mistaken.stop()]);
+  });
   await expectLimitOfTwo(edge, "--max-leases-per-caller");
   expect(await (await mistaken.fetch("/healthz")).text()).toContain("--max-leases-per-caller");
 });

@@ -99,6 +99,7 @@ class Replicas {
   }
 
   #lookAtClock(): void {
+    // oxlint-disable-next-line typescript/no-meaningless-void-operator -- the getter reads the clock
     for (const replica of this.#running) void replica.hasReadLease;
   }
 

@@ -49,9 +49,12 @@ export function clientCalls(store: Store<string>): Calls {
       const entry = await store.get(key, options);
       return entry && { value: entry.value, version: entry.version };
     },
-    put: async (key, value, lease) =>
-      void (await store.put(key, value, lease === undefined ? {} : { lease: BigInt(lease) })),
-    run: async (name, ...args) => void (await functions[name]?.(...args)),
+    put: async (key, value, lease) => {
+      await store.put(key, value, lease === undefined ? {} : { lease: BigInt(lease) });
+    },
+    run: async (name, ...args) => {
+      await functions[name]?.(...args);
+    },
     grant: async () =>
       `${(await client.call({ method: "leaseGrant", id: 0n, ttlSeconds: 600n })).id}`,
     renew: async (ids) => {

@@ -276,7 +276,7 @@ class Hub {
       serializeAttachment: (attachment) => socket.serializeAttachment(attachment),
       deserializeAttachment: () => socket.deserializeAttachment(),
     };
-    this.#wake().attach(hubSide as Socket, call.request.ids[0] as bigint, Infinity);
+    this.#wake().attach(hubSide as unknown as Socket, call.request.ids[0] as bigint, Infinity);
   }
 
   /** All sockets break, and with them what the platform keeps for them. */

@@ -24,7 +24,7 @@ export class ScriptedMember implements AsyncDisposable {
     server.on("session", () => {
       member.connections += 1;
     });
-    server.on("stream", (stream, headers) => {
+    server.on("stream", (stream: ServerHttp2Stream, headers) => {
       member.calls += 1;
       // A client may cancel the call.
       stream.on("error", () => undefined);

@@ -154,7 +154,7 @@ describe("an invalid selector", () => {
     expectTypeOf<{ from: Key; to: Key | undefined }>().toExtend<Selector>();
     const mixed = { prefix: "b/", from: "b/2" };
     // @ts-expect-error two forms at once
-    void (() => store.delete(mixed));
+    expectTypeOf(() => store.delete(mixed)).toBeFunction();
   });
 });
 

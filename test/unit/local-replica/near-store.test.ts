@@ -180,7 +180,9 @@ describe("over one member", () => {
     expect(await refused({ prefix: ["a/b", "b", "a/"] })).toContain('"a/" and "a/b" overlap');
     expect(await refused({ prefix: ["a/", "a/"] })).toContain("overlap");
     expect(await refused({ prefixes: "a/" })).toContain('unknown option "prefixes"');
-    await expect(replicate({} as typeof store, { prefix: "a/" })).rejects.toThrow("connect");
+    await expect(replicate({} as unknown as typeof store, { prefix: "a/" })).rejects.toThrow(
+      "connect",
+    );
     store.close();
     expect(await refused({ prefix: "a/" })).toContain("the store was closed");
     const nobody = connect({ endpoints: "http://127.0.0.1:1", timeoutMilliseconds: 200 });

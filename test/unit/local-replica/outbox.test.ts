@@ -466,7 +466,8 @@ describe("a full storage", () => {
       const keys = store.as(bytes);
       const neverResponds = {
         get: keys.get.bind(keys),
-        txn: (txn: never) => keys.txn(txn).then(() => new Promise(() => undefined)),
+        txn: (txn: Parameters<typeof keys.txn>[0]) =>
+          keys.txn(txn).then(() => new Promise(() => undefined)),
       };
       const crashing = await openBox({}, storeOver(neverResponds));
       await expect.poll(() => valueOf("a")).toBe(VALUE);

@@ -14,14 +14,14 @@ import { MemoryLog } from "../../../shared/raft/memory-log.ts";
 import type { Entry, HardState } from "../../../shared/raft/types.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
 
-export interface OpenedLogStore {
-  readonly store: LogStore;
+export interface OpenedLogStore<Store extends LogStore> {
+  readonly store: Store;
   /** Waits until all that was appended is durable and reported. */
-  settle(store: LogStore): void | Promise<void>;
+  settle(store: Store): void | Promise<void>;
   /** Crashes the store and opens it again with what was durable. */
-  reopen(store: LogStore): LogStore | Promise<LogStore>;
+  reopen(store: Store): Store | Promise<Store>;
   /** After the test, for the store that was opened last: closes it, removes files. */
-  remove?(store: LogStore): void | Promise<void>;
+  remove?(store: Store): void | Promise<void>;
 }
 
 function entry(index: number, term: number, bytes = 8): Entry {
@@ -47,13 +47,13 @@ function contentOf(store: LogStore): unknown {
   };
 }
 
-export function logStoreConformance(
+export function logStoreConformance<Store extends LogStore>(
   name: string,
-  open: () => OpenedLogStore | Promise<OpenedLogStore>,
+  open: () => OpenedLogStore<Store> | Promise<OpenedLogStore<Store>>,
 ): void {
   describe(`log store: ${name}`, () => {
-    let opened: OpenedLogStore | undefined;
-    let store: LogStore;
+    let opened: OpenedLogStore<Store> | undefined;
+    let store: Store;
     let reported: number[] = [];
 
     const begin = async (): Promise<void> => {

@@ -1,13 +1,12 @@
 /** raft: the log store in memory, in both of its modes, and what a crash of it loses. */
 import { expect, test } from "vitest";
 import { EMPTY } from "../../../shared/base/bytes.ts";
-import type { LogStore } from "../../../shared/raft/log-store.ts";
 import { MemoryLogStore } from "../../../shared/raft/memory-log-store.ts";
 import type { Entry } from "../../../shared/raft/types.ts";
 import { logStoreConformance } from "./log-store-conformance.ts";
 
-function crash(store: LogStore): LogStore {
-  return (store as MemoryLogStore).crash();
+function crash(store: MemoryLogStore): MemoryLogStore {
+  return store.crash();
 }
 
 logStoreConformance("memory, durable at once", () => ({
@@ -18,7 +17,7 @@ logStoreConformance("memory, durable at once", () => ({
 
 logStoreConformance("memory, explicit flush", () => ({
   store: new MemoryLogStore({ flush: "explicit" }),
-  settle: (store) => (store as MemoryLogStore).flush(),
+  settle: (store) => store.flush(),
   reopen: crash,
 }));
 

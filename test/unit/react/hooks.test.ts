@@ -430,8 +430,8 @@ describe("mistakes", () => {
 
   test("without a store, the hook says what it expects", () => {
     const none = undefined as unknown as Store<string>;
-    const ofACall = { timeoutMilliseconds: 1 } as never;
-    expect(() => html(() => useLive(store, "a/", ofACall))).toThrow("unknown option");
+    const ofACall = { timeoutMilliseconds: 1 };
+    expect(() => html(() => useLive(store, "a/", ofACall as never))).toThrow("unknown option");
     expect(() => html(() => useLive(none, "a/"))).toThrow(
       "the first argument of useLive must be a store, as connect() makes it, not undefined",
     );

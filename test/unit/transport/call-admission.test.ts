@@ -10,14 +10,14 @@ import {
 import type { LinkRequest } from "../../../shared/wire/link.ts";
 import { untyped } from "../../support/untyped.ts";
 
-const PUT: LinkRequest = untyped({ method: "put", op: {} });
-const GET: LinkRequest = untyped({ method: "range", op: { kind: "range", rangeEnd: [] } });
-const RELEASE: LinkRequest = untyped({
+const PUT = { method: "put", op: {} } as LinkRequest;
+const GET = { method: "range", op: { kind: "range", rangeEnd: [] } } as unknown as LinkRequest;
+const RELEASE = {
   method: "deleteRange",
   op: { kind: "deleteRange", rangeEnd: [] },
-});
-const RENEWAL: LinkRequest = untyped({ method: "leaseKeepAlive" });
-const REVOCATION: LinkRequest = untyped({ method: "leaseRevoke" });
+} as unknown as LinkRequest;
+const RENEWAL = { method: "leaseKeepAlive" } as LinkRequest;
+const REVOCATION = { method: "leaseRevoke" } as LinkRequest;
 const BOUNDS = { timeoutMilliseconds: 10_000, flow: undefined };
 
 beforeEach(() => void vi.useFakeTimers({ now: 0 }));

@@ -16,7 +16,9 @@ function open(transport: "socket" | "post", steps: (() => unknown)[], members = 
   const byUrl = Object.fromEntries(
     members.map((name) => [`http://${name}`, new Endpoint(services)]),
   );
-  services.fault.before = async () => void (await steps.shift()?.());
+  services.fault.before = async () => {
+    await steps.shift()?.();
+  };
   const store = connect({
     endpoints: Object.keys(byUrl),
     transport,

@@ -72,7 +72,10 @@ test("the client resumes within it after pauses and disconnects", async () => {
   const store = connect({ endpoints: ["http://peer"], platform });
   const watch = store.watch({ prefix: "k" }, { fromRevision: revision, previous: true });
   let taken = 0;
-  const keys = await keysFrom(watch, () => void ((taken += 1) === 7 && endpoint.cutAll()));
+  const keys = await keysFrom(watch, () => {
+    taken += 1;
+    if (taken === 7) endpoint.cutAll();
+  });
   expect(keys).toBe(`${KEYS.join("-")} kz `);
   expect(asked.some(({ afterKey }) => afterKey !== undefined)).toBe(true);
   store.close();

@@ -28,7 +28,7 @@ async function edgeOn(hono: string): Promise<Edge> {
 }
 
 /** Returns an app that has the edge at /store. Only Hono 4 has the method `mount`. */
-async function appOn(hono: string, how: string, edge: Edge): Promise<App> {
+async function appOn(hono: string, how: string, edge: Edge): Promise<Pick<App, "fetch" | "get">> {
   const app: App = new ((await import(hono)) as HonoModule).Hono();
   if (how === "fetch") return app.all("/store/*", ({ req, env }) => edge.fetch(req.raw, env));
   if (how === "app.route") return app.route("/store", edge);

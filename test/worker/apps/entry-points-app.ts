@@ -37,8 +37,9 @@ function bindingCalls(env: EdgeEnv, { store, permissions }: AppCall): Partial<Ca
       });
       return entry && { value: entry.value, version: entry.version };
     },
-    put: async (key, value, lease) =>
-      void (await binding.put(key, value, lease === undefined ? {} : { lease: BigInt(lease) })),
+    put: async (key, value, lease) => {
+      await binding.put(key, value, lease === undefined ? {} : { lease: BigInt(lease) });
+    },
     grant: async () => `${(await binding.grantLease(600)).id}`,
     renew: (ids) => Promise.all(ids.map((id) => binding.keepAlive(BigInt(id)))),
   };

@@ -79,7 +79,9 @@ export class PeerObject extends DurableObject<Bindings> {
     };
     /** A lone call's transaction and error, which keep its memory alive even if it fails. */
     const kept: unknown[] = [];
-    const keep = (value: unknown): void => void (calls.length === 1 && kept.push(value));
+    const keep = (value: unknown): void => {
+      if (calls.length === 1) kept.push(value);
+    };
     let hasRead = false;
     const port: RunPort = {
       timeoutMilliseconds: 60_000,

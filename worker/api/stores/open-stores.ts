@@ -44,7 +44,9 @@ export function openStores(env: StoreEnv): Stores {
     },
     get: (name) => manager.get(name).catch(ignoreMissing),
     create: async (name, options = {}) => (await manager.create(name, options)).store,
-    delete: async (name) => void (await manager.delete(name).catch(ignoreMissing)),
+    delete: async (name) => {
+      await manager.delete(name).catch(ignoreMissing);
+    },
   };
 }
 

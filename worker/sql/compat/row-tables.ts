@@ -288,10 +288,7 @@ export class RowTables implements BatchWriter {
 
   #isEmpty(node: Bytes): boolean {
     const range = this.#keys.nodeRange(node, undefined, undefined);
-    for (const row of this.#rows("long", range, { keysOnly: true, firstOnly: true })) {
-      void row;
-      return false;
-    }
+    for (const _ of this.#rows("long", range, { keysOnly: true, firstOnly: true })) return false;
     return true;
   }
 

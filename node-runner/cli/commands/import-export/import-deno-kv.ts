@@ -69,6 +69,7 @@ export function* denoKvItems(
     const statement = file.prepare(ENTRIES);
     yield* inGroups(statement.iterate() as Iterable<unknown> as Iterable<Row>, prefix);
     // Node 22 finalizes a statement that nothing refers to, even while it is iterated.
+    // oxlint-disable-next-line typescript/no-meaningless-void-operator -- the read keeps the statement alive
     void statement.sourceSQL;
   } catch (cause) {
     if ((cause as { code?: unknown }).code !== "ERR_SQLITE_ERROR") throw cause;

@@ -142,7 +142,10 @@ export function KeyPane({ session, name, drafts, onRevision }: KeyPaneProps): JS
   };
   /** Writes the value if the key is still as `last` describes it. */
   const put = async (last: Entry | undefined, value: Bytes): Promise<void> => {
-    if (last !== undefined) return void (await replace(store, last, value));
+    if (last !== undefined) {
+      await replace(store, last, value);
+      return;
+    }
     await create(store, bytesOf(name), value);
   };
   const save = (last: Entry | undefined): Promise<void> => {

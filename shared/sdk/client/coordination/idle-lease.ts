@@ -54,6 +54,7 @@ export async function idleLease(anyStore: AnyStore, options: LeaseOptions): Prom
   }
   const store = anyStore.as(text);
   const { dialer } = store.scope.core;
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- a store makes no other kind
   const lease = (await store.lease(options)) as HeldLease;
   // In a Worker, no socket outlives its request.
   if (dialer !== undefined && !dialer.fallback?.isOn && !isWorkerd())

@@ -224,6 +224,7 @@ export interface EntryJson<Value> {
 // oxlint-disable-next-line typescript/no-extraneous-class -- only a base constructor can replace `this`
 class MaybePlain {
   constructor(isPlain: boolean) {
+    // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- replacing the instance is its purpose
     if (isPlain) return {};
   }
 }
@@ -290,6 +291,7 @@ export class Entry<Value> extends MaybePlain {
    *   `keysOnly`.
    */
   get value(): Value {
+    // oxlint-disable-next-line typescript/no-unsafe-never -- `this` may be a proxy, which lacks the private fields
     if (!(#codec in this)) return (this as Proxied<Value>)[ORIGINAL]().value;
     try {
       this.#value ??= { decoded: this.#codec.decode(this.bytes) };

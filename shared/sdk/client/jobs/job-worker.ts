@@ -397,7 +397,10 @@ export class JobWorker<Value> implements AsyncDisposable {
     };
     hideConfirm(job);
     const running = (async () => this.#handler(job))();
-    if (!milliseconds) return void (await running);
+    if (!milliseconds) {
+      await running;
+      return;
+    }
     await within(running, { milliseconds }, () => {
       const error = new RpcError("deadlineExceeded", `it timed out after ${milliseconds} ms`, {
         code: "jobTimedOut",

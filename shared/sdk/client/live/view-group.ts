@@ -56,6 +56,7 @@ export function joinViews(
   const { client, core } = scope;
   if (!(client instanceof OrderedCaller)) return ALONE;
   client.views ??= new ViewGroup(core);
+  // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- only the line above sets it
   return (client.views as ViewGroup).join(catchUp);
 }
 

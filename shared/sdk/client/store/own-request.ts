@@ -23,7 +23,12 @@ export function ownRequest(what: string, instead = ""): OwnRequest {
   };
   try {
     const isHere = markRequest();
-    return { isHere, check: () => void (isHere() || fail()) };
+    return {
+      isHere,
+      check: () => {
+        if (!isHere()) fail();
+      },
+    };
   } catch (cause) {
     return fail(cause);
   }

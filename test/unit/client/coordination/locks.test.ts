@@ -142,11 +142,11 @@ describe("mutex", () => {
     const texts = store.as(text);
     await using session = await openSession(store);
     const mutex = new Mutex({ as: () => texts } as unknown as Store<string>, "m", { session });
-    const lost = async (transaction: never) => {
+    const lost = async (transaction: Parameters<typeof store.txn>[0]) => {
       await store.txn(transaction);
       throw new RpcError("deadlineExceeded", "no answer", { outcome: "unknown" });
     };
-    vi.spyOn(texts, "txn").mockImplementationOnce(lost as never);
+    vi.spyOn(texts, "txn").mockImplementationOnce(lost);
     const lock = await mutex.lock();
     await expect(mutex.lock()).rejects.toThrow("already holds or waits");
     await lock.release();

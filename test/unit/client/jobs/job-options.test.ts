@@ -125,8 +125,8 @@ test(
 
 test.each([1, 2, 5])(
   "a job that crashes its process is the only dead letter (%i attempts)",
-  async (attempts) =>
-    void (await simulate({ seed: attempts, faults: [] }, async ({ store, start }) => {
+  async (attempts) => {
+    await simulate({ seed: attempts, faults: [] }, async ({ store, start }) => {
       const queue = new JobQueue(store, "q");
       for (const value of ["a", "b", "poison", "c", "d"]) await queue.add(value);
       const finished: string[] = [];
@@ -147,7 +147,8 @@ test.each([1, 2, 5])(
       await sleep(40_000);
       expect(await queue.counts()).toEqual({ ...EMPTY, dead: 1 });
       expect(finished.sort()).toEqual(["a", "b", "c", "d"]);
-    })),
+    });
+  },
 );
 
 test(

@@ -193,7 +193,11 @@ describe("a job that fails", () => {
     await expect.poll(() => queue.counts()).toEqual({ ...none, dead: 1 });
     expect(attempts).toEqual([1, 2, 3]);
     expect(tokens).toEqual([...new Set(tokens)].sort((a, b) => a - b));
-    expect(errors.map((error) => (error as JobError).next)).toEqual(["retry", "retry", "dead"]);
+    expect(errors.map((error) => error instanceof JobError && error.next)).toEqual([
+      "retry",
+      "retry",
+      "dead",
+    ]);
     expect(errors[0]?.message).toBe(
       `job ${id} of mails, attempt 1: no mail for ada; it runs again in 0.0 s`,
     );

@@ -20,21 +20,18 @@ test.each([
       nextRun: (after) => (after < end ? end : null),
     }),
   ],
-])(
-  "the newest holder's times decide while older ones with %s times take ticks",
-  async (_, old) =>
-    void (await simulate({ seed: 1, faults: [] }, async ({ store }) => {
-      const ran: string[] = [];
-      const start = (name: string, ticks: Ticks) =>
-        schedule(store, "s", ticks, () => ran.push(name));
-      const olds = [await start("old", old()), await start("old", old())];
-      await using _new = await start("new", every(1000));
-      await sleep(12_500);
-      expect(ran).toContain("old");
-      expect(ran.length).toBeGreaterThanOrEqual(11);
-      await Promise.all(olds.map((each) => each.stop()));
-    })),
-);
+])("the newest holder's times decide while older ones with %s times take ticks", async (_, old) => {
+  await simulate({ seed: 1, faults: [] }, async ({ store }) => {
+    const ran: string[] = [];
+    const start = (name: string, ticks: Ticks) => schedule(store, "s", ticks, () => ran.push(name));
+    const olds = [await start("old", old()), await start("old", old())];
+    await using _new = await start("new", every(1000));
+    await sleep(12_500);
+    expect(ran).toContain("old");
+    expect(ran.length).toBeGreaterThanOrEqual(11);
+    await Promise.all(olds.map((each) => each.stop()));
+  });
+});
 
 test("when the newest holder stops, as in a rollback, the remaining one decides again", () =>
   simulate({ seed: 1, faults: [] }, async ({ store }) => {

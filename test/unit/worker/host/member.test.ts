@@ -236,7 +236,7 @@ describe("a member in a Durable Object", () => {
     expect(dial(fresh, sql).closed?.code).toBe(CLOSE.wrongMember);
     expect(fresh.member.served).toBeUndefined();
     // Control: without the table of former ids it would rejoin and vote again.
-    for (const row of sql.exec("DELETE FROM former_member")) void row;
+    for (const _ of sql.exec("DELETE FROM former_member"));
     dial(fresh, sql);
     await expect.poll(() => fresh.member.served?.memberId, { timeout: 10_000 }).toBe(9n);
   });

@@ -1,5 +1,4 @@
 /** Tells a first Ctrl-C, which asks for an orderly end, from a later one, which refuses to wait for it. */
-import type { EventEmitter } from "node:events";
 
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 /** Under `npx` or `npm run`, one Ctrl-C arrives twice: from the terminal, and forwarded by npm. */
@@ -7,7 +6,7 @@ const ECHO_MILLISECONDS = 1000;
 
 /** Returns a function that stops listening. */
 export function onInterrupts(
-  source: EventEmitter,
+  source: NodeJS.EventEmitter,
   handlers: { readonly first: () => void; readonly later: () => void },
 ): () => void {
   let firstAt: number | undefined;

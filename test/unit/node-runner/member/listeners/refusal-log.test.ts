@@ -7,7 +7,7 @@ import { REFUSED_CALLERS_REPORT_MILLISECONDS } from "../../../../../node-runner/
 afterEach(() => vi.useRealTimers());
 
 const caller = (remoteAddress: string, remotePort: number): TLSSocket =>
-  ({ remoteAddress, remotePort, servername: "p1.internal" }) as TLSSocket;
+  ({ remoteAddress, remotePort, servername: "p1.internal" }) as unknown as TLSSocket;
 
 test("a caller that tries again and again is logged only occasionally", () => {
   vi.useFakeTimers();

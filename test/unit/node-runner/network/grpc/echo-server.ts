@@ -121,7 +121,9 @@ function echoServices(events: EchoEvents): Services {
         ...stay,
         open: (call) => ({
           ...echoStream(call),
-          receive: () => void (call.isCrowded() || call.send(Buffer.alloc(1024 * 1024))),
+          receive: () => {
+            if (!call.isCrowded()) call.send(Buffer.alloc(1024 * 1024));
+          },
         }),
       },
       /**

@@ -317,7 +317,7 @@ describe("one port with TLS and without", () => {
     await using both = await startEchoServer({ tls, http2: { ...http2, onRefused } });
     const proxy = createNetServer((caller) => {
       const server = connect(both.port, "127.0.0.1").setNoDelay(true);
-      caller.on("data", (chunk) => {
+      caller.on("data", (chunk: Buffer) => {
         for (const octet of chunk) server.write(Buffer.of(octet));
       });
       server.pipe(caller);

@@ -75,8 +75,9 @@ describe("lock", () => {
       DirectoryLock.take(${JSON.stringify(dataDir)});
       console.log("held");
       setInterval(() => {}, 1000);`;
-    child = spawn(process.execPath, ["--input-type=module", "-e", program]);
-    await once(child.stdout as NodeJS.ReadableStream, "data");
+    const holder = spawn(process.execPath, ["--input-type=module", "-e", program]);
+    child = holder;
+    await once(holder.stdout, "data");
     return child;
   }
 

@@ -40,16 +40,15 @@ logStoreConformance("write-ahead log, real disk", async () => {
     });
   return {
     store: open(),
-    settle: async (store) => {
-      const log = store as WriteAheadLog;
+    settle: async (log) => {
       while (log.facts.unreported > 0) await new Promise((resolve) => setImmediate(resolve));
     },
     reopen: async (store) => {
-      await (store as WriteAheadLog).close();
+      await store.close();
       return open();
     },
     remove: async (store) => {
-      await (store as WriteAheadLog).close();
+      await store.close();
       await rm(directory, { recursive: true, force: true });
     },
   };

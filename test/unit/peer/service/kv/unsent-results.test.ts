@@ -49,7 +49,9 @@ async function endsOf(reads: readonly Read[]): Promise<number[]> {
           return Math.max(0, 10_000 - rate * (Date.now() - closedAt));
         },
       },
-      onCancel: (cancel) => void (cancelAt && setTimeout(cancel, cancelAt)),
+      onCancel: (cancel) => {
+        if (cancelAt) setTimeout(cancel, cancelAt);
+      },
     });
     const read = runCursor(cursor, untyped({ replacements: 0 }), turns, caller);
     await Promise.allSettled([Promise.resolve(read)]);

@@ -38,7 +38,7 @@ async function round(tamper: Tamper, change?: (round: Round) => Partial<Round>) 
       delete: store.delete.bind(store),
       put,
       ...tamper(store, client),
-    } as Store<string>;
+    } as unknown as Store<string>;
   });
   const options = { until: () => false, operationsEach: 100, pauseMilliseconds: 0 };
   const usual = { clients, watcher: root.namespace("own/"), ...options };

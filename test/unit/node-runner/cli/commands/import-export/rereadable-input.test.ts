@@ -7,7 +7,7 @@ import { RereadableInput } from "../../../../../../node-runner/cli/commands/impo
 test.for([0, 2, 35])("a pipe of %i MiB yields the same bytes twice", async (length) => {
   const pieces = Array.from({ length }, (_, position) => Buffer.alloc(1024 * 1024, position));
   const stdin = vi.spyOn(process, "stdin", "get");
-  stdin.mockReturnValue(Readable.from(pieces) as typeof process.stdin);
+  stdin.mockReturnValue(Readable.from(pieces) as unknown as typeof process.stdin);
   onTestFinished(() => stdin.mockRestore());
   const input = new RereadableInput();
   const whole = Buffer.concat(pieces);
