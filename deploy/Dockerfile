@@ -1,6 +1,6 @@
 # The image of a member, of the edge and of the command line. Build it in the root of a clone:
 #   docker build -f deploy/Dockerfile -t quorate:0.6.0 .
-FROM node:24-slim AS build
+FROM node:26-slim AS build
 WORKDIR /src
 COPY . .
 # The image gets the files of the published package, and the dependencies in the lock file's versions.
@@ -12,7 +12,7 @@ RUN npm ci --ignore-scripts \
  && npm prune --omit=dev --ignore-scripts \
  && mv node_modules image/
 
-FROM node:24-slim
+FROM node:26-slim
 COPY --from=build /src/image /opt/quorate
 RUN chmod 755 /opt/quorate/node-runner/bin/quorate.js \
  && ln -s /opt/quorate/node-runner/bin/quorate.js /usr/local/bin/quorate \

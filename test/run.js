@@ -1,15 +1,15 @@
 /**
  * The entry point of `npm test` and `npm run test:all`. It installs the dependencies if needed and starts
- * `test/runner/main.ts`. It is plain JavaScript because it must start on Node 20.
+ * `test/runner/main.ts`. It is plain JavaScript because it must refuse an older Node.
  */
 import { spawnSync } from "node:child_process";
 import { delimiter, join } from "node:path";
-import { ensureModernNode } from "../node-runner/bin/download-node.js";
 import { ensureInstalled } from "../node-runner/bin/install.js";
-import { projectRoot } from "../node-runner/bin/modern-node.js";
+import { requireSupportedNode } from "../node-runner/bin/node-version.js";
+import { projectRoot } from "../node-runner/bin/project-root.js";
 
+requireSupportedNode();
 ensureInstalled();
-const node = ensureModernNode();
 
 // Every bundle of the edge imports the console's page. Building it needs the installed esbuild.
 const { ensureConsole } = await import("../node-runner/bin/console.js");
@@ -17,7 +17,7 @@ ensureConsole();
 
 const main = join(projectRoot, "test", "runner", "main.ts");
 const bin = join(projectRoot, "node_modules", ".bin");
-const { status } = spawnSync(node, [main, ...process.argv.slice(2)], {
+const { status } = spawnSync(process.execPath, [main, ...process.argv.slice(2)], {
   cwd: projectRoot,
   stdio: "inherit",
   env: { ...process.env, PATH: `${bin}${delimiter}${process.env.PATH}` },

@@ -24,9 +24,9 @@ jobs:
       fail-fast: false
       matrix:
         arguments: ["", "--extended"]
-    # The script installs Debian's packages, and some tests need the oldest supported Node in PATH.
+    # The script installs Debian's packages.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Tests kill processes, whose orphans need an init to reap them. One calls `unshare --net`, which needs SYS_ADMIN.
       options: --init --shm-size=1g --cap-add=SYS_ADMIN
     steps:

@@ -1,5 +1,5 @@
 # A Workers developer's first hour: the README's two commands, and both ways to install the package.
-name: macOS, Windows and the newest Node
+name: macOS, Windows and the newest npm
 
 on:
   push:
@@ -22,10 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { system: macos-latest, node: 24 }
-          - { system: windows-latest, node: 24 }
-          - { system: ubuntu-latest, node: latest }
+        system: [macos-latest, windows-latest, ubuntu-latest]
     defaults:
       run:
         shell: bash
@@ -33,9 +30,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
-      - if: matrix.node == 'latest'
+      - if: runner.os == 'Linux'
         run: npm install --global npm@latest
       - name: npm start serves a put and a get
         run: |
@@ -51,7 +48,7 @@ jobs:
           npm init -y && npm install "./$tarball"
           npx quorate init && npm install && npm test
       - name: The package installs from git
-        if: matrix.node == 'latest'
+        if: runner.os == 'Linux'
         run: |
           git branch tested
           mkdir ../from-git && cd ../from-git

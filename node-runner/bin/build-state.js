@@ -1,12 +1,12 @@
 /**
  * Tells a finished build from a running and from an interrupted one. A build records its process ID
  * before it changes `dist/`, removes `dist/package.json` first, and writes that file last. This file
- * is plain JavaScript because `npm start` loads it on Node 20.
+ * is plain JavaScript because `npm start` loads it before it checks the version of Node.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { projectRoot } from "./modern-node.js";
+import { projectRoot } from "./project-root.js";
 
 export const BUILT_MANIFEST = join(projectRoot, "dist", "package.json");
 const BUILDER = join(projectRoot, ".cache", "build.pid");

@@ -4,8 +4,8 @@
  * workerd, CommonJS copies of the client and the test cluster, and the libraries of `vendor.js`.
  *
  * It is plain JavaScript because npm also runs it at installation and at the first `npx quorate`,
- * on any Node. There it runs with `--lenient`, which doesn't check types and skips the build if
- * `dist/` is current. A git dependency is built with the root's `devDependencies` alone.
+ * where it must refuse an older Node. There it runs with `--lenient`, which doesn't check types and skips
+ * the build if `dist/` is current. A git dependency is built with the root's `devDependencies` alone.
  */
 import { spawnSync } from "node:child_process";
 import {
@@ -24,6 +24,7 @@ import { BUILT_MANIFEST, beginBuild } from "./build-state.js";
 import { bundle, bundleEntries, bundleWorker, licensesOf } from "./bundle.js";
 import { CONSOLE_PAGE, buildConsole } from "./console.js";
 import { addTools, ensureInstalled, ensureRuntime, isGitDependency } from "./install.js";
+import { requireSupportedNode } from "./node-version.js";
 import { vendorLibraries } from "./vendor.js";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
@@ -172,6 +173,7 @@ function isLeftToNextRun() {
   return isGitDependency() && nested !== undefined && foreground === "true";
 }
 
+requireSupportedNode();
 if (!isLenient) ensureInstalled();
 else if (existsSync(join(root, "node_modules"))) addTools();
 // `npx quorate` in a fresh clone runs `prepare` before anything is installed.

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { cachePath, readCached, writeCached } from "../system/build-cache.js";
 import { FOR_WORKERD } from "../system/workerd-bundle.js";
-import { projectRoot } from "./modern-node.js";
+import { projectRoot } from "./project-root.js";
 
 /**
  * The format is CommonJS because an `import` of node:http also loads Node's `fetch`, which costs 50
@@ -22,7 +22,7 @@ const OPTIONS = {
   metafile: true,
   platform: "node",
   format: "cjs",
-  target: "node20",
+  target: "node26",
   // lmdb and koffi are native addons. The others are rarely needed, and the package loads them from `dist/vendor`.
   external: [
     "lmdb",

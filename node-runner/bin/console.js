@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync, readdirSync, renameSync, statSync, writeFileSy
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { buildOnce, licensesOf } from "./bundle.js";
-import { projectRoot } from "./modern-node.js";
+import { projectRoot } from "./project-root.js";
 
 const FOLDER = join(projectRoot, "shared", "console", "page");
 export const CONSOLE_PAGE = join(projectRoot, "dist", "shared", "console", "page.js");

@@ -6,9 +6,8 @@
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
-import { join, sep } from "node:path";
-import { ensureModernNode } from "./download-node.js";
-import { projectRoot } from "./modern-node.js";
+import { join } from "node:path";
+import { projectRoot } from "./project-root.js";
 
 const RUNTIME = "node-runner/runtime";
 const TOOLS = "test/tools";
@@ -22,8 +21,6 @@ const INSTALLED = join(projectRoot, "node_modules", ".package-lock.json");
 const ADDING = join(projectRoot, "node_modules", ".quorate-adding");
 const STARTING_OVER =
   "quorate: the last install was cut short, so all packages are replaced. If npm start is running, stop it.\n";
-const IN_USE =
-  "quorate: the packages must be replaced, which Windows refuses while this script runs. Run npm ci, then try again.\n";
 /** Set for the npm that this file starts, which runs `prepare` again. */
 const NESTED = "QUORATE_INSTALLING";
 
@@ -78,10 +75,7 @@ export function ensureInstalled() {
   replaceAll("the dependencies", WITH_ALL);
 }
 
-/**
- * Adds the workspaces, and a newer Node if needed, after `npm ci` or `npm install` in a checkout. Does nothing while
- * npm prepares a dependency.
- */
+/** Adds the workspaces after `npm ci` or `npm install` in a checkout. Does nothing while npm prepares a dependency. */
 export function addTools() {
   const { env } = process;
   const isOwnInstall =
@@ -90,7 +84,6 @@ export function addTools() {
   if (!isOwnInstall || isGitDependency() || env[NESTED] !== undefined) return;
   if (existsSync(ADDING)) ensureInstalled();
   else if (!isInstalled(RUNTIME, TOOLS)) addWorkspaces();
-  ensureModernNode();
 }
 
 /** True in the temporary clone in which npm builds a git dependency. */
@@ -98,16 +91,9 @@ export function isGitDependency() {
   return /[\\/]_cacache[\\/]tmp[\\/]git-clone/.test(projectRoot);
 }
 
-/** npm's scripts may run on a Node in `node_modules`, and Windows can't delete a program that is running. */
 function replaceAll(what, workspaces) {
-  const modules = join(projectRoot, "node_modules", sep);
-  if (process.platform === "win32" && process.execPath.startsWith(modules)) {
-    process.stderr.write(IN_USE);
-    process.exit(1);
-  }
   announce(`${what} (npm ci)`);
   runNpm("ci", workspaces);
-  ensureModernNode();
 }
 
 function addWorkspaces() {

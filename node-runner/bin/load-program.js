@@ -1,18 +1,18 @@
 /** Loads `node-runner/main.ts` for the executable: from the sources in a checkout, from `dist/` in the package. */
 import { existsSync } from "node:fs";
-// A named import of `enableCompileCache` would fail on Node 20, which has no compile cache.
+// A named import of `enableCompileCache` would fail on Deno, which has no compile cache.
 import * as nodeModule from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { codeFolder } from "./code-folder.js";
-import { projectRoot } from "./modern-node.js";
+import { projectRoot } from "./project-root.js";
 
 const SOURCE = join(projectRoot, "node-runner", "main.ts");
 const BUILT = join(projectRoot, "dist", "node-runner", "main.js");
 const BUILT_BUNDLE = join(projectRoot, "dist", "node-runner", "main.cjs");
 
 /** A checkout runs its TypeScript sources. The package has only their build. */
-export const isCheckout = existsSync(SOURCE);
+const isCheckout = existsSync(SOURCE);
 
 /** False for a package that was installed from git while npm's scripts were disabled. */
 export const hasProgram = isCheckout || existsSync(BUILT);

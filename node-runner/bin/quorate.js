@@ -1,24 +1,19 @@
 #!/usr/bin/env node
 /**
- * The `quorate` executable. It takes one of three paths:
+ * The `quorate` executable. It takes one of two paths:
  *
- * - A checkout, on a Node that can't run TypeScript: everything runs in a child process, on the Node that
- *   `download-node.js` provides. The installed package is JavaScript, and needs no other Node.
  * - Command: it runs in this process, and loads only the modules that it needs.
  * - Member: this process replaces itself with a Node that has the flags of `tuning.js`, which takes 40 ms and keeps
- *   the process id. Without `execve`, as on Windows and Node 20, the member runs untuned.
+ *   the process id. Without `execve`, as on Windows, the member runs untuned.
  */
 import { join } from "node:path";
-import { hasProgram, isCheckout, loadBundle, loadModules } from "./load-program.js";
-import {
-  isModern,
-  majorVersion,
-  missingNodeText,
-  modernNode,
-  projectRoot,
-  runInstead,
-} from "./modern-node.js";
-import { tuning } from "./tuning.js";
+import { nodeMajor, requireSupportedNode } from "./node-version.js";
+import { projectRoot } from "./project-root.js";
+
+requireSupportedNode();
+// An older Node would fail on a static import of these before it is refused.
+const { hasProgram, loadBundle, loadModules } = await import("./load-program.js");
+const { tuning } = await import("./tuning.js");
 
 const script = join(projectRoot, "node-runner", "bin", "quorate.js");
 const args = process.argv.slice(2);
@@ -28,18 +23,12 @@ function fail(message) {
   process.exit(1);
 }
 
-function tuningFor(node, execArgv) {
+function missingTuning() {
   try {
-    return tuning({ nodeMajor: majorVersion(node), execArgv, env: process.env });
+    return tuning({ nodeMajor, execArgv: process.execArgv, env: process.env });
   } catch (error) {
     return fail(`quorate: ${error.message}\n`);
   }
-}
-
-function runOnNewerNode() {
-  const node = modernNode() ?? fail(missingNodeText());
-  const { flags, env } = tuningFor(node, []);
-  runInstead(node, [...flags, script, ...args], env);
 }
 
 /** Returns false, and runs nothing, if the arguments name no command. */
@@ -69,14 +58,8 @@ if (!hasProgram) {
     "quorate: the package was installed from git without being built, because npm's scripts were disabled. " +
       "Remove it, and install it again with --ignore-scripts=false, or from a tarball of `npm pack`.\n",
   );
-} else if (isCheckout && !isModern()) {
-  runOnNewerNode();
-} else if (process.getBuiltinModule === undefined) {
-  // This is the newest API that the program needs.
-  fail(`quorate needs Node 20.16, 22.3 or newer; this one is ${process.versions.node}.\n`);
-} else {
-  const missing = tuningFor(process.execPath, process.execArgv);
-  const canRestart = process.execve !== undefined && process.platform !== "win32";
-  if (missing.flags.length === 0 || !canRestart) await runBundle();
-  else if (!(await runCommand())) restartAsMember(missing);
 }
+const missing = missingTuning();
+const canRestart = process.execve !== undefined && process.platform !== "win32";
+if (missing.flags.length === 0 || !canRestart) await runBundle();
+else if (!(await runCommand())) restartAsMember(missing);

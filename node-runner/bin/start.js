@@ -1,14 +1,14 @@
 /**
  * The entry point of `npm start`. It installs what it runs and builds the package if needed, then
- * starts a local cluster and the edge. It is plain JavaScript because it must start on Node 20, and
+ * starts a local cluster and the edge. It is plain JavaScript because it must refuse an older Node, and
  * its help works before anything is installed.
  */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { ensureBuilt } from "./build-state.js";
-import { ensureModernNode } from "./download-node.js";
 import { ensureRuntime } from "./install.js";
-import { isModern, projectRoot, runInstead } from "./modern-node.js";
+import { requireSupportedNode } from "./node-version.js";
+import { projectRoot } from "./project-root.js";
 import { START_HELP } from "./start-help.js";
 
 const args = process.argv.slice(2);
@@ -16,6 +16,7 @@ if (args.includes("--help") || args.includes("-h")) {
   process.stdout.write(`${START_HELP}\n`);
   process.exit(0);
 }
+requireSupportedNode();
 const taken = optionsTakenByNpm();
 if (taken.length > 0) {
   process.stderr.write(
@@ -25,7 +26,6 @@ if (taken.length > 0) {
   process.exit(1);
 }
 ensureRuntime();
-const node = ensureModernNode();
 
 /**
  * Returns the options that npm consumed, as in `npm start --members=1`, which would silently start
@@ -47,5 +47,4 @@ const { ensureConsole } = await import("./console.js");
 ensureConsole();
 
 const main = join(projectRoot, "node-runner", "cli", "dev", "main.ts");
-if (isModern()) await import(pathToFileURL(main).href);
-else runInstead(node, [main, ...args]);
+await import(pathToFileURL(main).href);

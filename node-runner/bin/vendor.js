@@ -7,7 +7,7 @@
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { buildOnce, licensesOf } from "./bundle.js";
-import { projectRoot } from "./modern-node.js";
+import { projectRoot } from "./project-root.js";
 
 /** The libraries, as the sources import them. Their packages are among the root's `devDependencies`. */
 const VENDORED = [
@@ -36,14 +36,14 @@ export function vendorLibraries(dist) {
     absWorkingDir: projectRoot,
     entryPoints: VENDORED.map((name) => ({ in: name, out: name })),
     outdir: vendor,
-    // The executable's bundle is CommonJS, and on Node 20 it can't require an ES module.
+    // The executable's bundle is CommonJS, and loads them with `require`.
     format: "cjs",
     outExtension: { ".js": ".cjs" },
     bundle: true,
     write: false,
     metafile: true,
     platform: "node",
-    target: "node20",
+    target: "node26",
     // The `main` of jsonc-parser is a UMD module, whose imports esbuild can't follow.
     mainFields: ["module", "main"],
     logLevel: "warning",

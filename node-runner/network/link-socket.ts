@@ -1,6 +1,6 @@
 /**
  * The WebSocket of a link on Node, from `ws`. The built-in WebSocket doesn't report why a
- * connection failed and takes no TLS options, and Node 20 has none.
+ * connection failed and takes no TLS options.
  */
 import type { IncomingMessage } from "node:http";
 import type { ConnectionOptions } from "node:tls";

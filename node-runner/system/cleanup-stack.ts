@@ -1,4 +1,4 @@
-/** A list of what to close if a start fails. It replaces `AsyncDisposableStack`, which needs Node 24. */
+/** A list of what to close if a start fails. Unlike `AsyncDisposableStack`, it ignores the errors of its steps. */
 export class CleanupStack {
   readonly #steps: (() => void | Promise<void>)[] = [];
 

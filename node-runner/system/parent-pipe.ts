@@ -4,14 +4,13 @@
  */
 import { Socket } from "node:net";
 
-/** Set for such children: "3" if the pipe is that descriptor, anything else for standard input. */
+/** Set for such children, whose standard input is the pipe. */
 export const PARENT_PIPE = "QUORATE_PARENT_PIPE";
 
 /** Calls back when the parent has exited. Does nothing if the variable isn't set. */
 export function onParentGone(callback: () => void): void {
-  const where = process.env[PARENT_PIPE];
-  if (where === undefined) return;
-  const pipe = where === "3" ? new Socket({ fd: 3 }) : process.stdin;
+  if (process.env[PARENT_PIPE] === undefined) return;
+  const pipe = process.stdin;
   pipe.on("end", callback).on("error", callback).resume();
   // The pipe alone must not keep the process alive.
   if (pipe instanceof Socket) pipe.unref();

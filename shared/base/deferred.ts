@@ -1,4 +1,4 @@
-/** A replacement for `Promise.withResolvers`, which Node 20 and browsers of its time lack. */
+/** A replacement for `Promise.withResolvers`, which browsers before 2024 lack. */
 export interface Deferred<Value> {
   readonly promise: Promise<Value>;
   readonly resolve: (value: Value | PromiseLike<Value>) => void;

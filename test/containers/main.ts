@@ -1,7 +1,7 @@
 /**
  * Builds the image, and follows `docs/operate/containers.md` with a real Docker engine. It needs root,
  * `dockerd`, `docker`, `docker-compose` and `ip`. It pulls no image: its argument is a root file
- * system that becomes `node:24-slim`. After a failure, its folder stays for inspection.
+ * system that becomes `node:26-slim`. After a failure, its folder stays for inspection.
  */
 import assert from "node:assert/strict";
 import { appendFileSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -28,7 +28,7 @@ function build(engine: Engine, rootfs: string): void {
   step("the classic builder builds the image, and .env enters no layer");
   engine.sh(`mkdir '${clone}'; git ls-files -z | tar -c --null -T - | tar -x -C '${clone}'`, ROOT);
   const sh = (script: string): string => engine.sh(script, clone);
-  sh(`docker import '${rootfs}' node:24-slim; echo QUORATE_SECRET=hidden > deploy/.env`);
+  sh(`docker import '${rootfs}' node:26-slim; echo QUORATE_SECRET=hidden > deploy/.env`);
   const command = "DOCKER_BUILDKIT=0 docker build --network=host -f deploy/Dockerfile";
   sh(`${command} --target=build -t stage .; ${command} -t ${IMAGE} .; rm deploy/.env`);
   assert.doesNotMatch(sh("docker run --rm --network=none stage ls -A /src/deploy"), /\.env/);

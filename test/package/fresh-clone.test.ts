@@ -89,17 +89,6 @@ test("npm install also starts over if its tools were cut short", () => {
   expect(run(...prepare).stdout).toContain(INSTALLS_ALL);
 });
 
-test("on Windows, the checkout's own Node asks for npm ci, which would have to delete it", () => {
-  recordInstalled(RUNTIME, { "node_modules/ws": { version: "1.0.0" } });
-  const onWindows = (node: string): string =>
-    after(`Object.defineProperty(process, "platform", { value: "win32" });
-           process.execPath = process.cwd() + "/${node}";`);
-  const { stdout, stderr, status } = run(onWindows("node_modules/.bin/node.exe"), START);
-  expect([stdout, status]).toEqual(["", 1]);
-  expect(stderr).toContain("Run npm ci, then try again");
-  expect(run(onWindows("elsewhere/node.exe"), START).stdout).toContain("quorate: installing");
-});
-
 test("npm start replaces outdated packages, and a checkout keeps the tools that it had", () => {
   const outdated = { "node_modules/ws": { version: "1.0.0" } };
   recordInstalled(RUNTIME, outdated);
@@ -133,11 +122,10 @@ test("npm start repeats an interrupted build, but no running or finished one", (
   expect(run(START).stdout).toBe("built\nstarted\n");
 });
 
-describe("the Node of a clone", () => {
-  const WORKING_NODE = `#!/bin/sh\n[ "$1" = --version ] && echo v${pinnedVersion()} || echo "on the download"\n`;
+describe("the Node of the cost gate", () => {
+  const WORKING_NODE = `#!/bin/sh\necho v${pinnedVersion()}\n`;
   const onNode = (version: string): string =>
     after(`Object.defineProperty(process.versions, "node", { value: "${version}" });`);
-  const isLinked = (): boolean => existsSync(join(clone, "node_modules/.bin/node"));
 
   /** Makes npm install this executable, in the package that the manifest asks for. */
   function publish(executable: string): void {
@@ -151,16 +139,11 @@ describe("the Node of a clone", () => {
   }
 
   beforeEach(() => {
-    recordInstalled(Object.keys(LOCKED));
-    write("dist/package.json", "{}");
-    write("node-runner/bin/console.js", "export const ensureConsole = () => undefined;");
-    write("node-runner/cli/dev/main.ts", 'console.log("on its own");');
-    write("test/runner/main.ts", 'console.log("on its own");');
     write(
       "gate.js",
-      `import { ensurePinnedNode } from "./node-runner/bin/download-node.js";
-       import { versionOf } from "./node-runner/bin/modern-node.js";
-       console.log(versionOf(ensurePinnedNode()));`,
+      `import { execFileSync } from "node:child_process";
+       import { ensurePinnedNode } from "./node-runner/bin/download-node.js";
+       process.stdout.write(execFileSync(ensurePinnedNode(), ["--version"]));`,
     );
   });
 
@@ -168,48 +151,25 @@ describe("the Node of a clone", () => {
     expect(Object.keys(LOCKED)).not.toContain("node_modules/node");
   });
 
-  test.each([START, TEST])("%s downloads one only on an old Node, and once", (script) => {
+  test("another version downloads it once, and other scripts keep their own", () => {
     publish(WORKING_NODE);
-    expect(run(onNode("24.5.0"), script).stdout).toBe("on its own\n");
-    expect(isLinked()).toBe(false);
-    expect(run(onNode("20.16.0"), script).stdout).toMatch(/downloading.*\non the download\n$/);
-    expect(isLinked()).toBe(true);
-    expect(run(onNode("20.16.0"), script).stdout).toBe("on the download\n");
+    expect(run(onNode("26.0.0"), "gate.js").stdout).toContain("downloading");
+    expect(run(onNode("26.0.0"), "gate.js").stdout).toBe(`v${pinnedVersion()}\n`);
+    expect(existsSync(join(clone, "node_modules/.bin/node"))).toBe(false);
   });
 
-  test.each([
-    ["22.20.0", "on the download"],
-    ["24.1.0", "on the download"],
-    ["24.10.0", "on its own"],
-    ["26.0.0", "on its own"],
-  ])("with Node %s, the tests run %s", (version, where) => {
-    publish(WORKING_NODE);
-    expect(run(onNode(version), TEST).stdout).toContain(where);
+  test("the pinned version downloads nothing", () => {
+    expect(run(onNode(pinnedVersion()), "gate.js").stdout).toBe(`${process.version}\n`);
   });
 
   test.each([
     ["npm could not download", (): void => undefined],
     ["doesn't run on this system", (): void => publish("#!/lib/missing-loader\n")],
-  ])("it says what to install, and hides no working Node (%s)", (reason, arrange) => {
+  ])("a failed download says what to install (%s)", (reason, arrange) => {
     arrange();
-    const { stderr, status } = run(onNode("22.19.0"), START);
+    const { stderr, status } = run(onNode("26.0.0"), "gate.js");
     expect(stderr).toContain(reason);
-    expect(stderr).toContain("Install Node 24.5 or newer");
-    expect([status, isLinked()]).toEqual([1, false]);
-  });
-
-  test("if the pinned Node can't be downloaded, the checkout keeps the one that it has", () => {
-    publish(WORKING_NODE.replace(pinnedVersion(), "24.5.0"));
-    run(onNode("20.16.0"), TEST);
-    write("tools/npm", "#!/bin/sh\nexit 1");
-    expect(run(onNode("24.5.0"), "gate.js").stderr).toContain("npm could not download");
-    expect(run(onNode("20.16.0"), TEST).stdout).toBe("on the download\n");
-  });
-
-  test("the cost gate gets the pinned Node, and other scripts keep the newer one", () => {
-    publish(WORKING_NODE);
-    expect(run(onNode("26.0.0"), "gate.js").stdout).toContain("downloading");
-    expect(run(onNode("26.0.0"), "gate.js").stdout).toBe(`${pinnedVersion()}\n`);
-    expect(isLinked()).toBe(false);
+    expect(stderr).toContain(`Install Node ${pinnedVersion()}`);
+    expect(status).toBe(1);
   });
 });

@@ -1,6 +1,6 @@
 /** Runs `quorate init` in projects that their own generators make, with pnpm, and follows its advice. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
+import { delimiter, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { freePorts } from "../support/processes/ports.ts";
 import { UserProject } from "./user-project.ts";
@@ -22,9 +22,8 @@ export function describeGeneratedProjects(folder: string, tarball: string, timeo
 
   describe("init in generated projects, with pnpm", { timeout }, () => {
     beforeAll(async () => {
-      // The generators need a newer Node than the package does.
-      const path = [dirname(process.execPath), parent.path("node_modules", ".bin")];
-      vi.stubEnv("PATH", [...path, process.env["PATH"]].join(delimiter));
+      const bin = parent.path("node_modules", ".bin");
+      vi.stubEnv("PATH", [bin, process.env["PATH"]].join(delimiter));
       // With CI set, pnpm refuses to update its lock file.
       vi.stubEnv("pnpm_config_frozen_lockfile", "false");
       vi.stubEnv("pnpm_config_update_notifier", "false");

@@ -1,13 +1,13 @@
 /**
  * Follows the README from an empty folder, with the tarball and with a git URL: real installs from
- * the registry, on the machine's own Node.
+ * the registry.
  *
  * @module-tag retry-registry
  * @module-tag extended
  * @module-tag long
  */
 import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
@@ -103,21 +103,15 @@ test("npm installs none of the test tools to prepare a git dependency", async ()
   expect(plan).not.toMatch(/^add (workerd|wrangler|node|bun|deno|vitest) /m);
 });
 
-test.each([22, 24, 26])("the package runs on Node %i", async (major) => {
-  const nodes = new UserProject(join(folder, `node-${major}`));
-  const isThisNode = Number.parseInt(process.versions.node) === major;
-  // npm 12 runs only the install scripts that a project allows.
-  writeFileSync(nodes.path("package.json"), '{ "allowScripts": { "node": true } }');
-  if (!isThisNode) await nodes.run(`npm install node@${major}`);
-  const bin = isThisNode ? dirname(process.execPath) : nodes.path("node_modules", ".bin");
-  const quorate = `env PATH="${bin}:$PATH" node_modules/.bin/quorate`;
-  expect(await projects.tarball.run(`${bin}/node --version`)).toMatch(`v${major}.`);
+test("the package's member and commands print no warning of Node", async () => {
+  const data = new UserProject(join(folder, "warnings"));
+  const quorate = "node_modules/.bin/quorate";
   const { flags, port, edge } = await freeCluster(1);
-  await projects.tarball.serve(`${quorate} dev ${flags} --data-dir=${nodes.path("data")}`, READY);
+  await projects.tarball.serve(`${quorate} dev ${flags} --data-dir=${data.folder}`, READY);
   await expectWorkingStore(edge);
   const get = `${quorate} get app/color --endpoints=127.0.0.1:${port} 2>&1`;
   expect(await projects.tarball.run(get)).toBe("app/color\ngreen\n");
-  expect(nodes.read("data", "log", "peer1.log")).not.toContain("Warning");
+  expect(data.read("log", "peer1.log")).not.toContain("Warning");
 });
 
 describe.each(["tarball", "git"] as const)("installed from %s", (source) => {

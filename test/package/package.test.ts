@@ -30,7 +30,6 @@ import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
 import { connect } from "../../shared/sdk/client/index.ts";
 import { PATIENT } from "../edge/edge.ts";
 import { Child } from "../support/processes/child.ts";
-import { findOldNode } from "../support/processes/old-node.ts";
 import { freePorts } from "../support/processes/ports.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 import { conditionsSuite } from "./conditions/suite.ts";
@@ -204,8 +203,8 @@ describe("the published package", () => {
     expect(imported.filter((name) => !(name in declared))).toEqual([]);
   });
 
-  test("the bundled libraries work, also on an old Node if there is one, and carry their licenses", async () => {
-    const node = findOldNode() ?? process.execPath;
+  test("the bundled libraries work, and carry their licenses", async () => {
+    const node = process.execPath;
     const program = file("vendored.js", VENDORED_PROGRAM);
     expect(await run(node, program, await serveCredentials())).toBe(VENDORED_OUTPUT);
     // A member runs from the executable's bundle, which has its own imports of the libraries.

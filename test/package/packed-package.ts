@@ -5,7 +5,7 @@
  * installs in `APPS_FOLDER`.
  */
 import { readdirSync, rmSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
+import { join } from "node:path";
 import { afterAll, beforeAll } from "vitest";
 import { QUORATE_VERSION } from "../../node-runner/system/version.ts";
 import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
@@ -28,8 +28,6 @@ export function usePackedPackage(): PackedPackage {
     folder = makeTempDir("apps");
     leaveCheckout();
     Object.assign(process.env, {
-      // The frameworks need a newer Node than the package does.
-      PATH: dirname(process.execPath) + delimiter + process.env["PATH"],
       WRANGLER_REGISTRY_PATH: join(folder, "registry"),
       ASTRO_DISABLE_UPDATE_CHECK: "true",
       ASTRO_TELEMETRY_DISABLED: "1",

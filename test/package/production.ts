@@ -4,7 +4,7 @@
  * proxies with its region's delay. The reader is in the region `HOME`.
  */
 import { copyFileSync, renameSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, join } from "node:path";
 import { expect, onTestFinished } from "vitest";
 import type { Child } from "../support/processes/child.ts";
 import { READY_TEXT } from "../support/processes/cluster.ts";
@@ -17,8 +17,8 @@ import { UserProject } from "./user-project.ts";
 const ROOT = join(import.meta.dirname, "..", "..");
 /** The edges call this member until it fails: it is their nearest, and the first in their list. */
 const HOME: Region = "us";
-/** The reader's computer has a current Node, and Deno. The members run on the machine's own Node. */
-const READER_TOOLS = [dirname(process.execPath), join(ROOT, "node_modules", "deno")];
+/** The reader's computer also has Deno. */
+const READER_TOOLS = [join(ROOT, "node_modules", "deno")];
 /** Beats are at least a second apart, so this many outlast the lease's TTL. */
 const BEATS_PAST_TTL = 12;
 

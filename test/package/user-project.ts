@@ -1,4 +1,4 @@
-/** A user's project outside the checkout, whose commands run on the machine's own Node and npm. */
+/** A user's project outside the checkout, whose commands run without the checkout's tools. */
 import { execFile, execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -10,7 +10,7 @@ import { Child } from "../support/processes/child.ts";
 const INHERITED =
   /^(npm_(?!config_)|npm_config_(local_prefix|workspaces)$|INIT_CWD$|NODE(_ENV|_COMPILE_CACHE)?$|VITEST|QUORATE_)/;
 
-/** Removes the checkout's Node and tools from this process's environment, and so from its children's. */
+/** Removes the checkout's tools from this process's environment, and so from its children's. */
 export function leaveCheckout(): void {
   const { env } = process;
   for (const name of Object.keys(env)) if (INHERITED.test(name)) Reflect.deleteProperty(env, name);

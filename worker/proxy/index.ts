@@ -33,7 +33,7 @@ export interface ProxyOptions extends Pick<AppOptions, "permissions" | "fetchKey
    * Its last entry counts. Set this only if no request can bypass that load balancer.
    */
   readonly addressHeader?: string | undefined;
-  /** The class that connects to members. The default is the global one, which Node 20 lacks. */
+  /** The class that connects to members. The default is the global one. */
   readonly WebSocket?: SocketClass | undefined;
 }
 

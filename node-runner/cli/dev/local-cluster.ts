@@ -9,7 +9,6 @@ import { utf8 } from "../../../shared/base/bytes.ts";
 import { messageOf } from "../../../shared/base/message-of.ts";
 import { ResponseError } from "../../../shared/transport/unary-call.ts";
 import { executablePath, isCheckout, packageRoot } from "../../system/package-root.ts";
-import { onParentGone } from "../../system/parent-pipe.ts";
 import { readLocalSecrets } from "../project/local-secrets.ts";
 import { shellWord } from "../../system/shell-word.ts";
 import { EDGE_LAUNCH, type EdgeLaunch } from "./edge-launch.ts";
@@ -89,7 +88,6 @@ export async function runLocalCluster(
     void running.stop().then(() => process.exit(0));
   };
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, stop);
-  onParentGone(stop);
   onNpmGone(stop);
   try {
     await startAll(options, running, { edge, dataDir });

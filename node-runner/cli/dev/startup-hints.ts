@@ -33,9 +33,7 @@ export function introduction(options: StartOptions, isGuarded: boolean): string 
       `  etcdctl --endpoints=${endpoints} put greeting hello`,
       `  npx quorate get greeting --endpoints=127.0.0.1:${member.clientPort}`,
     );
-    // If the checkout has downloaded no Node, `npx node` may offer to install one.
-    const node = process.execPath.includes("node_modules") ? "npx node" : "node";
-    if (launcher === NPM_START) lines.push(`  ${node} examples/first-steps.ts ${url}`);
+    if (launcher === NPM_START) lines.push(`  node examples/first-steps.ts ${url}`);
   }
   if (launcher === NPM_START) lines.push("  npm test");
   return `${lines.join("\n")}\n`;

@@ -1,6 +1,6 @@
 /**
  * Loads the app's file that `--module` names. Node loads it if it can. But an app's TypeScript is written for a
- * bundler: it may omit extensions or use path aliases, and Node 20 reads none. The project's esbuild then compiles it.
+ * bundler: it may omit extensions or use path aliases. The project's esbuild then compiles it.
  */
 import { readFileSync } from "node:fs";
 import nodeModule from "node:module";

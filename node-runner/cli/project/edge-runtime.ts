@@ -11,20 +11,13 @@ export type EdgeRuntime =
   /** `reason` says why workerd isn't available, and `remedy` is the command that installs it. */
   | { readonly kind: "node"; readonly reason: string; readonly remedy: string };
 
-/** The last release of miniflare that runs on Node 20. */
-const MINIFLARE_FOR_OLD_NODE = "miniflare@4.20260415.0";
-
-/** Current releases of miniflare and wrangler need this Node. */
-export const WRANGLER_NODE = "22.19.0";
-
 export function chooseEdgeRuntime(
   projectDir: string,
   nodeVersion = process.versions.node,
   fromSources = isCheckout(),
 ): EdgeRuntime {
   if (fromSources) return { kind: "sources" };
-  const wanted = isOlder(nodeVersion, WRANGLER_NODE) ? MINIFLARE_FOR_OLD_NODE : "miniflare";
-  const onNode = (reason: string, install = wanted): EdgeRuntime => ({
+  const onNode = (reason: string, install = "miniflare"): EdgeRuntime => ({
     kind: "node",
     reason,
     remedy: `npm install --save-dev ${install}`,
@@ -36,8 +29,7 @@ export function chooseEdgeRuntime(
     engines?: { node?: string };
   };
   if (isOlder(version, "4")) {
-    const install = wanted === "miniflare" ? "miniflare@latest" : wanted;
-    return onNode(`this project's miniflare ${version} is too old`, install);
+    return onNode(`this project's miniflare ${version} is too old`, "miniflare@latest");
   }
   const needed = /^>=\s*([\d.]+)$/.exec(engines?.node ?? "")?.[1];
   if (needed !== undefined && isOlder(nodeVersion, needed)) {

@@ -28,7 +28,6 @@ export interface InitOptions {
   /** Asks for the store in a Worker of its own, in any project. */
   readonly isBeside?: boolean;
   readonly backupBucket?: string | undefined;
-  readonly nodeVersion?: string;
   /** `npm_config_user_agent`, which names the package manager that started init. */
   readonly userAgent?: string | undefined;
 }
@@ -71,7 +70,7 @@ const FIRST_DEPLOY =
 
 /** Writes nothing. Throws `ProjectError` if the store can't be added safely. */
 export function planInit(folder: string, options: InitOptions = {}): InitPlan {
-  const { entry, isBeside = false, backupBucket, nodeVersion = process.versions.node } = options;
+  const { entry, isBeside = false, backupBucket } = options;
   const draft = new Draft(folder);
   if (!draft.has(MANIFEST)) draft.create(MANIFEST, manifestText(workerName(folder)), "scripts");
   if (draft.data(MANIFEST)["name"] === "quorate") {
@@ -90,7 +89,7 @@ export function planInit(folder: string, options: InitOptions = {}): InitPlan {
     store = addBesideApp(draft, { access, appConfig, manager, backupBucket });
   }
   addQuorate(draft);
-  addTools(draft, store.tools, nodeVersion);
+  addTools(draft, store.tools);
   decideBuilds(draft, manager);
   addAgentsNote(draft);
   return { draft, manager, store };

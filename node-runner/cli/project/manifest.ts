@@ -3,15 +3,12 @@ import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { applyEdits, modify } from "jsonc-parser";
 import { packageRoot } from "../../system/package-root.ts";
-import { WRANGLER_NODE, findPackage, isOlder } from "./edge-runtime.ts";
+import { findPackage, isOlder } from "./edge-runtime.ts";
 import { valueAt } from "./config-format.ts";
 import { Draft } from "./draft.ts";
 import { VITE_PLUGIN } from "./vite-config.ts";
 
 export const MANIFEST = "package.json";
-
-/** The version of the npm package `node` for a project. Many of its versions have no executable for macOS. */
-const PROJECT_NODE = "24.18.1";
 
 /** Returns the version range or other source with which the project depends on a package. */
 export function dependencyOn(draft: Draft, name: string): string | undefined {
@@ -66,21 +63,10 @@ export function addTestScript(draft: Draft, command: string): void {
 }
 
 /** Adds development tools, in the versions that this release is tested with. */
-export function addTools(draft: Draft, names: readonly string[], nodeVersion: string): void {
+export function addTools(draft: Draft, names: readonly string[]): void {
   const missing = names.filter((name) => dependencyOn(draft, name) === undefined);
-  const needsNode =
-    missing.length > 0 &&
-    isOlder(nodeVersion, WRANGLER_NODE) &&
-    dependencyOn(draft, "node") === undefined;
-  if (needsNode) {
-    draft.notes.push(
-      `Cloudflare's tools need Node ${WRANGLER_NODE}, and this is ${nodeVersion}. ` +
-        "So the project gets the npm package `node`, on which its scripts and npx then run. " +
-        "npm's warnings about the engine don't apply to those.",
-    );
-  }
   const versions = testedVersions();
-  for (const name of needsNode ? [...missing, "node"].sort() : missing.sort()) {
+  for (const name of missing.sort()) {
     const insertion = { path: ["devDependencies", name], value: versions[name], isItem: false };
     draft.insert(MANIFEST, insertion, name);
   }
@@ -93,7 +79,7 @@ function testedVersions(): Readonly<Record<string, string>> {
     return Object.entries(devDependencies);
   });
   // Only the tests of generated projects install the plugin.
-  return { ...Object.fromEntries(groups), [VITE_PLUGIN]: "^1.72.0", node: PROJECT_NODE };
+  return { ...Object.fromEntries(groups), [VITE_PLUGIN]: "^1.72.0" };
 }
 
 export function addQuorate(draft: Draft): void {

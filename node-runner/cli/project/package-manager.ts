@@ -3,7 +3,7 @@ import { dirname, join, relative } from "node:path";
 import { valueAt } from "./config-format.ts";
 import type { Draft } from "./draft.ts";
 import { isOlder } from "./edge-runtime.ts";
-import { MANIFEST, dependencyOn } from "./manifest.ts";
+import { MANIFEST } from "./manifest.ts";
 
 const PNPM_SETTINGS = "pnpm-workspace.yaml";
 
@@ -52,7 +52,7 @@ export function findPackageManager(draft: Draft, userAgent: string): PackageMana
   return { ...MANAGERS[name], name, version: running?.version, root: "" };
 }
 
-/** Parses `pnpm@10.1.0` and `pnpm/10.1.0 npm/? node/v24`. */
+/** Parses `pnpm@10.1.0` and `pnpm/10.1.0 npm/? node/v26`. */
 function parseManager(text = ""): { name: Name; version: string } | undefined {
   const [, name, version = ""] = /^(npm|pnpm|yarn|bun)[@/]([\d.]+)/.exec(text) ?? [];
   return name === undefined ? undefined : { name: name as Name, version };
@@ -76,10 +76,8 @@ const BUILDS = {
 export function decideBuilds(draft: Draft, { name, version, root }: PackageManager): void {
   if (name !== "pnpm" || (version !== undefined && isOlder(version, PNPM_ALLOW_BUILDS))) return;
   const file = join(root, PNPM_SETTINGS);
-  // The script of the package `node` installs its binary.
-  const builds = { ...BUILDS, ...(dependencyOn(draft, "node") !== undefined && { node: true }) };
   const undecided = [];
-  for (const [dependency, value] of Object.entries(builds)) {
+  for (const [dependency, value] of Object.entries(BUILDS)) {
     const path = ["allowBuilds", dependency];
     const decision = valueAt(draft.data(file), path);
     if (decision === undefined) draft.insert(file, { path, value, isItem: false }, "allowBuilds");

@@ -1,5 +1,4 @@
 /** The TLS options of `--cacert`, `--cert`, `--key` and `--insecure-skip-tls-verify`. */
-import { existsSync, readFileSync } from "node:fs";
 import tls from "node:tls";
 import type { ConnectionOptions } from "node:tls";
 import { readClientFiles } from "../../network/tls/pem-file.ts";
@@ -32,13 +31,5 @@ export function tlsOptions(parsed: ParsedArgs, side: "" | "dest-"): ConnectionOp
 function mirrorAuthorities(parsed: ParsedArgs, side: "" | "dest-"): ConnectionOptions {
   if (side === "dest-" && parsed.text("dest-cacert") !== "") return {};
   const { ca } = readClientFiles("", { cacert: parsed.text("cacert"), cert: "", key: "" });
-  return ca === undefined ? {} : { ca: [...defaultAuthorities(), ca] };
-}
-
-/** Before Node 22.15 only the bundled CAs can be listed, so those of NODE_EXTRA_CA_CERTS are read here. */
-function defaultAuthorities(): readonly string[] {
-  const listed = (tls as Partial<typeof tls>).getCACertificates?.();
-  if (listed !== undefined) return listed;
-  const extra = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
-  return [...tls.rootCertificates, ...(existsSync(extra) ? [readFileSync(extra, "utf8")] : [])];
+  return ca === undefined ? {} : { ca: [...tls.getCACertificates(), ca] };
 }

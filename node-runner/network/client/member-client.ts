@@ -215,8 +215,6 @@ export class MemberClient implements ClusterClient {
       token?: string,
     ): Promise<HttpResult> => {
       const timeout = AbortSignal.timeout(millisecondsLeft);
-      // Node 20 collects a timeout signal that has no listener, and it then never fires.
-      timeout.addEventListener("abort", () => undefined, { once: true });
       return fetchHttp(endpoint, request, {
         tls: this.#options.tls,
         headers: { ...(token !== undefined && { authorization: token }), ...this.#options.headers },

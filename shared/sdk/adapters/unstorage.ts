@@ -79,7 +79,7 @@ export default function quorate(options: QuorateDriverOptions): QuorateDriver {
   // The driver's own wrapper of the binding changes no request, but the app may have replaced it.
   const share = given.fetcher || given.platform ? undefined : true;
   const how = binding === undefined ? given : { ...throughBinding(binding), share, ...given };
-  // Node 20 has no WebSocket, so there each call is a POST, and `watch` needs a `store`.
+  // In a runtime without WebSocket, each call is a POST, and `watch` needs a `store`.
   const transport = "WebSocket" in globalThis ? undefined : "post";
   const whole = typeof store === "object" ? store : connect({ transport, store, ...how });
   const items = itemsAt(whole, base);

@@ -1,12 +1,12 @@
 /**
  * Tests startup, shutdown and signals of real members: their log, leadership handover on shutdown,
- * and the executable under an older Node.
+ * and the executable.
  */
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { Maintenance } from "../../../shared/api/gen/etcdserverpb/rpc_pb.js";
 import { textOf, utf8 } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -14,7 +14,6 @@ import { Child } from "../../support/processes/child.ts";
 import { MAIN, startQuorate, type Cluster, type Member } from "../../support/processes/cluster.ts";
 import { EtcdClient, withClient } from "../../support/clients/etcd-client.ts";
 import { base64, postFetch } from "../../support/clients/json-api.ts";
-import { findOldNode } from "../../support/processes/old-node.ts";
 import { errorLines, logLines } from "../../support/processes/process-log.ts";
 import { freePorts } from "../../support/processes/ports.ts";
 import { GrpcChannel } from "../../support/clients/rpc-channel.ts";
@@ -273,14 +272,9 @@ test("the hash of the whole state is the same after a restart", async () => {
   expect(hashes[3]).not.toBe(hashes[2]);
 });
 
-const DOWNLOADED_NODE = new URL("../../../node_modules/.bin/node", import.meta.url);
-// An install on a new Node downloads none. An older one then refuses to start, which `old-node.test.ts` tests.
-const oldNode = existsSync(DOWNLOADED_NODE) ? findOldNode() : undefined;
-if (oldNode === undefined) console.warn("skipped: the install didn't run on a Node from 20 to 23");
-
 const EXECUTABLE = fileURLToPath(new URL("../../../node-runner/bin/quorate.js", import.meta.url));
 
-test("the executable is the member's own process, with the tuning flags (this Node)", async () => {
+test("the executable is the member's own process, with the tuning flags", async () => {
   const program = { label: "quorate", command: process.execPath, args: [EXECUTABLE] };
   const member = (await start({ program })).members[0] as Member;
   const [first] = logLines(member.child.log);
@@ -301,55 +295,16 @@ test("the executable hashes passwords, on threads that run its one file", async 
   await terminate(member);
 });
 
-describe.skipIf(oldNode === undefined)("the executable under an older Node", () => {
-  const program = { label: "quorate", command: oldNode ?? "", args: [EXECUTABLE] };
-
-  /** Returns the member's own pid, from its log. */
-  function peerPid(member: Member): number {
-    const [first] = logLines(member.child.log);
-    return first?.["pid"] as number;
+test("the executable exits with 1 for a wrong flag, and with 0 for --version", async () => {
+  for (const [argument, code, text] of [
+    ["--frob", 1, "unknown flag --frob"],
+    ["--version", 0, "etcd Version: 3.7.1"],
+  ] as const) {
+    const child = await Child.start({ command: process.execPath, args: [EXECUTABLE, argument] });
+    await child.ended();
+    expect(child.exitCode).toBe(code);
+    await expect.poll(() => child.log).toContain(text);
   }
-
-  function isRunning(pid: number): boolean {
-    try {
-      return process.kill(pid, 0);
-    } catch {
-      return false;
-    }
-  }
-
-  test("runs in the bundled Node, passes SIGTERM on, and ends with its exit code", async () => {
-    const member = (await start({ program })).members[0] as Member;
-    expect(peerPid(member)).not.toBe(member.child.pid);
-    const body = JSON.stringify({ key: base64("k") });
-    expect((await postFetch(member.address, "/v3/kv/put", body)).status).toBe(200);
-    await terminate(member);
-    expect(isRunning(peerPid(member))).toBe(false);
-    expect(errorLines(member.child.log)).toEqual([]);
-  });
-
-  test("the member exits when the executable is killed, and restarts on its data", async () => {
-    const member = (await start({ program })).members[0] as Member;
-    await put(member, "k");
-    const pid = peerPid(member);
-    await member.kill();
-    await expect.poll(() => isRunning(pid)).toBe(false);
-    await member.start();
-    const { count } = await withClient(member, (client) => client.range({ key: utf8("k") }));
-    expect(count).toBe(1n);
-  });
-
-  test("a wrong flag ends with 1, --version with 0", async () => {
-    for (const [argument, code, text] of [
-      ["--frob", 1, "unknown flag --frob"],
-      ["--version", 0, "etcd Version: 3.7.1"],
-    ] as const) {
-      const child = await Child.start({ command: program.command, args: [EXECUTABLE, argument] });
-      await child.ended();
-      expect(child.exitCode).toBe(code);
-      await expect.poll(() => child.log).toContain(text);
-    }
-  });
 });
 
 test("a member with many client ports stays within its reserved file descriptors", async () => {

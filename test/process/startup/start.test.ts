@@ -202,14 +202,13 @@ test("options that npm consumed are reported, not ignored", () => {
   expect(run.stderr.toString()).toContain("npm took --members, --edge-port, --no-edge for itself");
 });
 
-test("a failed start exits on its own, also as the child of an older Node", async () => {
+test("a failed start exits on its own", async () => {
   const file = join(dataDir, "file");
   writeFileSync(file, "");
   const main = join(ROOT, "node-runner", "cli", "dev", "main.ts");
   const flags = ["--members=1", "--no-edge", `--port=${ports.client}`, `--data-dir=${file}`];
   const child = spawn(process.execPath, [main, ...flags], {
-    stdio: ["ignore", "ignore", "ignore", "pipe"],
-    env: { ...process.env, QUORATE_PARENT_PIPE: "3" },
+    stdio: "ignore",
     // After this timeout's SIGTERM it would exit with 0.
     timeout: 20_000,
   });

@@ -16,7 +16,7 @@ type App = Hono<{ Bindings: EdgeEnv }>;
 type Edge = ReturnType<typeof createApp>;
 type Handler = Edge["fetch"];
 
-/** Returns the edge on this Hono. npm gives it the app's, or version 4 on Node 20. */
+/** Returns the edge on this Hono. npm gives it the app's, which may be version 4. */
 async function edgeOn(hono: string): Promise<Edge> {
   const module = (await import(hono)) as HonoModule;
   vi.resetModules();

@@ -59,7 +59,8 @@ export function* denoKvItems(
   const prefix = utf8(prefixOf(database));
   let file: Sqlite.DatabaseSync | undefined;
   try {
-    file = openReadOnly(path);
+    const { DatabaseSync } = process.getBuiltinModule("node:sqlite");
+    file = new DatabaseSync(path, { readOnly: true });
     const messages = Number(file.prepare(MESSAGES).get()?.["n"]);
     if (messages > 0) {
       warn(
@@ -68,9 +69,6 @@ export function* denoKvItems(
     }
     const statement = file.prepare(ENTRIES);
     yield* inGroups(statement.iterate() as Iterable<unknown> as Iterable<Row>, prefix);
-    // Node 22 finalizes a statement that nothing refers to, even while it is iterated.
-    // oxlint-disable-next-line typescript/no-meaningless-void-operator -- the read keeps the statement alive
-    void statement.sourceSQL;
   } catch (cause) {
     if ((cause as { code?: unknown }).code !== "ERR_SQLITE_ERROR") throw cause;
     const text = `${path} can't be read as a database of Deno KV: ${(cause as Error).message}`;
@@ -78,17 +76,6 @@ export function* denoKvItems(
   } finally {
     file?.close();
   }
-}
-
-function openReadOnly(path: string): Sqlite.DatabaseSync {
-  const sqlite = process.getBuiltinModule("node:sqlite") as typeof Sqlite | undefined;
-  if (sqlite !== undefined && "iterate" in sqlite.StatementSync.prototype) {
-    return new sqlite.DatabaseSync(path, { readOnly: true });
-  }
-  throw new CommandFailure(
-    `reading a SQLite file needs Node 22.13 or newer, and this is ${process.version}: run \`npx --package=node@24 -- quorate import ...\``,
-    EXIT.failed,
-  );
 }
 
 function* inGroups(rows: Iterable<Row>, prefix: Bytes): Generator<ImportedKey | KeyGroup> {

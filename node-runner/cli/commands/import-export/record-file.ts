@@ -141,9 +141,7 @@ export async function readRecords(input: Bytes, given: RecordOptions): Promise<F
 function decode(input: Bytes, encoding: string | undefined): string {
   if (encoding !== undefined) {
     try {
-      // Unless it streams, some versions of Node decode windows-1252 as Latin-1, which lacks the euro sign.
-      const decoder = new TextDecoder(encoding, { fatal: true, ignoreBOM: false });
-      return decoder.decode(input, { stream: true }) + decoder.decode();
+      return new TextDecoder(encoding, { fatal: true, ignoreBOM: false }).decode(input);
     } catch (cause) {
       throw new RecordError(`--encoding: ${messageOf(cause)}`, { cause });
     }

@@ -69,7 +69,7 @@ export class ProgramProcess extends SimProcess {
 export function virtualGlobals(): () => void {
   const builtin = platform.process?.getBuiltinModule?.bind(platform.process);
   if (builtin === undefined) {
-    throw new Error("simulate needs Node 20.16 or newer (or a runtime with its modules)");
+    throw new Error("simulate needs Node 26 or newer (or a runtime with its modules)");
   }
   context ??= new (builtin("node:async_hooks").AsyncLocalStorage)();
   if (users === 0) restore = replaceGlobals(builtin);

@@ -6,7 +6,7 @@ import { DatabaseSync } from "node:sqlite";
 import { oneRow } from "../../../../worker/sql/sql.ts";
 import { NodeSql } from "../../../support/disks/node-sql.ts";
 
-/** Node 24 has these methods, and its declarations lack them. */
+/** Node has these methods, and its declarations lack them. */
 type Database = DatabaseSync & { serialize(): Uint8Array; deserialize(image: Uint8Array): void };
 
 /** What is stored beside the SQL tables. */

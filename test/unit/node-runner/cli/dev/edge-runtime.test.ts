@@ -12,29 +12,28 @@ afterEach(() => removeTempDir(project));
 function install(path: string, version: string): string {
   const folder = join(project, "node_modules", path);
   mkdirSync(folder, { recursive: true });
-  const manifest = { version, engines: { node: ">=22.19.0" } };
+  const manifest = { version, engines: { node: ">=26.3.0" } };
   writeFileSync(join(folder, "package.json"), JSON.stringify(manifest));
   return folder;
 }
 
 const choose = (node: string, folder = project) => chooseEdgeRuntime(folder, node, false);
 
-test("without miniflare it is Node, and the remedy names a release that this Node runs", () => {
-  expect(choose("24.1.0")).toMatchObject({ remedy: "npm install --save-dev miniflare" });
-  expect(choose("22.9.0")).toMatchObject({ remedy: expect.stringContaining("miniflare@4.") });
+test("without miniflare it is Node, and the remedy installs it", () => {
+  expect(choose("26.10.0")).toMatchObject({ remedy: "npm install --save-dev miniflare" });
 });
 
 test("miniflare is found from a subfolder, unless it needs a newer Node or is too old", () => {
   const folder = install("miniflare", "5.1.0");
-  expect(choose("22.19.0", join(project, "src"))).toEqual({ kind: "miniflare", folder });
-  expect(choose("20.20.2")).toMatchObject({ reason: expect.stringContaining("needs Node 22.19") });
+  expect(choose("26.3.0", join(project, "src"))).toEqual({ kind: "miniflare", folder });
+  expect(choose("26.2.0")).toMatchObject({ reason: expect.stringContaining("needs Node 26.3") });
   install("miniflare", "3.20250718.0");
-  expect(choose("24.1.0")).toMatchObject({ reason: expect.stringContaining("too old") });
+  expect(choose("26.10.0")).toMatchObject({ reason: expect.stringContaining("too old") });
 });
 
 test("wrangler's miniflare is found where pnpm keeps it", () => {
   const folder = install(".pnpm/w/node_modules/miniflare", "5.1.0");
   const wrangler = install(".pnpm/w/node_modules/wrangler", "4.1.0");
   symlinkSync(wrangler, join(project, "node_modules", "wrangler"), "junction");
-  expect(choose("24.1.0")).toEqual({ kind: "miniflare", folder });
+  expect(choose("26.10.0")).toEqual({ kind: "miniflare", folder });
 });

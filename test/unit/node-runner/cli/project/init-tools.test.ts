@@ -44,10 +44,10 @@ describe("package managers", () => {
     "packages: [apps/*]\nallowBuilds: { esbuild: false }",
   ])("pnpm's decisions go to the workspace's root, beside the user's: %j", (settings) => {
     write({ "pnpm-workspace.yaml": settings, "apps/api/package.json": "{}" });
-    planInit(join(folder, "apps", "api"), { nodeVersion: "20.20.0" }).draft.write();
+    planInit(join(folder, "apps", "api")).draft.write();
     expect(data("pnpm-workspace.yaml")).toMatchObject({
       packages: ["apps/*"],
-      allowBuilds: { esbuild: false, workerd: true, node: true, koffi: false },
+      allowBuilds: { esbuild: false, workerd: true, koffi: false },
     });
   });
 

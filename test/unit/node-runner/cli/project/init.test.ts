@@ -91,13 +91,6 @@ test("a Worker with only cloudflare.config.ts is refused, and one with both file
   expect(await init()).toContain("cloudflare.config.ts was not changed");
 });
 
-test("the package `node` is added only where wrangler refuses the machine's", () => {
-  const manifest = (nodeVersion: string) =>
-    planInit(folder, { nodeVersion }).draft.read("package.json");
-  expect(manifest("20.20.2")).toContain('"node":');
-  expect(manifest("22.19.0")).not.toContain('"node":');
-});
-
 test("a project that is no Worker keeps its files, scripts and tests", async () => {
   const manifest = '{"scripts":{"build":"tsc"},"devDependencies":{"jest":"29"}}';
   write({ "package.json": manifest, "tsconfig.json": "{}" });
