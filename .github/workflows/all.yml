@@ -40,4 +40,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: test/interop/generated-clients/go.mod
       - run: bash .ci/run ${{ matrix.arguments }}

@@ -116,7 +116,7 @@ async function checkServer(app: App, origin: string, store: Store<string>): Prom
     const signal = AbortSignal.timeout(PATIENTLY.timeout);
     return (await fetch(origin + path, { headers, signal })).text();
   };
-  await expect.poll(() => get("/"), PATIENTLY).toMatch(/>Winter sale<\/h1>[^]*>First<\/li>/);
+  await expect.poll(() => get("/"), PATIENTLY).toMatch(/>\s*Winter sale\s*<\/h1>[^]*>First<\/li>/);
   const session = crypto.randomUUID();
   await store.put(`sessions/${session}`, "Ada", { ttl: 3600 });
   for (const greeting of ["Welcome, Ada", "Welcome, Ada", "Welcome, Ada", "Too many visits"]) {

@@ -1,5 +1,6 @@
 /** Node members and serverless voters whose work takes time (`processor.ts`), and the ways to call them. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { assert } from "../../../shared/base/assert.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import type { PeerInbox } from "../../../shared/peer/host.ts";
 import { connect, type Store } from "../../../shared/sdk/client/index.ts";
@@ -118,7 +119,8 @@ async function startCluster({ world }: Run, count: number, costs: Costs, program
 
 export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
   const { prng } = run;
-  const program = currentProcess() as ProgramProcess;
+  const program = currentProcess();
+  assert(program instanceof ProgramProcess, "a scenario runs as a program");
   const cluster = await startCluster(run, count, costs, program);
   const { urls, servers, platform, putAt, outages, stop } = cluster;
   let dials = 0;
