@@ -6,9 +6,6 @@ import { DatabaseSync } from "node:sqlite";
 import { oneRow } from "../../../../worker/sql/sql.ts";
 import { NodeSql } from "../../../support/disks/node-sql.ts";
 
-/** Node has these methods, and its declarations lack them. */
-type Database = DatabaseSync & { serialize(): Uint8Array; deserialize(image: Uint8Array): void };
-
 /** What is stored beside the SQL tables. */
 interface Values {
   readonly pairs: ReadonlyMap<string, unknown>;
@@ -30,7 +27,7 @@ export interface StorageUser {
 export class ObjectStorage {
   /** The statements, pairs and alarms that were written. A small write is one billed row. */
   writeCount = 0;
-  readonly #database = new DatabaseSync(":memory:") as Database;
+  readonly #database = new DatabaseSync(":memory:");
   readonly #sql = new NodeSql(this.#database);
   #values: Values = { pairs: new Map(), alarm: null };
   #durable = this.#values;
