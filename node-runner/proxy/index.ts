@@ -13,6 +13,7 @@ import { CLOSE_ABNORMAL, CLOSE_SERVICE_RESTART } from "../../shared/wire/close-c
 import { checkSettings, createProxy } from "../../worker/proxy/index.ts";
 import type { ProxyOptions, ProxySettings } from "../../worker/proxy/index.ts";
 import type { AcceptSocket } from "../../worker/proxy/runtimes.ts";
+import { keepChunksApart } from "../network/http2/own-chunk.ts";
 import { addH2c } from "./h2c.ts";
 
 /** Options of `serveProxy`. */
@@ -65,7 +66,11 @@ export async function serveProxy(
     throw new Error("the request has no header Connection: Upgrade");
   });
   const server = createServer(
-    { IncomingMessage: UpgradesToWebSocket, keepAliveTimeout: KEEP_ALIVE_MILLISECONDS },
+    {
+      IncomingMessage: UpgradesToWebSocket,
+      ServerResponse: ChunkPerWrite,
+      keepAliveTimeout: KEEP_ALIVE_MILLISECONDS,
+    },
     (incoming, outgoing) => void serve(incoming, outgoing),
   );
   const h2c = addH2c(server, (incoming, outgoing) => void serve(incoming, outgoing));
@@ -154,6 +159,13 @@ class UpgradesToWebSocket extends IncomingMessage {
 
   set upgrade(isUpgrade: boolean | null) {
     this.isUpgrade = isUpgrade;
+  }
+}
+
+class ChunkPerWrite<Request extends IncomingMessage> extends ServerResponse<Request> {
+  override write(...args: [chunk: unknown, ...rest: unknown[]]): boolean {
+    keepChunksApart(this);
+    return super.write(...(args as Parameters<ServerResponse["write"]>));
   }
 }
 

@@ -4,6 +4,7 @@ import type { Socket } from "node:net";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import type { BodyReceiver, HttpHandler, HttpRequest, HttpResponse } from "./http-handler.ts";
 import { http } from "./node-http.ts";
+import { keepChunksApart } from "./own-chunk.ts";
 
 /** HTTP/1.1: tokens and forwarded headers fit in it. */
 const HTTP1_HEADER_BYTES_MAX = 64 * 1024;
@@ -113,7 +114,9 @@ class Http1Exchange implements HttpRequest, HttpResponse {
   }
 
   write(body: Bytes | string): boolean {
-    return !this.isOver && this.#response.write(body);
+    if (this.isOver) return false;
+    keepChunksApart(this.#response);
+    return this.#response.write(body);
   }
 
   end(body?: Bytes | string): void {

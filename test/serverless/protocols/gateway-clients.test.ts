@@ -1,10 +1,9 @@
 /** What clients of etcd's JSON gateway need from a deployed store, which has a secret and JWT keys. */
-import { once } from "node:events";
-import { request, type IncomingMessage } from "node:http";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { errorText, type TableCode } from "../../../shared/api/errors.ts";
 import { ETCD_VERSIONS } from "../../../shared/api/versions.ts";
 import { PATIENT, jsonOf, startServerless, type StrictEdge } from "../../edge/edge.ts";
+import { postForChunks } from "../../support/clients/http-chunks.ts";
 import { makeKey, secondsFromNow } from "../../support/clients/tokens.ts";
 import { makeTempDir, removeTempDir } from "../../support/processes/temp-dir.ts";
 
@@ -104,15 +103,12 @@ test.each(["", "/stores/acme"])("the member list of '%s' leads back to the edge"
 });
 
 test("each HTTP chunk of a busy watch is one message, as etcd3gw expects", async () => {
-  const watch = request(`${edge.url}/v3/watch`, {
-    method: "POST",
-    headers: { authorization: SECRET },
-  });
-  onTestFinished(() => void watch.destroy());
-  watch.end(JSON.stringify({ create_request: KEY }));
-  const [response] = (await once(watch, "response")) as [IncomingMessage];
-  const chunks: string[] = [];
-  response.on("data", (chunk: Buffer) => chunks.push(chunk.toString()));
+  using watch = postForChunks(
+    `${edge.url}/v3/watch`,
+    JSON.stringify({ create_request: KEY }),
+    SECRET,
+  );
+  await expect.poll(() => watch.chunks.join("")).toContain('"created"');
   const writers = Array.from({ length: 6 }, async () => {
     for (let count = 0; count < 10; count += 1) {
       await jsonOf(
@@ -125,8 +121,8 @@ test("each HTTP chunk of a busy watch is one message, as etcd3gw expects", async
     }
   });
   await Promise.all(writers);
-  await expect.poll(() => chunks.join("").match(/"kv"/g)).toHaveLength(60);
-  expect(chunks.filter((chunk) => !/^( |\{.*\}\n)$/.test(chunk))).toEqual([]);
+  await expect.poll(() => watch.chunks.join("").match(/"kv"/g)).toHaveLength(60);
+  expect(watch.chunks.filter((chunk) => !/^( |\{.*\}\n)$/.test(chunk))).toEqual([]);
 });
 
 test("a user has its own roles and limits, however it authenticates, and nothing once users are off", async () => {
