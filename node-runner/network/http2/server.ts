@@ -61,7 +61,7 @@ export interface Http2ServerOptions {
   readonly keepaliveTimeoutSeconds?: number;
   /**
    * HTTP/2 handshakes are held until this resolves, so that gRPC clients try another server.
-   * HTTP/1.1 is served at once.
+   * HTTP/1.1 is served at once, and a TLS client that offers both gets that.
    */
   readonly handshakesFrom?: Promise<unknown> | undefined;
   /** Sockets that listen already, with a connection limit and an `onError` of their own. */
@@ -137,7 +137,7 @@ export class Http2Server {
       ...tls,
       // Node copies `ALPNProtocols` into its buffer pool for each socket, which then keeps a whole
       // block of up to 64 KiB.
-      ALPNCallback: ({ protocols }) => PROTOCOLS.find((each) => protocols.includes(each)),
+      ALPNCallback: ({ protocols }) => this.#protocolAmong(protocols),
       handshakeTimeout: HANDSHAKE_SECONDS * 1000,
     });
     server.on("connection", (socket: Socket) => {
@@ -166,6 +166,12 @@ export class Http2Server {
       socket.destroy();
     });
     return server;
+  }
+
+  /** A health probe may offer both protocols, as curl and Node's `fetch` do. It must not be held like a gRPC client. */
+  #protocolAmong(offered: readonly string[]): string | undefined {
+    const preferred = this.#greets ? PROTOCOLS : PROTOCOLS.toReversed();
+    return preferred.find((each) => offered.includes(each));
   }
 
   async #admit(socket: TLSSocket): Promise<void> {

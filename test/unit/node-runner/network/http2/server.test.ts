@@ -98,6 +98,28 @@ describe("one port", () => {
     },
   );
 
+  test("until the server greets, a TLS client that offers both protocols gets HTTP/1.1", async () => {
+    const gate = Promise.withResolvers<void>();
+    const tls = { cert: CERTIFICATE, key: KEY };
+    await using late = await startEchoServer({ http2: { handshakesFrom: gate.promise }, tls });
+    const negotiated = async () => {
+      const ALPNProtocols = ["h2", "http/1.1"];
+      const socket = connectTls({
+        port: late.port,
+        host: "localhost",
+        ca: CERTIFICATE,
+        ALPNProtocols,
+      });
+      await once(socket, "secureConnect");
+      const { alpnProtocol } = socket;
+      socket.destroy();
+      return alpnProtocol;
+    };
+    expect(await negotiated()).toBe("http/1.1");
+    gate.resolve();
+    expect(await negotiated()).toBe("h2");
+  });
+
   test("an HTTP/1.1 request that comes octet by octet is understood", async () => {
     const whole = "PROPFIND /slow HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     const octets = whole.split("");
