@@ -113,7 +113,8 @@ test("a raised target ends with the first fast call", () => {
 
 test.for([
   { latency: 600, sizes: [40, 80] },
-  { latency: 3000, sizes: [60, 180] },
+  { latency: 3000, sizes: [40, 80] },
+  { latency: 6000, sizes: [25, 31] },
 ])(
   "once its store is idle, a window at a latency of $latency ms grows to $sizes",
   ({ latency, sizes }) => {
