@@ -53,7 +53,8 @@ export const DAMAGE_RACES = {
         stage.cluster.crash(stage.anyExcept(damaged, leader));
       damaged.disk.damageKey(SPOILED);
       await demandFailure(stage, damaged, get(SPOILED));
-      await demandRepair(stage, [damaged]);
+      // Provoking an older leader's snapshot takes a term of its own (`ProvokedCopy`).
+      await demandRepair(stage, [damaged], 1);
     },
   },
 
@@ -267,10 +268,14 @@ async function damageAtRandom(
 }
 
 /** Demands service until these members are whole again, and then from each of them. */
-async function demandRepair(stage: Stage, damaged: readonly SimMember[]): Promise<void> {
+async function demandRepair(
+  stage: Stage,
+  damaged: readonly SimMember[],
+  extraTerms = 0,
+): Promise<void> {
   const { world, members } = stage.cluster;
   const term = (): number => Math.max(...members.map(({ peer }) => peer?.raftStatus().term ?? 0));
-  const termMax = term() + TERMS_PER_DAMAGE_MAX * damaged.length;
+  const termMax = term() + TERMS_PER_DAMAGE_MAX * damaged.length + extraTerms;
   const deadline = world.now + REPAIR_MILLISECONDS_MAX;
   while (damaged.some(({ disk }) => disk.needsRepair)) {
     await demand(stage, "the repair", 0, () => world.now < deadline);
