@@ -173,3 +173,16 @@ describe("the Node of the cost gate", () => {
     expect(status).toBe(1);
   });
 });
+
+test("what npm start installs lacks no required peer, although it installs no peers", () => {
+  const missing = RUNTIME.flatMap((path) => {
+    const { peerDependencies = {}, peerDependenciesMeta = {} } = LOCKED[path] as {
+      peerDependencies?: Record<string, string>;
+      peerDependenciesMeta?: Record<string, { optional?: boolean }>;
+    };
+    return Object.keys(peerDependencies).filter(
+      (name) => !peerDependenciesMeta[name]?.optional && !RUNTIME.includes(`node_modules/${name}`),
+    );
+  });
+  expect(missing).toEqual([]);
+});
