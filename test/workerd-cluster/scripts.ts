@@ -8,7 +8,8 @@ import { makeTempDir, removeTempDir } from "../support/processes/temp-dir.ts";
 
 export const RELEASE_0_3 = "c00d536";
 export const RELEASE_0_4 = "3d876e5";
-export const LAST_RELEASE = "c17cb2c";
+export const RELEASE_0_5 = "c17cb2c";
+export const LAST_RELEASE = RELEASE_0_5;
 
 /** `entry` is relative to the project's root. */
 export function currentScript(entry: string): Promise<string> {

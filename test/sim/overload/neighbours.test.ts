@@ -1,9 +1,9 @@
 /** A client beside callers without a window: it loses no call to their load, and no protection from its own. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import type { connect } from "../../../shared/sdk/client/index.ts";
+import { releasedConnect } from "../../support/clients/released-client.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
-import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
+import { hasLastRelease } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, type CostlyStore } from "./peak.ts";
 
 /** With one call in flight each, they raise the latency to about 3.5 s. */
@@ -38,13 +38,10 @@ test.for([1, 3])("beside etcd's clients that rotate between %i members", (count)
 test.runIf(hasLastRelease()).for([1, 40])(
   "beside a client of 0.5.0 at a voter, in groups of %i",
   async (group) => {
-    const released = await importReleased<{ connect: typeof connect }>(
-      "shared/sdk/client/index.ts",
-      "c17cb2c",
-    );
+    const sdk = await releasedConnect();
     const setting = { ...COSTS, servers: "voters", count: 1, readShare: 0.5 } as const;
     await onCostlyStore(setting, 1, async (deployment) => {
-      await using other = deployment.connect("socket", released.connect);
+      await using other = deployment.connect("socket", sdk);
       const outcomes = await outcomesBeside(deployment, () => other.put("other", "v"), group);
       expect(outcomes).toEqual(new Set(["succeeded"]));
     });
@@ -55,13 +52,10 @@ test.runIf(hasLastRelease()).for([
   { name: "30 gets a second", getsAt: (step: number) => (step % 2) + 1 },
   { name: "one burst of 2000 gets", getsAt: (step: number) => (step === 300 ? 2000 : 0) },
 ])("beside $name of 0.5.0, a peak costs no lease", async ({ getsAt }) => {
-  const released = await importReleased<{ connect: typeof connect }>(
-    "shared/sdk/client/index.ts",
-    "c17cb2c",
-  );
+  const sdk = await releasedConnect();
   await onCostlyStore({ servers: "voters", count: 1, readShare: 0.5 }, 1, async (deployment) => {
     await using store = deployment.connect("socket");
-    await using reader = deployment.connect("socket", released.connect);
+    await using reader = deployment.connect("socket", sdk);
     await using bystander = deployment.connect("socket");
     const [lease] = await Promise.all([bystander.lease(10), store.put("k", "v"), reader.get("k")]);
     const puts: Promise<string>[] = [];

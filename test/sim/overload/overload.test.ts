@@ -7,9 +7,10 @@ import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import type { Store } from "../../../shared/sdk/client/index.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import { Attempts } from "../../../shared/transport/retry-loop.ts";
+import { releasedConnect } from "../../support/clients/released-client.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
-import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
+import { hasLastRelease } from "../../workerd-cluster/scripts.ts";
 import { BYSTANDERS, onCostlyStore, simulatePeak, type Setting } from "./peak.ts";
 
 /**
@@ -255,16 +256,13 @@ test.for(["members", "voters"] as const)(
 test.runIf(hasLastRelease()).for(["socket", "post"] as const)(
   "members protect themselves from clients of 0.5.0, which have no window (%s)",
   async (callers) => {
-    const client = await importReleased<{ connect: NonNullable<Setting["sdk"]> }>(
-      "shared/sdk/client/index.ts",
-      "c17cb2c",
-    );
+    const sdk = await releasedConnect();
     const setting = {
       servers: "members",
       count: 3,
       callers,
       readShare: 0.02,
-      sdk: client.connect,
+      sdk,
     } as const;
     const { phases, leasesLost, elections } = await simulatePeak(setting, 1);
     expect([leasesLost, elections]).toEqual([0, 0]);

@@ -4,9 +4,10 @@
  * @module-tag extended
  */
 import { expect, test } from "vitest";
+import { releasedConnect } from "../../support/clients/released-client.ts";
 import { disconnectCrowd, gatherCrowd, type CrowdFigures } from "../../support/crowd.ts";
 import { freshSeed } from "../../support/fresh-seed.ts";
-import { hasLastRelease, importReleased } from "../../workerd-cluster/scripts.ts";
+import { hasLastRelease } from "../../workerd-cluster/scripts.ts";
 import { onCostlyStore, type Setting } from "./peak.ts";
 
 const CLIENTS = 300;
@@ -66,10 +67,7 @@ test("spare sockets don't reach a slow voter as a second wave, once the edge's q
 test.runIf(hasLastRelease())(
   "the edge gets a crowd of 0.5.0 back, which adds sockets every few seconds",
   async () => {
-    const { connect: sdk } = await importReleased<{ connect: NonNullable<Setting["sdk"]> }>(
-      "shared/sdk/client/index.ts",
-      "c17cb2c",
-    );
+    const sdk = await releasedConnect();
     const socketCosts = { handshake: 5, edgeUpgrade: 3, edgeDial: 45 };
     const figures = await simulateCrowd(
       { servers: "members behind an edge", count: 1, slowest: "edge", socketCosts, sdk },

@@ -5,7 +5,7 @@ import { bundle } from "../../../node-runner/cli/dev/edge.ts";
 import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import type { LinkResponse } from "../../../shared/wire/link.ts";
 import { removeTempDir } from "../../support/processes/temp-dir.ts";
-import { checkOut, hasLastRelease } from "../../workerd-cluster/scripts.ts";
+import { RELEASE_0_5, checkOut, hasLastRelease } from "../../workerd-cluster/scripts.ts";
 
 const header = { revision: 7, raftTerm: 2 };
 const RESPONSES: readonly LinkResponse[] = [
@@ -15,7 +15,7 @@ const RESPONSES: readonly LinkResponse[] = [
   { method: "txn", header, succeeded: true, results: [] },
 ];
 
-test.runIf(hasLastRelease()).for(["bb54886", "c17cb2c"])(
+test.runIf(hasLastRelease()).for(["bb54886", RELEASE_0_5])(
   "the release %s ignores a result's busy time",
   async (release) => {
     const folder = checkOut(release);
