@@ -176,10 +176,7 @@ describe("the Node of the cost gate", () => {
 
 test("what npm start installs lacks no required peer, although it installs no peers", () => {
   const missing = RUNTIME.flatMap((path) => {
-    const { peerDependencies = {}, peerDependenciesMeta = {} } = LOCKED[path] as {
-      peerDependencies?: Record<string, string>;
-      peerDependenciesMeta?: Record<string, { optional?: boolean }>;
-    };
+    const { peerDependencies = {}, peerDependenciesMeta = {} } = LOCKED[path] ?? {};
     return Object.keys(peerDependencies).filter(
       (name) => !peerDependenciesMeta[name]?.optional && !RUNTIME.includes(`node_modules/${name}`),
     );
