@@ -1,8 +1,8 @@
 /** etcd's disk latency histograms, which its dashboards and alerts rely on. */
 import { statfs } from "node:fs/promises";
-import { exponentialBuckets, type Registry } from "prom-client";
+import { exponentialBuckets, Gauge, type Registry } from "prom-client";
 import { Distributions } from "../system/metrics/distribution.ts";
-import { readMetrics, registerGauge } from "../system/metrics/read-metrics.ts";
+import { readMetrics } from "../system/metrics/read-metrics.ts";
 
 /** Receives disk latencies, in seconds. */
 export interface DiskTimes {
@@ -62,21 +62,23 @@ export function addDiskSpaceMetrics(
     data: dataDir,
     ...(walDir !== undefined && { wal: walDir }),
   });
-  const add = (name: string, help: string, blocks: "blocks" | "bavail") =>
-    registerGauge({
-      name,
-      help,
-      labelNames: ["directory"],
-      registers: [registry],
-      async collect() {
-        for (const [directory, path] of directories) {
-          // A directory that was removed has no sample. The member logs that by itself.
-          const stats = await statfs(path).catch(() => undefined);
-          if (stats === undefined) this.remove({ directory });
-          else this.set({ directory }, stats[blocks] * stats.bsize);
-        }
-      },
-    });
+  const add = (name: string, help: string, blocks: "blocks" | "bavail"): void =>
+    registry.registerMetric(
+      new Gauge({
+        name,
+        help,
+        labelNames: ["directory"],
+        registers: [],
+        async collect() {
+          for (const [directory, path] of directories) {
+            // A directory that was removed has no sample. The member logs that by itself.
+            const stats = await statfs(path).catch(() => undefined);
+            if (stats === undefined) this.remove({ directory });
+            else this.set({ directory }, stats[blocks] * stats.bsize);
+          }
+        },
+      }),
+    );
   add("quorate_disk_size_bytes", "Size of the file system that holds the directory.", "blocks");
   add("quorate_disk_available_bytes", "Space left there for this member.", "bavail");
 }

@@ -3,11 +3,11 @@
  * which are read at scrape time. As in etcd, every method and code starts at zero, so that rates
  * include the first call.
  */
-import { Histogram, type Registry } from "prom-client";
+import { Counter, Histogram, type Registry } from "prom-client";
 import { STATUS } from "../../../shared/api/errors.ts";
 import type { GrpcQueue } from "../../network/grpc/grpc-queue.ts";
 import type { GrpcObserver, MethodInfo } from "../../network/grpc/service.ts";
-import { readMetrics, registerCounter } from "../../system/metrics/read-metrics.ts";
+import { readMetrics } from "../../system/metrics/read-metrics.ts";
 
 /**
  * Distinct client API versions in the metrics. Each is a row of /metrics, and clients choose
@@ -61,7 +61,7 @@ export function registerQueueMetrics(registry: Registry, queue: GrpcQueue): void
 export function createGrpcMetrics(options: GrpcMetricsOptions): GrpcObserver {
   const counts = new Map<MethodInfo, MethodCounts>();
   const bytes = { received: 0, sent: 0 };
-  const registers = [options.registry];
+  const { registry } = options;
   const labels = ["grpc_method", "grpc_service", "grpc_type"];
 
   const of = (info: MethodInfo): MethodCounts => {
@@ -78,45 +78,49 @@ export function createGrpcMetrics(options: GrpcMetricsOptions): GrpcObserver {
     help: string,
     value: (each: MethodCounts) => number,
   ): void => {
-    registerCounter({
-      name,
-      help,
-      labelNames: labels,
-      registers,
-      collect() {
-        this.reset();
-        for (const [info, each] of counts) this.inc(labelsOf(info), value(each));
-      },
-    });
+    registry.registerMetric(
+      new Counter({
+        name,
+        help,
+        labelNames: labels,
+        registers: [],
+        collect() {
+          this.reset();
+          for (const [info, each] of counts) this.inc(labelsOf(info), value(each));
+        },
+      }),
+    );
   };
   countMethods("grpc_server_started_total", "Calls started.", (each) => each.started);
   countMethods("grpc_server_msg_received_total", "Messages received.", (each) => each.received);
   countMethods("grpc_server_msg_sent_total", "Messages sent.", (each) => each.sent);
-  registerCounter({
-    name: "grpc_server_handled_total",
-    help: "Calls completed, by code.",
-    labelNames: ["grpc_code", ...labels],
-    registers,
-    collect() {
-      this.reset();
-      for (const [info, each] of counts) {
-        for (const [code, count] of each.handled) {
-          this.inc({ grpc_code: CODE_NAMES[code] ?? String(code), ...labelsOf(info) }, count);
+  registry.registerMetric(
+    new Counter({
+      name: "grpc_server_handled_total",
+      help: "Calls completed, by code.",
+      labelNames: ["grpc_code", ...labels],
+      registers: [],
+      collect() {
+        this.reset();
+        for (const [info, each] of counts) {
+          for (const [code, count] of each.handled) {
+            this.inc({ grpc_code: CODE_NAMES[code] ?? String(code), ...labelsOf(info) }, count);
+          }
         }
-      }
-    },
-  });
+      },
+    }),
+  );
   const unary: VersionCounts = new Map([[UNKNOWN_VERSION, 0]]);
   const streams: VersionCounts = new Map([[UNKNOWN_VERSION, 0]]);
-  countClients(registers, { unary, stream: streams });
-  countBytes(registers, "received", () => bytes.received);
-  countBytes(registers, "sent", () => bytes.sent);
+  countClients(registry, { unary, stream: streams });
+  countBytes(registry, "received", () => bytes.received);
+  countBytes(registry, "sent", () => bytes.sent);
   const seconds = options.extensive
     ? new Histogram({
         name: "grpc_server_handling_seconds",
         help: "How long calls took.",
         labelNames: labels,
-        registers,
+        registers: [registry],
       })
     : undefined;
 
@@ -155,35 +159,35 @@ function countVersion(counts: VersionCounts, version: string): void {
   else countVersion(counts, UNKNOWN_VERSION);
 }
 
-function countClients(registers: Registry[], byType: Record<string, VersionCounts>): void {
-  registerCounter({
-    name: "etcd_server_client_requests_total",
-    help: "Calls and streams that began, by the API version of the client.",
-    labelNames: ["client_api_version", "type"],
-    registers,
-    collect() {
-      this.reset();
-      for (const [type, counts] of Object.entries(byType)) {
-        for (const [version, count] of counts) {
-          this.inc({ client_api_version: version, type }, count);
+function countClients(registry: Registry, byType: Record<string, VersionCounts>): void {
+  registry.registerMetric(
+    new Counter({
+      name: "etcd_server_client_requests_total",
+      help: "Calls and streams that began, by the API version of the client.",
+      labelNames: ["client_api_version", "type"],
+      registers: [],
+      collect() {
+        this.reset();
+        for (const [type, counts] of Object.entries(byType)) {
+          for (const [version, count] of counts) {
+            this.inc({ client_api_version: version, type }, count);
+          }
         }
-      }
-    },
-  });
+      },
+    }),
+  );
 }
 
-function countBytes(
-  registers: Registry[],
-  direction: "received" | "sent",
-  value: () => number,
-): void {
-  registerCounter({
-    name: `etcd_network_client_grpc_${direction}_bytes_total`,
-    help: `Bytes ${direction} by gRPC clients' calls.`,
-    registers,
-    collect() {
-      this.reset();
-      this.inc(value());
-    },
-  });
+function countBytes(registry: Registry, direction: "received" | "sent", value: () => number): void {
+  registry.registerMetric(
+    new Counter({
+      name: `etcd_network_client_grpc_${direction}_bytes_total`,
+      help: `Bytes ${direction} by gRPC clients' calls.`,
+      registers: [],
+      collect() {
+        this.reset();
+        this.inc(value());
+      },
+    }),
+  );
 }

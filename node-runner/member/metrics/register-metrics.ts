@@ -2,14 +2,14 @@
  * A member's metrics under etcd's names, read at scrape time. Metrics that Quorate doesn't count
  * are absent, since a constant zero would mislead.
  */
-import { Gauge } from "prom-client";
+import { Counter, Gauge } from "prom-client";
 import type { Registry } from "prom-client";
 import { backupMetrics, COUNT_METRICS, STATUS_METRICS } from "../../../shared/peer/metrics.ts";
 import type { Peer } from "../../../shared/peer/peer.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from "../../../shared/api/versions.ts";
 import type { CallContext } from "../../../shared/peer/services.ts";
-import { readMetrics, registerCounter, registerGauge } from "../../system/metrics/read-metrics.ts";
+import { readMetrics } from "../../system/metrics/read-metrics.ts";
 
 const BETA_GATES: ReadonlySet<string> = new Set([
   "AllBeta",
@@ -37,9 +37,9 @@ export function addServerMetrics(
   labelled("etcd_server_id", "This member.", "server_id", memberId.toString(16));
   const { gauge } = readMetrics(registry, () => peer.services.maintenance.status(CALL));
   for (const { name, help, read } of STATUS_METRICS) gauge(name, help, read);
-  addAlarms(registers, peer);
+  addAlarms(registry, peer);
   addCounts(registry, peer);
-  addPromotions(registers, peer);
+  addPromotions(registry, peer);
 }
 
 /** Exports the state of `--feature-gates`. */
@@ -55,33 +55,37 @@ export function addFeatureMetrics(registry: Registry, gates: ReadonlyMap<string,
   }
 }
 
-function addAlarms(registers: Registry[], peer: Peer): void {
-  registerGauge({
-    name: "etcd_debugging_server_alarms",
-    help: "Alarms that are raised.",
-    labelNames: ["alarm_type", "server_id"],
-    registers,
-    async collect() {
-      this.reset();
-      const { alarms } = await peer.services.maintenance.status(CALL);
-      for (const { alarm, member } of alarms) {
-        this.set({ alarm_type: alarm.toUpperCase(), server_id: member.toString(16) }, 1);
-      }
-    },
-  });
+function addAlarms(registry: Registry, peer: Peer): void {
+  registry.registerMetric(
+    new Gauge({
+      name: "etcd_debugging_server_alarms",
+      help: "Alarms that are raised.",
+      labelNames: ["alarm_type", "server_id"],
+      registers: [],
+      async collect() {
+        this.reset();
+        const { alarms } = await peer.services.maintenance.status(CALL);
+        for (const { alarm, member } of alarms) {
+          this.set({ alarm_type: alarm.toUpperCase(), server_id: member.toString(16) }, 1);
+        }
+      },
+    }),
+  );
 }
 
-function addPromotions(registers: Registry[], peer: Peer): void {
-  registerCounter({
-    name: "etcd_server_learner_promote_failures",
-    help: "Learners that this member refused to promote as the leader.",
-    labelNames: ["Reason"],
-    registers,
-    collect() {
-      this.reset();
-      for (const [Reason, count] of peer.counts().promotionsRefused) this.inc({ Reason }, count);
-    },
-  });
+function addPromotions(registry: Registry, peer: Peer): void {
+  registry.registerMetric(
+    new Counter({
+      name: "etcd_server_learner_promote_failures",
+      help: "Learners that this member refused to promote as the leader.",
+      labelNames: ["Reason"],
+      registers: [],
+      collect() {
+        this.reset();
+        for (const [Reason, count] of peer.counts().promotionsRefused) this.inc({ Reason }, count);
+      },
+    }),
+  );
 }
 
 /** Exports the counters that the replication core keeps in plain numbers. */

@@ -1,7 +1,6 @@
 /** etcd's metrics of the connections between members. */
 import { Counter, exponentialBuckets, Gauge } from "prom-client";
 import type { Registry } from "prom-client";
-import { registerCounter } from "../../system/metrics/read-metrics.ts";
 import type { PeerTransport } from "../../../shared/peer/host.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import type { Services } from "../../../shared/peer/services.ts";
@@ -41,16 +40,18 @@ function bytesBy(
 ): (member: string, bytes: number) => void {
   const sums = new Map<string, number>();
   const direction = label === "To" ? "sent" : "received";
-  registerCounter({
-    name: `etcd_network_peer_${direction}_bytes_total`,
-    help: `Bytes ${direction}, by the other member.`,
-    labelNames: [label],
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const [member, bytes] of sums) this.inc({ [label]: hexId(member) }, bytes);
-    },
-  });
+  registry.registerMetric(
+    new Counter({
+      name: `etcd_network_peer_${direction}_bytes_total`,
+      help: `Bytes ${direction}, by the other member.`,
+      labelNames: [label],
+      registers: [],
+      collect() {
+        this.reset();
+        for (const [member, bytes] of sums) this.inc({ [label]: hexId(member) }, bytes);
+      },
+    }),
+  );
   return (member, bytes) => {
     sums.set(member, (sums.get(member) ?? 0) + bytes);
   };

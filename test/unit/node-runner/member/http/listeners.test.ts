@@ -1,8 +1,7 @@
 /** Tests that bad input to an HTTP route ends at most that request, never the process. */
 import { PassThrough } from "node:stream";
-import { Registry } from "prom-client";
+import { Gauge, Registry } from "prom-client";
 import { describe, expect, test, vi } from "vitest";
-import { registerGauge } from "../../../../../node-runner/system/metrics/read-metrics.ts";
 import { serveFetch } from "../../../../../node-runner/member/http/fetch-adapter.ts";
 import { memberHealth } from "../../../../../node-runner/member/http/health.ts";
 import { metricsRoutes } from "../../../../../node-runner/member/http/routes.ts";
@@ -71,7 +70,9 @@ describe("serveFetch", () => {
 test.each(["/metrics", "/health"])("an error in %s reaches the listener", async (target) => {
   const registry = new Registry();
   const broken = new Error("the member stops");
-  registerGauge({ name: "a", help: "b", registers: [registry], collect: () => raise(broken) });
+  registry.registerMetric(
+    new Gauge({ name: "a", help: "b", registers: [], collect: () => raise(broken) }),
+  );
   const services = new MemoryServices();
   Object.assign(services.maintenance, { status: () => Promise.reject(broken) });
   const routes = metricsRoutes(memberHealth(services), registry, { health() {}, check() {} });
