@@ -326,9 +326,13 @@ export class SqlBackend implements Backend {
     this.checksums.coverage = coverage;
   }
 
-  /** Empties the journal into the pages. The platform reclaims free pages itself. */
-  async defragment(): Promise<void> {
+  /**
+   * The platform reclaims free pages itself, so an ordinary defragmentation does nothing. With `isFresh`, it empties
+   * the journal into the pages, because the journal may still hold deleted rows.
+   */
+  async defragment(options?: { readonly isFresh?: boolean }): Promise<void> {
     this.#assertUsable();
+    if (options?.isFresh !== true) return;
     const tables = this.#tables;
     const isSwept = tables.sweep?.();
     if (isSwept === undefined) return;

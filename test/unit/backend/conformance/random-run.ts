@@ -78,7 +78,9 @@ async function randomRun(backend: Backend, prng: Prng, replay: string): Promise<
       }
     });
     if (prng.chance(0.1)) backend.flush();
-    if (prng.chance(0.03)) defragmentations.push(backend.defragment());
+    if (prng.chance(0.03)) {
+      defragmentations.push(backend.defragment(), backend.defragment({ isFresh: true }));
+    }
     // Lets a backend's background work run between the steps.
     if (prng.chance(0.2)) await new Promise((resolve) => setImmediate(resolve));
     const options = randomRange(prng);

@@ -245,7 +245,16 @@ test("a second shadow ends the first", async () => {
   expect(backend.get("key", utf8("a"))).toEqual(utf8("second"));
 });
 
-test("a defragmentation that fails in a write aborts the turn", async () => {
+test("an ordinary defragmentation runs no SQL, so it is not billed", async () => {
+  const sql = new NodeSql();
+  const backend = new SqlBackend(sql);
+  backend.apply(1, (writer) => writer.put("key", utf8("a"), EMPTY));
+  const exec = vi.spyOn(sql, "exec");
+  await backend.defragment();
+  expect(exec).not.toHaveBeenCalled();
+});
+
+test("a fresh defragmentation that fails in a write aborts the turn", async () => {
   const sql = new NodeSql();
   const backend = new SqlBackend(sql);
   const fatal = vi.fn<(error: Error) => void>();
@@ -255,6 +264,6 @@ test("a defragmentation that fails in a write aborts the turn", async () => {
   vi.spyOn(sql, "exec").mockImplementation(() => {
     throw fault;
   });
-  await expect(backend.defragment()).rejects.toBe(fault);
+  await expect(backend.defragment({ isFresh: true })).rejects.toBe(fault);
   expect(fatal).toHaveBeenCalledWith(fault);
 });
