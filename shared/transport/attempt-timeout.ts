@@ -7,7 +7,7 @@ import { limit, runtimeTimer } from "../base/time/timers.ts";
 import type { Schedule, WaitBounds } from "../base/time/timers.ts";
 import type { Aborter } from "./aborter.ts";
 import { PROBE_DELAY_DECAY, PROBE_DELAY_FACTOR, TURN_MILLISECONDS_MIN } from "./call-tuning.ts";
-import { isEndpointFailure, type EndpointHealth } from "./endpoint-health.ts";
+import { isEndpointFailure, type QueueHealth } from "./endpoint-health.ts";
 import { raceEndpoints, type Race } from "./endpoint-race.ts";
 import { endpointsOf, type Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";
@@ -26,7 +26,7 @@ export interface AttemptPlan<Each extends Endpoint> {
   /** The longest wait for a silent endpoint, however long its share is. */
   readonly shareMax: number;
   /** With this, a small call outlasts its turn at a busy endpoint, since it would only queue again at the next one. */
-  readonly health?: EndpointHealth | undefined;
+  readonly health?: QueueHealth | undefined;
   /** Sends only a hello. If there is an aborter, that replaces the timeout. */
   probe(
     endpoint: Each,
@@ -81,7 +81,7 @@ function probingTimer(delay: number, probe: () => Promise<unknown>): Schedule {
 /** Returns a timer that expires with the turn, unless the endpoint is busy. It then expires once a probe has failed. */
 function keepaliveTimer<Each extends Endpoint>(
   turn: WaitBounds,
-  health: EndpointHealth,
+  health: QueueHealth,
   plan: AttemptPlan<Each>,
 ): Schedule {
   return (milliseconds, expire) => {

@@ -1,12 +1,18 @@
 /**
- * The rule for leaving an endpoint, to which every path of the client and the edge reports its failures.
+ * The record of an endpoint's health, and the rule for leaving an endpoint. The paths of the client and the edge report
+ * responses to the record, and failures to the rule.
+ *
  * A call that leaves a busy endpoint only queues again at the next one. And since its clients all time out together,
  * they would move as a herd, and use one member at a time.
  */
 import type { RpcError } from "../api/errors.ts";
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import type { DelayWindow } from "../base/delay-window.ts";
-import { CONVOY_MILLISECONDS, SILENCE_MILLISECONDS } from "./call-tuning.ts";
+import {
+  COMMITTING_MILLISECONDS,
+  CONVOY_MILLISECONDS,
+  SILENCE_MILLISECONDS,
+} from "./call-tuning.ts";
 import type { Ring } from "./endpoints.ts";
 import type { Endpoint } from "./platform.ts";
 
@@ -26,7 +32,7 @@ export type FailureKind =
 
 /**
  * Leaves the endpoint if this failure counts against it, and returns whether it counts.
- * `isServing` says that the endpoint is completing other calls, so that a queue explains a timeout.
+ * `isServing` is the `isServingQueue` of its record, if the caller has one.
  */
 export function reportFailure(
   ring: Pick<Ring, "leave">,
@@ -58,44 +64,81 @@ export function isEndpointFailure(error: unknown): boolean {
   return (status === "unavailable" || status === "deadlineExceeded") && !isOverloaded(error);
 }
 
-/** What other calls have recently heard from an endpoint. */
-export interface EndpointHealth {
-  readonly isBusy: boolean;
-  readonly isSilent: boolean;
-  heard(): void;
-}
-
-/** What the calls of one window have heard from an endpoint, where no socket's keepalive tells. */
-export class WindowHealth implements EndpointHealth {
-  readonly #window: DelayWindow;
-  readonly #now: () => number;
+/**
+ * When an endpoint was last heard, and when it last served a call. The two differ, because a member that can't commit
+ * still responds to probes. A socket has one record, a call window has one for each endpoint (`WindowHealth`), and so
+ * has an edge's isolate (`member-health.ts`).
+ */
+export class EndpointHealth {
+  protected readonly now: () => number;
   #heardAt = -Infinity;
   #servedAt = -Infinity;
 
+  constructor(now: () => number) {
+    this.now = now;
+  }
+
+  get isSilent(): boolean {
+    return !this.wasHeardWithin(SILENCE_MILLISECONDS);
+  }
+
+  /** Whether it completes other calls, so that a queue explains a timeout. */
+  get isServingQueue(): boolean {
+    return this.hasServedWithin(COMMITTING_MILLISECONDS);
+  }
+
+  /** Reports any sign of life. */
+  heard(): void {
+    this.#heardAt = this.now();
+  }
+
+  /** Reports a call that has succeeded. */
+  served(): void {
+    this.heard();
+    this.#servedAt = this.#heardAt;
+  }
+
+  wasHeardWithin(milliseconds: number): boolean {
+    return this.isRecent(this.#heardAt, milliseconds);
+  }
+
+  protected hasServedWithin(milliseconds: number): boolean {
+    return this.isRecent(this.#servedAt, milliseconds);
+  }
+
+  /** The edge uses the wall clock. After that has jumped back, an old time must not stay recent. */
+  protected isRecent(time: number, milliseconds: number): boolean {
+    return Math.abs(this.now() - time) < milliseconds;
+  }
+}
+
+/** A record that also knows whether calls wait in a queue, so that a late response doesn't suggest a failure. */
+export interface QueueHealth extends EndpointHealth {
+  readonly isBusy: boolean;
+}
+
+/**
+ * What the calls of one window have heard from an endpoint, where no socket's keepalive tells. Windows don't share a
+ * record, because a get that succeeds doesn't show that the member commits writes.
+ */
+export class WindowHealth extends EndpointHealth implements QueueHealth {
+  readonly #window: DelayWindow;
+
   constructor(window: DelayWindow, now: () => number) {
+    super(now);
     this.#window = window;
-    this.#now = now;
   }
 
   get isBusy(): boolean {
     return this.#window.size < Infinity;
   }
 
-  get isSilent(): boolean {
-    return this.#now() - this.#heardAt > SILENCE_MILLISECONDS;
+  override get isServingQueue(): boolean {
+    return this.isBusy && this.hasServedWithin(CONVOY_MILLISECONDS);
   }
 
-  /** Whether a queue explains a timeout. A member that can't commit still responds to probes, so they don't count. */
-  get isServingQueue(): boolean {
-    return this.isBusy && this.#now() - this.#servedAt <= CONVOY_MILLISECONDS;
-  }
-
-  heard(): void {
-    this.#heardAt = this.#now();
-  }
-
-  served(): void {
-    this.heard();
-    this.#servedAt = this.#heardAt;
+  /** A window's clock is monotonic, and its bounds are inclusive. */
+  protected override isRecent(time: number, milliseconds: number): boolean {
+    return this.now() - time <= milliseconds;
   }
 }

@@ -395,7 +395,7 @@ export class LinkCaller implements Caller {
     // A relay has no member ID. Its end says nothing about the endpoint.
     const isRelay = connection.welcome?.server === "intermediary";
     const ring = isRelay ? { leave: () => endpoints.become("disconnected") } : endpoints;
-    if (reportFailure(ring, connection.endpoint, kind, error, connection.isCommitting))
+    if (reportFailure(ring, connection.endpoint, kind, error, connection.isServingQueue))
       this.#transition({ kind: "idle" });
   }
 

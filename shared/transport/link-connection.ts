@@ -43,8 +43,8 @@ import {
   withOutcome,
 } from "./caller.ts";
 import type { WatchHandle, WatchListener } from "./caller.ts";
-import { COMMITTING_MILLISECONDS } from "./call-tuning.ts";
 import { ClusterGuard } from "./cluster-guard.ts";
+import { EndpointHealth } from "./endpoint-health.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector } from "./failure-detector.ts";
 import { LinkOutbox } from "./link-outbox.ts";
@@ -110,8 +110,8 @@ export class LinkConnection {
    * voter that hangs, so until the next frame a probe is a call, and a pong counts for nothing.
    */
   #isDoubted = false;
-  /** When a write last succeeded. */
-  #wroteAt = -Infinity;
+  /** Only writes report to it. The socket's silence is counted by `#detector`. */
+  readonly #health = new EndpointHealth(() => this.#now());
   readonly #greeting: Greeting;
   readonly #options: ConnectionOptions;
 
@@ -155,8 +155,8 @@ export class LinkConnection {
   }
 
   /** @internal Whether the member completes writes. If it also reports a timeout, it is busy and not stuck. */
-  get isCommitting(): boolean {
-    return this.#now() - this.#wroteAt < COMMITTING_MILLISECONDS;
+  get isServingQueue(): boolean {
+    return this.#health.isServingQueue;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -339,7 +339,7 @@ export class LinkConnection {
       case "result": {
         const call = this.#settle(frame.id);
         // A function may have run at the edge, or have written nothing.
-        if (call?.write && frame.response.method !== "run") this.#wroteAt = this.#now();
+        if (call?.write && frame.response.method !== "run") this.#health.served();
         call?.resolve(frame.response);
         return;
       }

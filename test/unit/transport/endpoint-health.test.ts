@@ -1,8 +1,14 @@
-/** The rule for leaving an endpoint: which errors count against it, for each kind of failure. */
+/** Which errors count against an endpoint, for each kind of failure, and how long its record's evidence lasts. */
 import { expect, test, vi } from "vitest";
 import { RpcError, rpcError } from "../../../shared/api/errors.ts";
 import { deadlineError } from "../../../shared/transport/caller.ts";
-import { reportFailure, type FailureKind } from "../../../shared/transport/endpoint-health.ts";
+import {
+  EndpointHealth,
+  WindowHealth,
+  reportFailure,
+  type FailureKind,
+} from "../../../shared/transport/endpoint-health.ts";
+import { untyped } from "../../support/untyped.ts";
 
 const ENDPOINT = { name: "m1", link: vi.fn(), dial: vi.fn() };
 const ERRORS = {
@@ -32,4 +38,37 @@ test.each<[FailureKind, boolean, string[]]>([
     expect(reportFailure({ leave }, ENDPOINT, kind, error, isServing), name).toBe(counts);
     expect(leave.mock.calls, name).toEqual(counts ? [[ENDPOINT, error]] : []);
   }
+});
+
+const RECORDS = {
+  socket: (now: () => number) => new EndpointHealth(now),
+  window: (now: () => number) => new WindowHealth(untyped({ size: 10 }), now),
+};
+
+test.each([
+  { owner: "socket", silentAt: 900, stuckAt: 2000 },
+  { owner: "window", silentAt: 901, stuckAt: 2501 },
+] as const)(
+  "a $owner's record is silent $silentAt ms after a call, and stops serving after $stuckAt ms",
+  ({ owner, silentAt, stuckAt }) => {
+    let now = 0;
+    const health = RECORDS[owner](() => now);
+    expect(health).toMatchObject({ isSilent: true, isServingQueue: false });
+    health.served();
+    now = silentAt - 1;
+    expect(health.isSilent).toBe(false);
+    now = silentAt;
+    expect(health.isSilent).toBe(true);
+    now = stuckAt - 1;
+    expect(health.isServingQueue).toBe(true);
+    now = stuckAt;
+    health.heard();
+    expect(health).toMatchObject({ isSilent: false, isServingQueue: false });
+  },
+);
+
+test("no queue explains a timeout while the window is unlimited", () => {
+  const health = new WindowHealth(untyped({ size: Infinity }), () => 0);
+  health.served();
+  expect(health).toMatchObject({ isBusy: false, isServingQueue: false });
 });

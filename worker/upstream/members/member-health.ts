@@ -12,11 +12,7 @@
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
-import {
-  COMMITTING_MILLISECONDS,
-  SILENCE_MILLISECONDS,
-} from "../../../shared/transport/call-tuning.ts";
-import type { EndpointHealth } from "../../../shared/transport/endpoint-health.ts";
+import { EndpointHealth, type QueueHealth } from "../../../shared/transport/endpoint-health.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import { DialWindow } from "./dial-window.ts";
 import { isRecent } from "./is-recent.ts";
@@ -45,7 +41,8 @@ export interface WritesEnd {
   readonly hasBackpressure: boolean;
 }
 
-export class HealthRecord implements EndpointHealth {
+/** Only a write that has waited in the member's queue counts as served. */
+export class HealthRecord extends EndpointHealth implements QueueHealth {
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
@@ -58,27 +55,20 @@ export class HealthRecord implements EndpointHealth {
   #acceptedMilliseconds = 0;
   /** When another member last accepted a probe while this one's dials were waiting. */
   #outrunAt = -Infinity;
-  #heardAt = -Infinity;
   #racedAt = -Infinity;
   /** When the newest of the dials that it has accepted began. */
   #newestDialAt = -Infinity;
   #probedAt = -Infinity;
   #busyAt = -Infinity;
-  #servedAt = -Infinity;
   #hedgeLosses = 0;
+
+  constructor() {
+    super(() => Date.now());
+  }
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
   get isBusy(): boolean {
     return isRecent(this.#busyAt, BUSY_MILLISECONDS);
-  }
-
-  get isSilent(): boolean {
-    return !this.wasHeardWithin(SILENCE_MILLISECONDS);
-  }
-
-  /** Whether it completes queued writes, so that its queue explains a timeout. */
-  get isServingQueue(): boolean {
-    return isRecent(this.#servedAt, COMMITTING_MILLISECONDS);
   }
 
   /** Whether the sockets that wait for it should dial the next member too. */
@@ -93,15 +83,14 @@ export class HealthRecord implements EndpointHealth {
 
   /** Reports the member's response to writes that were sent together. */
   writesEnded({ sentAt, hasSuccess, hasBackpressure }: WritesEnd): void {
-    const now = Date.now();
     this.heard();
-    if (!hasBackpressure && now - sentAt <= QUEUED_WRITE_MILLISECONDS) return;
+    if (!hasBackpressure && Date.now() - sentAt <= QUEUED_WRITE_MILLISECONDS) return;
     this.queued();
-    if (hasSuccess) this.#servedAt = now;
+    if (hasSuccess) this.served();
   }
 
-  heard(): void {
-    this.#heardAt = Date.now();
+  override heard(): void {
+    super.heard();
     this.hasFailed = false;
   }
 
@@ -114,10 +103,6 @@ export class HealthRecord implements EndpointHealth {
   readEnded(hasLostHedge: boolean): boolean {
     this.#hedgeLosses = hasLostHedge ? (this.#hedgeLosses + 1) % HEDGE_LOSSES_MAX : 0;
     return hasLostHedge && this.#hedgeLosses === 0;
-  }
-
-  wasHeardWithin(milliseconds: number): boolean {
-    return isRecent(this.#heardAt, milliseconds);
   }
 
   /** Returns whether the caller is the one to test the member now. */
