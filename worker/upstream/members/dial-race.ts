@@ -15,10 +15,11 @@ import { LIMITS } from "../../../shared/base/limits.ts";
 import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import type { SocketLike } from "../../../shared/transport/platform.ts";
+import { STALL_MILLISECONDS } from "./dial-history.ts";
 import type { DialWindow, Place } from "./dial-window.ts";
 import { withMember } from "./failover.ts";
 import { DialTimeoutError, MemberDial } from "./member-dial.ts";
-import { STALL_MILLISECONDS, type HealthTable } from "./member-health.ts";
+import type { HealthTable } from "./member-health.ts";
 import type { Member, Members } from "./members.ts";
 
 /** A probe belongs to another request, which may be unable to wake this one. So a socket polls for the verdict. */
@@ -101,13 +102,13 @@ export class DialRace {
     this.#reportCrowd();
     this.#window.renew(this.#place);
     const listen = (socket: SocketLike): void => this.#waiter.listen(member, socket);
-    const dial = new MemberDial(member, this.#health.of(member), listen);
+    const dial = new MemberDial(member, this.#health.of(member).dials, listen);
     this.#dials.add(dial);
     this.#reportFrom = this.#probeFrom = STALL_MILLISECONDS;
     dial.open().then((socket) => this.#winner.resolve({ dial, socket }), turn.reject);
     const check = (waited: number): void => {
       const mustEnd = waited >= this.#millisecondsMax(dial);
-      const isOutrun = dial.health.isOutrun && waited >= LIMITS.clientConnectMilliseconds;
+      const isOutrun = dial.history.isOutrun && waited >= LIMITS.clientConnectMilliseconds;
       if (mustEnd || isOutrun) {
         dial.isOverdue = true;
         if (mustEnd) dial.abort();
@@ -130,7 +131,7 @@ export class DialRace {
   /** Makes the reports, retries and probes that are due. */
   #keepDialing(dial: MemberDial, waited: number): void {
     // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
-    if (dial.health.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#place);
+    if (dial.history.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#place);
     if (!this.#isCrowded) return;
     if (waited >= this.#reportFrom) {
       this.#reportFrom = waited + STALL_MILLISECONDS;
@@ -141,7 +142,7 @@ export class DialRace {
     // If all clients have short timeouts, only the first probes for one that has left can move the isolate on.
     if (isClosed && waited >= LIMITS.clientConnectMilliseconds) return;
     const mayProbe = waited >= this.#probeFrom && this.#extraDials < EXTRA_DIALS_MAX.probes;
-    if (!mayProbe || !dial.health.claimProbe()) return;
+    if (!mayProbe || !dial.history.claimProbe()) return;
     // A request may have only six connections pending, so a socket lets its probes end before it sends more.
     this.#probeFrom = waited + LIMITS.clientConnectMilliseconds;
     this.#extraDials += this.#members.count;
@@ -162,9 +163,9 @@ export class DialRace {
     return this.#wasCrowded;
   }
 
-  #millisecondsMax({ member, health }: MemberDial): number {
+  #millisecondsMax({ member, history }: MemberDial): number {
     // An address that has never worked may be wrong, and its client should hear that in time.
-    const isKnown = member.isServerless === true || health.hasAcceptedWithin(Infinity);
+    const isKnown = member.isServerless === true || history.hasAcceptedWithin(Infinity);
     const mayFinish = this.#isCrowded || (this.#members.count === 1 && isKnown);
     return mayFinish ? TURN_MILLISECONDS_MAX : LIMITS.clientConnectMilliseconds;
   }
@@ -173,13 +174,13 @@ export class DialRace {
     if (this.#isCrowded && !this.#waiter.isClosed()) this.#waiter.stillQueued();
   }
 
-  async #probe(target: Member, { member, health }: MemberDial): Promise<void> {
+  async #probe(target: Member, { member, history }: MemberDial): Promise<void> {
     const isSame = target.name === member.name;
     // The table may have forgotten the record that the waiting dials read.
-    const probe = new MemberDial(target, isSame ? health : this.#health.of(target));
+    const probe = new MemberDial(target, isSame ? history : this.#health.of(target).dials);
     try {
       await within(probe.open(), { milliseconds: LIMITS.clientConnectMilliseconds });
-      if (!isSame) health.outrun();
+      if (!isSame) history.outrun();
     } catch {
       // A failed probe shows no better choice, so the sockets keep waiting.
     } finally {

@@ -5,7 +5,7 @@
  */
 import { deferred } from "../../../shared/base/deferred.ts";
 import { whenOpen, type SocketLike } from "../../../shared/transport/platform.ts";
-import { STALL_MILLISECONDS, type HealthRecord } from "./member-health.ts";
+import { STALL_MILLISECONDS, type DialHistory } from "./dial-history.ts";
 import type { Member } from "./members.ts";
 
 /** A dial that is aborted for this reason counts against its member, unlike one that has lost a race. */
@@ -17,7 +17,7 @@ export class DialTimeoutError extends Error {
 
 export class MemberDial {
   readonly member: Member;
-  readonly health: HealthRecord;
+  readonly history: DialHistory;
   /** Whether its turn has ended with a timeout. */
   isOverdue = false;
   /** How long the attempt that opened has taken. The wait for a lost attempt says nothing about a queue. */
@@ -30,9 +30,9 @@ export class MemberDial {
   #attemptedAt = -Infinity;
 
   /** `listen` gets each socket before it opens, so that it misses no message. */
-  constructor(member: Member, health: HealthRecord, listen?: (socket: SocketLike) => void) {
+  constructor(member: Member, history: DialHistory, listen?: (socket: SocketLike) => void) {
     this.member = member;
-    this.health = health;
+    this.history = history;
     this.#listen = listen;
   }
 
@@ -51,11 +51,11 @@ export class MemberDial {
   retryIfOvertaken(): boolean {
     if (this.#attempts.size === 0) return false;
     const newestAge = Date.now() - this.#attemptedAt;
-    if (newestAge < STALL_MILLISECONDS || !this.health.hasOvertaken(this.#beganAt)) return false;
+    if (newestAge < STALL_MILLISECONDS || !this.history.hasOvertaken(this.#beganAt)) return false;
     const [, spare] = this.#attempts;
     if (spare !== undefined) {
       // A spare may be lost too. But if the member is silent, or takes as long for others, it is only in the backlog.
-      if (!this.health.hasAcceptedFasterThan(newestAge)) return false;
+      if (!this.history.hasAcceptedFasterThan(newestAge)) return false;
       this.#drop(spare);
     }
     this.#attempt();
@@ -89,7 +89,7 @@ export class MemberDial {
     await whenOpen(socket);
     if (signal.aborted) return;
     this.acceptedMilliseconds = Date.now() - dialedAt;
-    this.health.dialAccepted(dialedAt);
+    this.history.accepted(dialedAt);
     for (const other of this.#attempts) if (other !== attempt) this.#drop(other);
     this.#outcome.resolve(socket);
   }

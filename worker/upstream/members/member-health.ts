@@ -11,22 +11,15 @@
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
-import { LIMITS } from "../../../shared/base/limits.ts";
 import { EndpointHealth, type QueueHealth } from "../../../shared/transport/endpoint-health.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
+import { DialHistory } from "./dial-history.ts";
 import { DialWindow } from "./dial-window.ts";
-import { isRecent } from "./is-recent.ts";
 import type { Members } from "./members.ts";
 
 /** Each named store has its own voters. Forgetting a member costs only some pings and dials. */
 const MEMBERS_MAX = 1000;
 const RACES_APART_MILLISECONDS = 1000;
-/** Dials that begin within this time may reach a member in any order. */
-const REORDER_MILLISECONDS = 300;
-/** Dials in one backlog differ by less than this. */
-const FASTER_FACTOR = 1.5;
-/** A crowd's dial that waits this long is worth a probe, which can then decide by a lone dial's timeout. */
-export const STALL_MILLISECONDS = LIMITS.clientConnectMilliseconds / 2;
 /** A member counts as busy for this long after a sign of a queue. */
 const BUSY_MILLISECONDS = 10_000;
 /** A write that takes longer than this has most likely waited in a queue. */
@@ -43,22 +36,14 @@ export interface WritesEnd {
 
 /** Only a write that has waited in the member's queue counts as served. */
 export class HealthRecord extends EndpointHealth implements QueueHealth {
+  readonly dials = new DialHistory();
   /** Whether a socket has given the member up since it was last heard. */
   hasFailed = false;
   /** The window of the whole store, if this member's name is its first. */
-  dials: DialWindow | undefined;
+  dialWindow: DialWindow | undefined;
   /** When it last served a proxied request. A later failure resets this. */
   proxiedAt = -Infinity;
-  /** When it last accepted a socket. A relay may have done that for it, so only other dials rely on this. */
-  #acceptedAt = -Infinity;
-  /** How long that dial took. */
-  #acceptedMilliseconds = 0;
-  /** When another member last accepted a probe while this one's dials were waiting. */
-  #outrunAt = -Infinity;
   #racedAt = -Infinity;
-  /** When the newest of the dials that it has accepted began. */
-  #newestDialAt = -Infinity;
-  #probedAt = -Infinity;
   #busyAt = -Infinity;
   #hedgeLosses = 0;
 
@@ -68,12 +53,7 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
   get isBusy(): boolean {
-    return isRecent(this.#busyAt, BUSY_MILLISECONDS);
-  }
-
-  /** Whether the sockets that wait for it should dial the next member too. */
-  get isOutrun(): boolean {
-    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
+    return this.isRecent(this.#busyAt, BUSY_MILLISECONDS);
   }
 
   /** Reports a sign of a queue of writes. */
@@ -108,44 +88,9 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
   /** Returns whether the caller is the one to test the member now. */
   claimRace(): boolean {
     if (!this.isSilent) return false;
-    if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
+    if (this.isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;
-  }
-
-  hasAcceptedWithin(milliseconds: number): boolean {
-    return isRecent(this.#acceptedAt, milliseconds);
-  }
-
-  /** Whether it has just accepted a dial in clearly less than this time. */
-  hasAcceptedFasterThan(milliseconds: number): boolean {
-    const isFaster = FASTER_FACTOR * this.#acceptedMilliseconds < milliseconds;
-    return isFaster && this.hasAcceptedWithin(STALL_MILLISECONDS);
-  }
-
-  dialAccepted(dialedAt: number): void {
-    this.#acceptedAt = Date.now();
-    this.#acceptedMilliseconds = this.#acceptedAt - dialedAt;
-    if (!this.hasOvertaken(dialedAt)) this.#newestDialAt = dialedAt;
-  }
-
-  /** Whether it has accepted a dial that began clearly later than this one. */
-  hasOvertaken(dialedAt: number): boolean {
-    // After the clock has jumped back, an old dial must not pass for a later one.
-    if (this.#newestDialAt > Date.now() + REORDER_MILLISECONDS) return false;
-    return this.#newestDialAt > dialedAt + REORDER_MILLISECONDS;
-  }
-
-  /** Returns whether the caller is the one to send the probes for the dials that wait for this member. */
-  claimProbe(): boolean {
-    if (isRecent(this.#probedAt, STALL_MILLISECONDS)) return false;
-    this.#probedAt = Date.now();
-    return true;
-  }
-
-  /** Reports that another member has accepted a probe, while this one's dials were waiting. */
-  outrun(): void {
-    this.#outrunAt = Date.now();
   }
 }
 
@@ -165,6 +110,6 @@ export class HealthTable {
   dialsTo(members: Members): DialWindow {
     const names = endpointsOf(members).map(({ name }) => name);
     const [name = ""] = names.sort();
-    return (this.of({ name }).dials ??= new DialWindow());
+    return (this.of({ name }).dialWindow ??= new DialWindow());
   }
 }

@@ -479,7 +479,7 @@ test("dials keep their places while their member accepts others", async () => {
   const { near, other, health, open } = await edgeWith(0);
   near.openMilliseconds = other.openMilliseconds = 60_000;
   Array.from({ length: 100 }, () => open({ watches: false }));
-  setInterval(() => health.of(near).dialAccepted(0), 500);
+  setInterval(() => health.of(near).dials.accepted(0), 500);
   await vi.advanceTimersByTimeAsync(8100);
   expect(near.sockets).toHaveLength(64 + 8);
 });
@@ -498,7 +498,7 @@ test.for([
     await vi.advanceTimersByTimeAsync(200);
     for (const socket of sockets.slice(waiting)) socket.close();
     near.isSilent = false;
-    health.of(near).dialAccepted(Date.now());
+    health.of(near).dials.accepted(Date.now());
     await vi.advanceTimersByTimeAsync(250);
     expect(sockets.filter(({ member }) => member !== undefined)).toHaveLength(repeated);
   },
@@ -510,7 +510,7 @@ test("a socket whose spares are all lost keeps within its subrequests", async ()
   const sockets = Array.from({ length: 20 }, () => open({ watches: false }));
   await vi.advanceTimersByTimeAsync(500);
   for (const socket of sockets.slice(1)) socket.close();
-  setInterval(() => [near, other].map((each) => health.of(each).dialAccepted(Date.now())), 250);
+  setInterval(() => [near, other].map((each) => health.of(each).dials.accepted(Date.now())), 250);
   await vi.advanceTimersByTimeAsync(45_000);
   expect(near.sockets.length + other.sockets.length).toBe(20 + 1 + 35);
 });

@@ -1,7 +1,7 @@
 /** When the edge repeats a dial to a member, and what becomes of the attempts that lose. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { DialHistory } from "../../../../../worker/upstream/members/dial-history.ts";
 import { MemberDial } from "../../../../../worker/upstream/members/member-dial.ts";
-import { HealthRecord } from "../../../../../worker/upstream/members/member-health.ts";
 import { untyped } from "../../../../support/untyped.ts";
 
 beforeEach(() => void vi.useFakeTimers());
@@ -11,7 +11,7 @@ const openSocket = () => ({ readyState: 1, addEventListener() {}, close: vi.fn()
 
 /** Dials a member whose attempts wait until the test settles them. */
 function slowDial() {
-  const health = new HealthRecord();
+  const history = new DialHistory();
   const attempts: (PromiseWithResolvers<unknown> & { signal: AbortSignal; at: number })[] = [];
   const began = Date.now();
   const member = {
@@ -21,13 +21,13 @@ function slowDial() {
       return outcome.promise;
     },
   };
-  const dial = new MemberDial(untyped(member), health);
+  const dial = new MemberDial(untyped(member), history);
   const waitOneSecond = async ({ isOvertaken = true } = {}) => {
     await vi.advanceTimersByTimeAsync(1000);
-    health.dialAccepted(isOvertaken ? Date.now() : began);
+    history.accepted(isOvertaken ? Date.now() : began);
     dial.retryIfOvertaken();
   };
-  return { dial, health, attempts, socket: dial.open(), waitOneSecond };
+  return { dial, history, attempts, socket: dial.open(), waitOneSecond };
 }
 
 test("a dial is not repeated while its member accepts only dials that began with it", async () => {
@@ -44,9 +44,9 @@ test("an overtaken dial is repeated each second while others are accepted, one s
 });
 
 test("an overtaken dial has a second, because it may only be at a slower relay", async () => {
-  const { dial, health, attempts } = slowDial();
+  const { dial, history, attempts } = slowDial();
   await vi.advanceTimersByTimeAsync(900);
-  health.dialAccepted(Date.now());
+  history.accepted(Date.now());
   dial.retryIfOvertaken();
   expect(attempts).toHaveLength(1);
 });
