@@ -70,6 +70,11 @@ export interface ReadReplies {
 
 export class MemberCaller extends UnaryCaller {
   readonly options: CallerOptions & Greeting;
+  /**
+   * Set if the reads that `send` and `sendReads` forward have passed an admission window, the isolate's or their
+   * client's. `call` and `attempt` pass none.
+   */
+  forwardsWithWindow: Greeting["hasWindow"];
   readonly #members: Members;
   readonly #health: HealthTable;
 
@@ -118,9 +123,12 @@ export class MemberCaller extends UnaryCaller {
     const health = isTracked ? this.#health.of(member) : undefined;
     const sentAt = isTracked ? Date.now() : 0;
     try {
-      const response = await this.#post(endpoint, request, how, (welcome) => {
-        heard(this.options, welcome);
-        how.heard?.(welcome);
+      const response = await post(endpoint, request, how, {
+        greeting: { ...this.greeting, hasWindow: undefined },
+        heard: (welcome) => {
+          heard(this.options, welcome);
+          how.heard?.(welcome);
+        },
       });
       health?.writesEnded({ sentAt, hasSuccess: true, hasBackpressure: false });
       return response;
@@ -137,8 +145,11 @@ export class MemberCaller extends UnaryCaller {
     how: AttemptOptions,
   ): Promise<Reply<Extract<LinkResponse, { method: Method }>>> {
     let welcome: LinkWelcome | undefined;
-    const response = await this.#post(endpoint, request, how, (frame) => {
-      welcome = frame;
+    const response = await post(endpoint, request, how, {
+      greeting: this.greeting,
+      heard: (frame) => {
+        welcome = frame;
+      },
     });
     return { response: response as Extract<LinkResponse, { method: Method }>, welcome };
   }
@@ -184,17 +195,17 @@ export class MemberCaller extends UnaryCaller {
 
   get greeting(): Greeting {
     const { role, token } = this.options;
-    return { role, token };
+    return { role, token, hasWindow: this.forwardsWithWindow };
   }
+}
 
-  #post<Method extends LinkMethod>(
-    endpoint: Endpoint,
-    request: LinkRequestOf<Method>,
-    how: AttemptOptions,
-    onWelcome: UnaryOptions["heard"],
-  ): Promise<LinkResponseOf<Method>> {
-    const write = isLinkWrite(request as LinkRequest);
-    const options = { ...how, greeting: this.greeting, write, heard: onWelcome };
-    return unaryCall(endpoint, { request, identity: how.identity }, options);
-  }
+function post<Method extends LinkMethod>(
+  endpoint: Endpoint,
+  request: LinkRequestOf<Method>,
+  how: AttemptOptions,
+  hello: Pick<UnaryOptions, "greeting" | "heard">,
+): Promise<LinkResponseOf<Method>> {
+  const write = isLinkWrite(request as LinkRequest);
+  const options = { ...how, ...hello, write };
+  return unaryCall(endpoint, { request, identity: how.identity }, options);
 }
