@@ -120,7 +120,7 @@ function atMembers(members: number, calls: Calls) {
 
 function atVoters(voters: number, calls: Calls) {
   return async (setup: Setup): Promise<Subject> => {
-    const subject = { voters, metered: false, script: setup.checkout.script };
+    const subject = { voters, metered: false, isDirect: true, script: setup.checkout.script };
     const worker = setup.stack.use(await BenchWorker.start(subject));
     return bySdk(setup, [worker.pid], { edge: worker.url }, calls);
   };

@@ -34,6 +34,11 @@ export interface Subject {
   readonly entry?: string;
   /** A finished bundle to run instead. */
   readonly script?: string;
+  /**
+   * Serves requests on workerd's own socket, as a deployment does. Otherwise they pass miniflare's proxy, which runs
+   * on the Worker's thread, and compresses each response that has a text.
+   */
+  readonly isDirect?: boolean;
 }
 
 export interface Totals {
@@ -96,13 +101,15 @@ export class BenchWorker implements AsyncDisposable {
   /** Starts a new process on the same data. On return the Worker has served a request, and no object has started. */
   async restart(): Promise<void> {
     await this.#stop();
-    [this.#port = 0, this.#inspectorPort = 0] = await freePorts(2);
-    const { voters, peers, inspected } = this.#subject;
+    const { voters, peers, inspected, isDirect = false } = this.#subject;
+    const [proxyPort = 0, directPort = 0, inspectorPort = 0] = await freePorts(3);
+    this.#port = isDirect ? directPort : proxyPort;
+    this.#inspectorPort = inspectorPort;
     const before = new Set(workerdPids());
     this.#runtime = new Miniflare(
       convertV4MiniflareOptions({
         host: "127.0.0.1",
-        port: this.#port,
+        port: proxyPort,
         ...(inspected === true ? { inspectorPort: this.#inspectorPort } : {}),
         cf: false,
         log: new Log(LogLevel.ERROR),
@@ -116,6 +123,7 @@ export class BenchWorker implements AsyncDisposable {
             modules: [{ type: "ESModule", path: "index.js", contents: this.#script }],
             compatibilityDate: "2026-11-02",
             compatibilityFlags: ["nodejs_compat"],
+            unsafeDirectSockets: isDirect ? [{ host: "127.0.0.1", port: directPort }] : [],
             durableObjects:
               peers === undefined
                 ? { PEER: { className: "PeerObject", useSQLite: true } }
