@@ -10,7 +10,8 @@
  * An open window has no limit. Latency alone can't show a queue: a disk or a network that gets worse makes it climb
  * too, and a limit would then only fail calls. So, as with TCP's explicit congestion notification, the store says
  * whether it is the cause. Its results tell for how long its input has queued (`busy-meter.ts`). The store is busy
- * if that can explain the latency. While it is not, a limited window doubles with each round trip.
+ * if that can explain the latency. While it is not, a limited window doubles with each round trip. Above the lenient
+ * target it grows by only a quarter, because the store may have a queue that it doesn't report.
  *
  * At a busy store, a window shrinks while the latency exceeds its target, and grows otherwise. Targets are rounded to
  * powers of two, so that the clients of one store mostly arrive at the same one.
@@ -27,6 +28,7 @@ import {
   BUSY_MILLISECONDS_MAX,
   BUSY_NEWS_MILLISECONDS,
   BUSY_SHARE,
+  CAUTIOUS_GROWTH,
   DELAY_FACTOR,
   GROW_MAX,
   GROW_MIN,
@@ -207,8 +209,7 @@ export class DelayWindow {
       if (limit.lenientTarget) return this.#beStrict(latency, inFlight, now);
       return this.#shrink(limit, latency, now);
     }
-    // Above the lenient target, the store may have a queue that it doesn't report, and more calls would time out.
-    const idleGrowth = latency > this.#lenientTarget ? UNPROVEN_GROW_MIN : GROW_MAX;
+    const idleGrowth = latency > this.#lenientTarget ? CAUTIOUS_GROWTH : GROW_MAX;
     const factor = isBusy ? growthOf(limit, target / latencyMax) : idleGrowth;
     // A factor alone would leave a window that others have crowded out at its minimum for many round trips.
     if (hasQueue) this.#resize(Math.max(this.#size + 1, this.#size * factor), now);
