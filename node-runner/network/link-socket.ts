@@ -2,7 +2,7 @@
  * The WebSocket of a link on Node, from `ws`. The built-in WebSocket doesn't report why a
  * connection failed and takes no TLS options.
  */
-import type { IncomingMessage } from "node:http";
+import type { Agent, IncomingMessage } from "node:http";
 import type { ConnectionOptions } from "node:tls";
 import { WebSocket } from "ws";
 import { ResponseError } from "../../shared/transport/unary-call.ts";
@@ -21,8 +21,11 @@ const REFUSAL_BYTES_MAX = 16 * 1024;
 const REFUSAL_MILLISECONDS = 1000;
 
 /** If the server refuses the upgrade, the socket's error has the status and the server's reason. */
-export function openLinkSocket(url: string, tls: ConnectionOptions = {}): SocketLike {
-  const socket = new WebSocket(url, { ...tls, ...SOCKET_OPTIONS });
+export function openLinkSocket(
+  url: string,
+  options: ConnectionOptions & { readonly agent?: Agent } = {},
+): SocketLike {
+  const socket = new WebSocket(url, { ...options, ...SOCKET_OPTIONS });
   // A socket whose dial was given up is closed before anybody listens, and `ws` reports that as an error.
   socket.on("error", () => {});
   socket.once("unexpected-response", (_request, response) => {

@@ -119,7 +119,10 @@ export class Handshakes {
   ): Promise<LinkConnection> {
     const late = (): RpcError => unreachableError(`${endpoint.name} did not respond in time`);
     const first = Promise.race([...this.#pending].map((each) => each.opened));
+    const turns = [...this.#pending].flatMap((each) => each.turn ?? []);
     try {
+      // A socket that waits in this process says nothing about its endpoint, and another one would wait behind it.
+      if (turns.length > 0) await Promise.race([first, Promise.all(turns)]);
       return this.#choose(await within(first, { milliseconds }, late));
     } catch (error) {
       // A rejected token would be rejected by the others too.

@@ -145,6 +145,11 @@ export class LinkConnection {
     this.#listen();
   }
 
+  /** @internal See `SocketLike.turn`. */
+  get turn(): Promise<void> | undefined {
+    return this.#socket.turn;
+  }
+
   get closed(): boolean {
     return this.#state.kind === "draining" || this.isDrained;
   }

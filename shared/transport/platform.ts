@@ -17,6 +17,8 @@ export interface SocketLike {
   readonly bufferedAmount?: number;
   /** The bytes that have arrived, also of an incomplete message. Browsers and Workers don't tell. */
   readonly receivedBytes?: number | undefined;
+  /** @internal If the socket waits behind the other dials of its process, this resolves when its own begins. */
+  readonly turn?: Promise<void> | undefined;
   send(data: Bytes | string): void;
   close(code?: number, reason?: string): void;
   addEventListener(type: "open", listener: () => void): void;

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { pause } from "../../../../shared/base/time/timers.ts";
 import { connect } from "../../../../shared/sdk/client/index.ts";
+import { interceptEvents } from "../../../support/clients/socket-events.ts";
 import { Endpoint, memoryPlatform } from "../../../support/peers/memory-link.ts";
 import { MemoryServices } from "../../../support/peers/memory-services.ts";
 
@@ -181,4 +182,61 @@ test("a watch outlasts handshakes that hang for half of its outageMillisecondsMa
   await pass(20);
   await store.put("k", "v");
   expect(await first).toMatchObject({ value: { key: "k" } });
+});
+
+/** Returns a client of two members, whose dial to `waiting` has its turn only when the test gives it. */
+function withWaitingDial(waiting: "a" | "b") {
+  const member = new Endpoint(new MemoryServices());
+  const platform = memoryPlatform({ "http://a": member, "http://b": member });
+  const { promise: turn, resolve: giveTurn } = Promise.withResolvers<void>();
+  /** No socket gets an event before the test lets the member respond. */
+  const { promise: response, resolve: respond } = Promise.withResolvers<void>();
+  const log: string[] = [];
+  vi.spyOn(platform, "openSocket").mockImplementation((url) => {
+    const { hostname } = new URL(url);
+    const start = hostname === waiting ? turn : undefined;
+    const socket = interceptEvents(member.openSocket(), (_, deliver) => {
+      void Promise.all([start, response]).then(deliver);
+    });
+    log.push(`open ${hostname}`);
+    return Object.assign(socket, { turn: start, close: () => log.push(`close ${hostname}`) });
+  });
+  const store = connect({ endpoints: ["http://a", "http://b"], platform });
+  onTestFinished(() => store.close());
+  return { store, log, giveTurn, respond };
+}
+
+test("a dial that waits in its own process gets no spare, and its two seconds start with its turn", async () => {
+  const { store, log, giveTurn } = withWaitingDial("a");
+  for (let call = 0; call < 3; call += 1) {
+    const failure = store.get("k").catch((error: unknown) => error);
+    await pass(11);
+    expect(await failure).toMatchObject({ code: "unreachable" });
+  }
+  giveTurn();
+  await pass(1.8);
+  expect(log).toEqual(["open a"]);
+  await pass(0.6);
+  expect(log).toEqual(["open a", "open b"]);
+});
+
+test("a slow handshake that completes ends the wait of the next dial", async () => {
+  const { store, log, respond } = withWaitingDial("b");
+  const written = store.put("k", "v");
+  await pass(5);
+  respond();
+  await pass(1);
+  await written;
+  expect(log).toEqual(["open a", "open b", "close b"]);
+});
+
+test("closing a client ends the wait of its dial", async () => {
+  const { store, log } = withWaitingDial("a");
+  const failure = store.get("k").catch((error: unknown) => error);
+  await pass(1);
+  store.close();
+  await pass(1);
+  expect(log.slice(0, 2)).toEqual(["open a", "close a"]);
+  expect(vi.getTimerCount()).toBe(0);
+  expect(await failure).toMatchObject({ code: "clientClosed" });
 });
