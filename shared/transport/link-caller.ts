@@ -472,7 +472,7 @@ export class LinkCaller implements Caller {
       if (completed) return completed;
       const socket = await (this.#options.dial?.(endpoint) ?? endpoint.dial());
       this.presented = presented;
-      const greeting = { role, token: presented, asksForOrder: true, hasWindow: true } as const;
+      const greeting = { role, token: presented, asksForOrder: true } as const;
       const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule, now });
       if (this.closed) latest.close();
       return this.#handshakes.race(latest, now());

@@ -283,7 +283,13 @@ export class LinkConnection {
   }
 
   #hello(extra?: { readonly asksForProgress: true }): Bytes {
-    return encodeCallFrame({ kind: "hello", version: LINK_VERSION, ...this.#greeting, ...extra });
+    return encodeCallFrame({
+      kind: "hello",
+      version: LINK_VERSION,
+      hasWindow: true,
+      ...this.#greeting,
+      ...extra,
+    });
   }
 
   #listen(): void {

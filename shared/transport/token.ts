@@ -11,8 +11,6 @@ export interface Greeting {
   readonly role: LinkRole;
   readonly token: PresentedToken;
   readonly asksForOrder?: true;
-  /** @internal Set if the calls have passed an admission window, which a busy time would shrink. */
-  readonly hasWindow?: true | undefined;
 }
 
 /**

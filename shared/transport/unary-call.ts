@@ -64,7 +64,7 @@ export async function exchangeFrames(
   options: BatchOptions,
 ): Promise<readonly LinkReplyFrame[]> {
   const { write, greeting } = options;
-  const hello = { kind: "hello", version: LINK_VERSION, ...greeting } as const;
+  const hello = { kind: "hello", version: LINK_VERSION, hasWindow: true, ...greeting } as const;
   const body = joinFrames([hello, ...calls].map(encodeCallFrame));
   checkSize(body.length);
   const soleRequest = calls.length === 1 ? calls[0]?.request : undefined;

@@ -79,15 +79,10 @@ export class UnaryCaller implements Caller {
       const { current: endpoint, count } = endpoints.ring;
       const turns = count - ((attempt - 1) % count);
       const window = attempts.ticket?.window;
-      const hasWindow = window ? true : undefined;
       try {
         const milliseconds = Math.max(1, bounds.deadline - platform.now());
         const response = await withToken(token, milliseconds, (presented) =>
-          this.#try(endpoint, attempts, {
-            ...bounds,
-            turns,
-            greeting: { role, token: presented, hasWindow },
-          }),
+          this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
         );
         window?.healthOf(endpoint)?.served();
         return response;

@@ -44,12 +44,11 @@ export async function servePost(exchange: Exchange): Promise<Response> {
     ...upstream.origin,
     entry: ENTRY_POINTS.post,
   });
-  const replies = await whenAdmitted(exchange, route, batch, (admitted) => {
-    route.client.forwardsWithWindow = admitted.hello.hasWindow;
-    return admitted.soleCall === undefined
+  const replies = await whenAdmitted(exchange, route, batch, (admitted) =>
+    admitted.soleCall === undefined
       ? serveWhole(route, admitted)
-      : serveSoleCall(exchange, route, admitted.hello, admitted.soleCall);
-  });
+      : serveSoleCall(exchange, route, admitted.hello, admitted.soleCall),
+  );
   const headers = { "content-type": "application/cbor", "cache-control": "no-store" };
   return new Response(bodyOf(replies), { headers });
 }

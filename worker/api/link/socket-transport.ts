@@ -20,7 +20,6 @@ import { encodeReplyFrame, joinFrames } from "../../../shared/wire/link-codec.ts
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame, LinkReplyFrame, LinkWelcome } from "../../../shared/wire/link.ts";
 import type { Gate } from "../../auth/gate.ts";
-import type { Hello } from "../../auth/link-guard.ts";
 import { SharedTimer } from "../../cluster/shared-timer.ts";
 import type { EdgeConfig } from "../../upstream/edge-config.ts";
 import { hostBehind, sharedCallsOf } from "../../upstream/live-functions.ts";
@@ -133,8 +132,7 @@ export class SocketTransport implements Transport {
   }
 
   /** Connects to a member, which gets `hello` first. */
-  open(hello: Hello, stillQueued = (): void => undefined): void {
-    this.#route.client.forwardsWithWindow = hello.hasWindow;
+  open(hello: LinkCallFrame, stillQueued = (): void => undefined): void {
     this.#socket.send([hello]);
     void this.#socket.open({ tenant: this.#route.tenant, stillQueued });
   }

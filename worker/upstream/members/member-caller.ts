@@ -70,11 +70,6 @@ export interface ReadReplies {
 
 export class MemberCaller extends UnaryCaller {
   readonly options: CallerOptions & Greeting;
-  /**
-   * Set if the reads that `send` and `sendReads` forward have passed an admission window, the isolate's or their
-   * client's. `call` and `attempt` pass none.
-   */
-  forwardsWithWindow: Greeting["hasWindow"];
   readonly #members: Members;
   readonly #health: HealthTable;
 
@@ -123,12 +118,9 @@ export class MemberCaller extends UnaryCaller {
     const health = isTracked ? this.#health.of(member) : undefined;
     const sentAt = isTracked ? Date.now() : 0;
     try {
-      const response = await post(endpoint, request, how, {
-        greeting: { ...this.greeting, hasWindow: undefined },
-        heard: (welcome) => {
-          heard(this.options, welcome);
-          how.heard?.(welcome);
-        },
+      const response = await this.#post(endpoint, request, how, (welcome) => {
+        heard(this.options, welcome);
+        how.heard?.(welcome);
       });
       health?.writesEnded({ sentAt, hasSuccess: true, hasBackpressure: false });
       return response;
@@ -145,11 +137,8 @@ export class MemberCaller extends UnaryCaller {
     how: AttemptOptions,
   ): Promise<Reply<Extract<LinkResponse, { method: Method }>>> {
     let welcome: LinkWelcome | undefined;
-    const response = await post(endpoint, request, how, {
-      greeting: this.greeting,
-      heard: (frame) => {
-        welcome = frame;
-      },
+    const response = await this.#post(endpoint, request, how, (frame) => {
+      welcome = frame;
     });
     return { response: response as Extract<LinkResponse, { method: Method }>, welcome };
   }
@@ -195,17 +184,17 @@ export class MemberCaller extends UnaryCaller {
 
   get greeting(): Greeting {
     const { role, token } = this.options;
-    return { role, token, hasWindow: this.forwardsWithWindow };
+    return { role, token };
   }
-}
 
-function post<Method extends LinkMethod>(
-  endpoint: Endpoint,
-  request: LinkRequestOf<Method>,
-  how: AttemptOptions,
-  hello: Pick<UnaryOptions, "greeting" | "heard">,
-): Promise<LinkResponseOf<Method>> {
-  const write = isLinkWrite(request as LinkRequest);
-  const options = { ...how, ...hello, write };
-  return unaryCall(endpoint, { request, identity: how.identity }, options);
+  #post<Method extends LinkMethod>(
+    endpoint: Endpoint,
+    request: LinkRequestOf<Method>,
+    how: AttemptOptions,
+    onWelcome: UnaryOptions["heard"],
+  ): Promise<LinkResponseOf<Method>> {
+    const write = isLinkWrite(request as LinkRequest);
+    const options = { ...how, greeting: this.greeting, write, heard: onWelcome };
+    return unaryCall(endpoint, { request, identity: how.identity }, options);
+  }
 }

@@ -57,7 +57,6 @@ export async function callRetrying(
   };
 
   const { admission, tenant } = route;
-  if (admission !== undefined) client.forwardsWithWindow = true;
   await callWithRetries(
     request,
     options,
