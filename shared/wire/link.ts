@@ -334,7 +334,10 @@ export type LinkCallFrame =
       readonly asksForOrder?: true | undefined;
       /** Asks an edge for a `sync` now and then while the handshake waits in its queue. Those need no response. */
       readonly asksForProgress?: true | undefined;
-      /** The caller sends less if results report a busy time. Without this, they report none. */
+      /**
+       * Asks for the busy time in results. The transport sets it since 0.6.0 in every hello, also for callers that
+       * pass no admission window, such as functions at the edge. `busy-meter.ts` says why.
+       */
       readonly hasWindow?: true | undefined;
     }
   | {

@@ -3,7 +3,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../../shared/base/assert.ts";
 import { within } from "../../../shared/base/time/timers.ts";
 import type { PeerInbox } from "../../../shared/peer/host.ts";
-import { connect, type Store } from "../../../shared/sdk/client/index.ts";
+import {
+  connect,
+  defineFunctions,
+  functionsOf,
+  type Store,
+} from "../../../shared/sdk/client/index.ts";
 import { MemoryNetwork } from "../../../shared/sdk/testing/memory-network.ts";
 import { SimulatedLinks } from "../../../shared/sdk/testing/simulation/simulated-links.ts";
 import {
@@ -13,14 +18,22 @@ import {
 import { memberAt, TestMember } from "../../../shared/sdk/testing/test-cluster.ts";
 import { deadlineError } from "../../../shared/transport/caller.ts";
 import type { ClientPlatform, FetchLike } from "../../../shared/transport/platform.ts";
+import { untyped } from "../../support/untyped.ts";
 import { putOp } from "../../unit/peer/driven-cluster.ts";
 import { PageLine } from "../serverless/pages/page-line.ts";
 import { Edge, SECRET } from "../serverless/platform/platform.ts";
+import { worker } from "../serverless/platform/worker-module.ts";
 import type { Run } from "../serverless/run.ts";
 import { Processor, type Costs } from "./processor.ts";
 
 /** The usual timeout of etcd's clients. */
 const GRPC_TIMEOUT_MILLISECONDS = 5000;
+
+const FUNCTIONS = defineFunctions({
+  async create(tx, key: string) {
+    if ((await tx.get(key)) === undefined) tx.put(key, "v");
+  },
+});
 
 /** Each of these starts an outage of all servers, and returns the function that ends it. */
 export type Outages = Record<"partitioned" | "down", () => () => void>;
@@ -29,6 +42,8 @@ export interface Deployment {
   connect(transport: "socket" | "post", sdk?: typeof connect): Store<string>;
   /** Puts without a client of its own: as etcd's clients do at members, and by `openStore` at voters. */
   put(key: string): Promise<unknown>;
+  /** Runs a function that reads and writes this key. Only an edge before members has it. */
+  runFunction?(key: string): Promise<unknown>;
   /** The sockets that clients have opened. */
   dials(): number;
   /** Breaks all of those, as a load balancer does when it restarts. */
@@ -194,7 +209,10 @@ export async function startEdge(run: Run, count: number, costs: Costs): Promise<
   };
   run.platform.edge = () => edge;
   const put = (key: string) => putAt(run.prng.below(count), key);
-  return { ...(await throughEdge(run)), put, outages, stop };
+  const openStore = () => worker.openStore(env, untyped({ functions: FUNCTIONS }));
+  const runFunction = (key: string) =>
+    edge.withStore(undefined, () => functionsOf<typeof FUNCTIONS>(openStore()).create(key));
+  return { ...(await throughEdge(run)), put, runFunction, outages, stop };
 }
 
 async function throughEdge(run: Run): Promise<Omit<Deployment, "outages" | "stop">> {

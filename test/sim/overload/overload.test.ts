@@ -85,6 +85,15 @@ test.for([
     }),
 );
 
+test("clients' windows close in a peak beside a steady load of functions at the edge", async () => {
+  const servers = { servers: "members behind an edge", count: 3, readShare: 0.5 } as const;
+  const peak = await simulatePeak({ ...servers, callers: "socket", functionRate: 25 }, 1);
+  expect(peak.leasesLost).toBe(0);
+  // The functions take a part of the capacity.
+  expect(peak.phases[1]?.goodput).toBeGreaterThan(0.5);
+  expect(peak.phases[2]?.goodput).toBeGreaterThan(0.5);
+});
+
 test("busy POST clients stay with their members, although half of them use one", async () => {
   using leave = vi.spyOn(FixedRing.prototype, "leave");
   const setting = { servers: "members", count: 3, callers: "post", readShare: 0.5 } as const;

@@ -1,4 +1,5 @@
 /** One simulated peak of two and then four times a store's capacity, beside bystanders that hold leases. */
+import { assert } from "../../../shared/base/assert.ts";
 import type { connect } from "../../../shared/sdk/client/index.ts";
 import { offerPeak, outcomeOf, termOf, type PeakFigures } from "../../support/open-loop.ts";
 import { runScenario, type Run } from "../serverless/run.ts";
@@ -20,6 +21,8 @@ export interface Setting {
   readonly putMilliseconds?: number;
   /** The busy clients' `connect`, if they are of another release. */
   readonly sdk?: typeof connect;
+  /** A steady load of functions beside the peak, in calls per second. */
+  readonly functionRate?: number;
   /** By default, a handshake costs its member as much as a put. */
   readonly socketCosts?: Omit<Costs, "call" | "entry">;
 }
@@ -71,6 +74,20 @@ export async function onCostlyStore<Result>(
   return result as Result;
 }
 
+/** Starts `rate` functions a second. Returns a function that stops this, and waits for those in flight. */
+function startFunctions(store: CostlyStore, rate: number | undefined): () => Promise<unknown> {
+  const calls: Promise<unknown>[] = [];
+  const start = (): void => {
+    assert(store.runFunction !== undefined, "the deployment has functions");
+    calls.push(outcomeOf(store.runFunction(`f${calls.length}`)));
+  };
+  const interval = rate === undefined ? undefined : setInterval(start, 1000 / rate);
+  return () => {
+    clearInterval(interval);
+    return Promise.all(calls);
+  };
+}
+
 export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult> {
   return onCostlyStore(setting, seed, async (store) => {
     const { callers } = setting;
@@ -91,9 +108,11 @@ export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult
     };
     const termBefore = await termOf(observer);
     const dialsBefore = store.dials();
+    const stopFunctions = startFunctions(store, setting.functionRate);
     const figures = await offerPeak(store.capacity, (index, ended) => {
       void outcomeOf(put(index)).then(ended);
     });
+    await stopFunctions();
     const leasesLost = leases.filter(({ signal }) => signal.aborted).length;
     const dials = store.dials() - dialsBefore;
     const elections = (await termOf(observer)) - termBefore;
