@@ -11,8 +11,14 @@
  *
  * Callers without a window, such as etcd's clients, take whatever room the others give up. So while they make a good
  * part of the calls, nothing is reported. A client that sent less would shorten no queue, and only fail its own calls.
+ *
+ * The meter knows those callers by the lack of `hasWindow`, which our transport sets for all its calls. So functions at
+ * the edge and the job runner count as having a window, although they pass none. Otherwise a steady load of theirs
+ * would switch the busy time off, and no window would close in a peak of the other clients.
  */
 import { BUSY_MILLISECONDS_MAX } from "../../base/delay-tuning.ts";
+import type { TxnOp } from "../../wire/command.ts";
+import { isLinkWrite } from "../../wire/link.ts";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { Duty } from "../duty.ts";
 import type { Host } from "../host.ts";
@@ -31,7 +37,7 @@ const STALL_MILLISECONDS = 400;
 const STALL_SHARE = 0.5;
 /** A shorter time is not reported, so that ordinary results keep their size. */
 const REPORTED_MILLISECONDS_MIN = 50;
-/** A busy time is reported only while callers with a window make this share of the calls. */
+/** A busy time is reported only while callers with `hasWindow` make this share of the calls. */
 const WINDOW_SHARE_MIN = 0.8;
 /** A read needs no entry, and a long one has its own queue. So it counts for this much of a write. */
 const READ_WEIGHT = 0.1;
@@ -42,6 +48,11 @@ type Timers = Pick<Host, "now" | "schedule" | "defer" | "flushesOnLoop">;
 type Backlog = Pick<Consensus, "hasApplyBacklog">;
 type Call = Pick<CallContext, "hasWindow">;
 
+/** Functions, caches and the job runner send their reads as transactions. */
+function weightOf(op: TxnOp): number {
+  return isLinkWrite({ method: "txn", op, serializable: false }) ? 1 : READ_WEIGHT;
+}
+
 export class BusyMeter implements Duty {
   /** Shows the meter the calls on keys, by whatever protocol they arrive. */
   readonly interceptor: Interceptor = {
@@ -50,7 +61,7 @@ export class BusyMeter implements Duty {
         next(query, level, this.called(call, READ_WEIGHT), taker),
       put: (next) => (op, call) => next(op, this.called(call)),
       deleteRange: (next) => (op, call) => next(op, this.called(call)),
-      txn: (next) => (op, options, call) => next(op, options, this.called(call)),
+      txn: (next) => (op, options, call) => next(op, options, this.called(call, weightOf(op))),
     },
   };
   readonly #host: Timers;
@@ -62,7 +73,7 @@ export class BusyMeter implements Duty {
   /** A call can outlast its busy period, as when it then waits for a flush. So that period fades until this time. */
   #fadesAt = -Infinity;
   #calls = { all: 0, withWindow: 0, agedAt: -Infinity };
-  /** The last call with a window: when it came, and whether no result has followed it yet. */
+  /** The last call with `hasWindow`: when it came, and whether no result has followed it yet. */
   #calledAt = -Infinity;
   #isAwaited = false;
   /** The calls since one last asked for a sample. */

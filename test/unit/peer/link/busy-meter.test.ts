@@ -1,6 +1,8 @@
 /** A member's busy time, on an event loop whose work takes as long as the test says. */
 import { expect, test } from "vitest";
 import { BusyMeter } from "../../../../shared/peer/link/busy-meter.ts";
+import { untyped } from "../../../support/untyped.ts";
+import { putOp, rangeOp } from "../driven-cluster.ts";
 
 const CALL = { hasWindow: true };
 
@@ -132,3 +134,18 @@ test("a member that has stopped holds no timer", () => {
   loop.run(200, { calls: 20 });
   expect(loop.timers.size).toBe(0);
 });
+
+test.for([
+  { name: "only read", success: [rangeOp("k", "")], isReported: true },
+  { name: "write", success: [putOp("k", "v")], isReported: false },
+])(
+  "beside 100 transactions without a window that $name, 300 calls get a busy time: $isReported",
+  ({ success, isReported }) => {
+    const loop = new Loop();
+    loop.run(3000, { calls: 20 });
+    const txn = loop.meter.interceptor.kv?.txn?.(untyped(() => undefined));
+    const op = { kind: "txn", compares: [], success, failure: [] } as const;
+    for (let call = 0; call < 100; call += 1) void txn?.(op, untyped({}), untyped({}));
+    expect(loop.meter.read(CALL) !== undefined).toBe(isReported);
+  },
+);
