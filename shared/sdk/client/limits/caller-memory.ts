@@ -20,7 +20,10 @@ export interface Observed extends Pick<Request, "isSkewed"> {
 export interface Reservation {
   readonly cost: number;
   readonly sentTick: number;
+  readonly sentAt: number;
   readonly expiresAt: number;
+  /** The caller's `responses` when the take was sent. */
+  readonly responsesBefore: number;
 }
 
 interface CallerRecord {
@@ -30,6 +33,10 @@ interface CallerRecord {
   /** The oldest reservation is first, and `reserved` is the sum of their costs. */
   readonly reservations: Set<Reservation>;
   reserved: number;
+  /** How many of the caller's takes have got a response. */
+  responses: number;
+  /** The rate of those responses during the round trip that ended last, at `tick`. */
+  throughput?: { readonly perMillisecond: number; readonly tick: number };
   /** When `known` and `local` were last cleared. */
   resetTick: number;
 }
@@ -70,6 +77,7 @@ export class CallerMemory {
     this.#record = kept<CallerRecord>(cache, `limit ${toBinaryString(range.key)}`, {
       reservations: new Set(),
       reserved: 0,
+      responses: 0,
       resetTick: 0,
     });
     if (this.#record.resetTick < this.#limiter.resetTick) this.forget();
@@ -125,8 +133,25 @@ export class CallerMemory {
     return this.#evaluate(all, known?.state).result.allowed && this.localRefusal(all) === undefined;
   }
 
+  /**
+   * Whether the store can serve the caller's takes in flight within this time. Only a throughput that was measured
+   * after this take began counts, because the store may have failed since an earlier one.
+   */
+  canDrainWithin(milliseconds: number): boolean {
+    const { throughput, reservations } = this.#record;
+    if (throughput === undefined || throughput.tick < this.#beganTick) return false;
+    return reservations.size < throughput.perMillisecond * milliseconds;
+  }
+
   reserve({ cost }: Request, milliseconds: number): Reservation {
-    const reservation = { cost, sentTick: nextTick(), expiresAt: this.now() + milliseconds };
+    const sentAt = this.now();
+    const reservation = {
+      cost,
+      sentTick: nextTick(),
+      sentAt,
+      expiresAt: sentAt + milliseconds,
+      responsesBefore: this.#record.responses,
+    };
     this.#record.reservations.add(reservation);
     this.#record.reserved += cost;
     return reservation;
@@ -137,9 +162,11 @@ export class CallerMemory {
   }
 
   /** Records a response. Revisions order only calls that overlap, because a restore takes them back. */
-  observe(observed: Observed, { sentTick }: Reservation): void {
+  observe(observed: Observed, reservation: Reservation): void {
+    const { sentTick } = reservation;
     const { known } = this.#record;
     this.responded();
+    this.#measureThroughput(reservation);
     this.#unwritten().store(true, 0);
     if (known && sentTick < known.readTick && observed.revision < known.revision) return;
     this.#record.known = { ...observed, sentTick, readTick: nextTick(), readAt: Date.now() };
@@ -179,6 +206,15 @@ export class CallerMemory {
   /** Each caller's record is cleared at its next take. */
   forgetAllCallers(): void {
     this.#limiter.resetTick = nextTick();
+  }
+
+  #measureThroughput({ sentAt, responsesBefore }: Reservation): void {
+    const record = this.#record;
+    record.responses += 1;
+    // A coarse clock may show no time for a round trip.
+    const milliseconds = Math.max(1, this.now() - sentAt);
+    const perMillisecond = (record.responses - responsesBefore) / milliseconds;
+    record.throughput = { perMillisecond, tick: nextTick() };
   }
 
   #localAt({ now }: Request): CallerRecord["local"] {

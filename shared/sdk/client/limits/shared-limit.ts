@@ -5,6 +5,9 @@
  * What a caller has spent comes back only with time. So a state that refuses a request is remembered,
  * and refuses the next ones without a call. A request that the takes in flight leave no room for waits for
  * their responses, so that a burst can't overload the store.
+ *
+ * If a client's user may change, no response may refuse another take, so every take of a burst needs a call.
+ * Such a client sends more takes than the limit could allow, as fast as the store is seen to serve them.
  */
 import { RpcError } from "../../../api/errors.ts";
 import { doubledDelay } from "../../../base/time/backoff.ts";
@@ -37,6 +40,11 @@ const ATTEMPTS_MAX = 10;
 const POLL_MILLISECONDS = { first: 1, max: 32 };
 /** A take isn't sent with less than this share of its timeout left, because it would only load the store. */
 const TIME_LEFT_SHARE_MIN = 0.25;
+/**
+ * A take that exceeds the limit is sent only if the store can serve those in flight in this share of its timeout.
+ * So the last take that is sent still gets its response if the store's throughput halves.
+ */
+const DRAIN_SHARE_MAX = TIME_LEFT_SHARE_MIN / 2;
 
 export class SharedLimit {
   readonly #store: Store<string>;
@@ -123,8 +131,6 @@ export class SharedLimit {
     const { signal } = options;
     const timeoutMilliseconds = this.#timeoutOf(options);
     const deadline = memory.now() + timeoutMilliseconds;
-    // If no response may refuse the takes that wait, a long line of them would time out and throw.
-    const mayWait = memory.isShared || this.#onOutage !== "throw";
     let left = timeoutMilliseconds;
     for (let polls = 0; polls === 0 || left > 0; polls += 1) {
       const request = { ...first, now: Date.now() };
@@ -136,7 +142,7 @@ export class SharedLimit {
       const refusal = known ?? memory.localRefusal(request);
       if (refusal !== undefined) return refusal;
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
-      if (hasTime && (memory.hasRoom(request) || !mayWait)) {
+      if (hasTime && this.#maySend(request, memory, timeoutMilliseconds)) {
         const bounded = polls === 0 ? options : { ...options, timeoutMilliseconds: left };
         return this.#send(request, memory, bounded);
       }
@@ -146,6 +152,14 @@ export class SharedLimit {
     }
     const text = `this caller's earlier takes got no verdict in ${timeoutMilliseconds} ms: nothing was spent, try again`;
     throw new RpcError("deadlineExceeded", text, { code: "deadlineExceeded", outcome: "none" });
+  }
+
+  #maySend(request: Request, memory: CallerMemory, timeoutMilliseconds: number): boolean {
+    if (memory.hasRoom(request)) return true;
+    if (memory.isShared) return false;
+    // These policies allow nothing in an outage, so waiting would protect no limit, and could make a take time out.
+    if (this.#onOutage === "throw" || this.#onOutage === "deny") return true;
+    return memory.canDrainWithin(DRAIN_SHARE_MAX * timeoutMilliseconds);
   }
 
   async #send(

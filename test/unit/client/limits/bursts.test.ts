@@ -25,6 +25,24 @@ function throttle({ scope: { client } }: Store<string>, tripMilliseconds = 100) 
   });
 }
 
+/** Returns a client whose user may change, as with a `token` function or the app's own `fetch`. */
+function connectUncached(): Store<string> {
+  const store = cases.connect();
+  Object.assign(store.scope.core, { cache: undefined });
+  return store;
+}
+
+/** Adds a round trip to each call, at a store that is never busy. */
+function delay({ scope: { client } }: Store<string>, tripMilliseconds: number) {
+  const call = client.call.bind(client);
+  return vi.spyOn(client, "call").mockImplementation(async (request, options) => {
+    const bounds = { milliseconds: options?.timeoutMilliseconds ?? 10_000 };
+    const silence = () => new RpcError("deadlineExceeded", "silence");
+    await within(sleep(tripMilliseconds), bounds, silence);
+    return call(request, options);
+  });
+}
+
 describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
   /** Returns how many requests pass. Each makes a limiter of its own. */
   async function burst(
@@ -59,11 +77,56 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
   });
 
   test("the limit holds for a client without a cache", async () => {
-    const store = cases.connect();
-    Object.assign(store.scope.core, { cache: undefined });
+    const store = connectUncached();
     const calls = throttle(store);
     expect(await burst(store, 300, { onOutage: "allow" })).toBe(10);
     expect(calls.mock.calls.length).toBeLessThanOrEqual(80);
+  });
+
+  test.each([
+    ["allow", 2, 1000],
+    ["allow", 50, 1000],
+    ["allow", 400, 10_000],
+    ["local", 2, 1000],
+    ["deny", 400, 1000],
+    ["throw", 400, 1000],
+  ] as const)(
+    "a healthy store decides each of 600 takes of a client without a cache (%s, round trip %i ms, timeout %i ms)",
+    async (onOutage, tripMilliseconds, timeoutMilliseconds) => {
+      const store = connectUncached();
+      const calls = delay(store, tripMilliseconds);
+      const options = { algorithm, limit: 10, windowMilliseconds: HOUR, onOutage };
+      const limiter = new RateLimiter(store, "api", { ...options, timeoutMilliseconds });
+      const results = await Promise.all(Array.from({ length: 600 }, () => limiter.take("ada")));
+      expect(results.filter(({ error }) => error !== undefined).length).toBe(0);
+      expect(results.filter(({ allowed }) => allowed).length).toBe(10);
+      // Each take may be another user's, so each needs a response of its own.
+      expect(calls.mock.calls.length).toBeGreaterThanOrEqual(600);
+    },
+  );
+
+  test.each([1, 20, 100, 400])(
+    "a flood from a client without a cache leaves no backlog at a slow store (round trip %i ms)",
+    async (tripMilliseconds) => {
+      const store = connectUncached();
+      throttle(store, tripMilliseconds);
+      const bursts = Array.from({ length: 15 }, (_, at) =>
+        sleep(200 * at).then(() => burst(store, 160, { onOutage: "allow" })),
+      );
+      const bystander = sleep(2500).then(() =>
+        store.get("other", { timeoutMilliseconds: tripMilliseconds + 250 }),
+      );
+      const [passed] = await Promise.all([Promise.all(bursts), bystander]);
+      expect(passed.reduce((sum, each) => sum + each)).toBe(10);
+    },
+  );
+
+  test("a client without a cache doesn't send a burst to a store that was fast before it stalled", async () => {
+    const store = connectUncached();
+    await burst(store, 600, { onOutage: "allow" });
+    const calls = throttle(store, 5000);
+    expect(await burst(store, 600, { onOutage: "allow" })).toBe(600);
+    expect(calls).toHaveBeenCalledTimes(10);
   });
 
   test.each([
