@@ -7,12 +7,12 @@ import type { ConnectionOptions } from "node:tls";
 import { WebSocket } from "ws";
 import { ResponseError } from "../../shared/transport/unary-call.ts";
 import type { SocketLike } from "../../shared/transport/platform.ts";
+import { deflateInline } from "./inline-deflate.ts";
 
 const SOCKET_OPTIONS = {
   // The default would keep a program alive for 30 s after a member goes silent.
   closeTimeout: 1000,
-  // A Worker accepts compression. Only with this option does `ws` send small messages as they are, which saves
-  // each socket a compressor of 256 KiB, and each call a trip through the thread pool.
+  // A Worker accepts compression. Only with this option does `ws` send small messages as they are.
   perMessageDeflate: { clientNoContextTakeover: true },
 };
 
@@ -34,6 +34,7 @@ export function openLinkSocket(
       socket.terminate();
     });
   });
+  socket.once("open", () => deflateInline(socket));
   socket.once("upgrade", (response) => {
     const connection = response.socket;
     Object.defineProperty(socket, "receivedBytes", { get: () => connection.bytesRead });
