@@ -96,7 +96,7 @@ export interface CallContext {
   readonly requireLeader: boolean;
   /** Whether etcd's NOSPACE alarm leaves the caller a reserve. etcd's own protocols get none. */
   readonly hasReserve?: boolean | undefined;
-  /** @internal Whether the call's hello has asked for the busy time. Most such calls have passed a window, but not all. */
+  /** @internal Whether the call's hello has asked for the busy time. Not every such call has passed a window. */
   readonly hasWindow?: boolean | undefined;
   /** Whether this is the commit of a function that has run beside this member. */
   readonly isLocalFunction?: boolean | undefined;
