@@ -7,6 +7,9 @@
  * store. Renewals and calls on the cluster don't wait at all. Without the windows, surplus calls would wait in a
  * socket's buffer or an object's input queue, where nobody can drop them, and where renewals wait behind them.
  *
+ * An ordered client's default timeout restarts while its queue moves. Such a write is never refused for waiting, and
+ * fails here only at its deadline.
+ *
  * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
  * has its own timer, and a place in a window expires.
  */
@@ -33,9 +36,10 @@ import {
   PRUNE_MILLISECONDS,
   REPORT_MILLISECONDS,
   RESERVED_CALLS,
+  SHARING_CALLS_MAX,
   TAIL_CHECK_MILLISECONDS,
 } from "./call-tuning.ts";
-import { cancelledError } from "./caller.ts";
+import { cancelledError, deadlineError } from "./caller.ts";
 import { WindowHealth } from "./endpoint-health.ts";
 import type { ClientPlatform, Endpoint } from "./platform.ts";
 import { isOutage } from "./signals.ts";
@@ -45,9 +49,17 @@ import type { Lanes } from "./write-lanes.ts";
 /** A read is local if a follower or a replica may serve it without the leader. */
 type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
 
+/** The bounds of an ordered client's write, which may already have waited for its turn (`ordered-caller.ts`). */
+interface TurnBounds {
+  readonly deadline: () => number;
+  /** Whether the deadline moves with each response to the client. */
+  readonly isMoving: boolean;
+}
+
 export interface CallBounds extends Pick<Queued, "flow"> {
   readonly timeoutMilliseconds: number;
   readonly signal?: AbortSignal | undefined;
+  readonly turn?: TurnBounds | undefined;
 }
 
 /** A call's place in a window. */
@@ -64,6 +76,8 @@ export interface CallEnd {
 }
 
 interface WaitingCall extends Queued {
+  /** It replaces `expiresAt`, and the queue's limits on the wait. */
+  readonly movingDeadline?: (() => number) | undefined;
   settle(result: Ticket | RpcError): void;
 }
 
@@ -75,6 +89,11 @@ class CallWindow {
   readonly #kind: CallKind;
   /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
   waiting = 0;
+  /**
+   * Below this size, the window grows instead of opening. An ordered client's queue here runs empty at the end of each
+   * turn, although the next turn is waiting, and an open window would send that one all at once.
+   */
+  openingSize = 0;
   /** The start of the newest call that has had a response, and the time of the last response. */
   #servedUpTo = -Infinity;
   #servedAt = -Infinity;
@@ -141,11 +160,19 @@ class CallWindow {
     }
     if (queue.load > 0) this.#usedAt = now;
     else this.limit.idle(now - this.#usedAt);
-    if (this.limit.isDue(now)) this.limit.adjust(tickets.size, queue.size > 0, now);
+    if (this.limit.isDue(now))
+      this.limit.adjust(tickets.size, queue.size > 0 || this.limit.size < this.openingSize, now);
     queue.reserveMilliseconds = this.limit.finishMilliseconds;
   }
 
-  refusal(): RpcError {
+  /** Returns the error of a call that has waited too long. */
+  expiry(call: WaitingCall, now: number): RpcError | undefined {
+    if (call.movingDeadline)
+      return call.movingDeadline() - now >= 1 ? undefined : deadlineError({ write: false });
+    return this.queue.expires(call, now) ? this.#refusal() : undefined;
+  }
+
+  #refusal(): RpcError {
     if (this.#isUnanswered) {
       const text = "the store has not responded to earlier calls, so this one was not sent";
       return unreachableError(text);
@@ -194,13 +221,18 @@ export class CallAdmission {
       this.#windows.set(kind, window);
     }
     const now = this.#now();
-    const expiresAt = now + bounds.timeoutMilliseconds;
+    const { timeoutMilliseconds, turn } = bounds;
+    const queuedAt = turn ? turn.deadline() - timeoutMilliseconds : now;
+    const expiresAt = queuedAt + timeoutMilliseconds;
+    if (turn) window.openingSize = SHARING_CALLS_MAX;
     this.#admit(window, now);
-    window.limit.arrived(bounds.timeoutMilliseconds);
+    window.limit.arrived(timeoutMilliseconds);
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
     const isNext = this.#callsMax === Infinity || !window.waiting;
     if (isNext && this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
-    return this.#wait(window, { flow: bounds.flow, queuedAt: now, expiresAt }, bounds.signal);
+    const movingDeadline = turn?.isMoving ? turn.deadline : undefined;
+    const queued = { flow: bounds.flow, queuedAt, expiresAt, movingDeadline };
+    return this.#wait(window, queued, bounds.signal);
   }
 
   /** Reports that the store has refused an attempt as too much. The call keeps its place. */
@@ -252,18 +284,18 @@ export class CallAdmission {
     if (!this.#hasRoom(window)) return;
     while (window.queue.size > 0 && this.#hasRoom(window, GROUP_FACTOR)) {
       const call = window.queue.shift() as WaitingCall;
-      const isLate = window.queue.expires(call, now);
-      call.settle(isLate ? window.refusal() : this.#issue(window, call.expiresAt, now));
+      const expiresAt = call.movingDeadline?.() ?? call.expiresAt;
+      call.settle(window.expiry(call, now) ?? this.#issue(window, expiresAt, now));
     }
   }
 
   async #wait(
     window: CallWindow,
-    queued: Queued,
+    queued: Omit<WaitingCall, "settle">,
     signal: AbortSignal | undefined,
   ): Promise<Ticket> {
     const { queue } = window;
-    const { queuedAt, expiresAt } = queued;
+    const { queuedAt, expiresAt, movingDeadline } = queued;
     let cancelTimer = (): void => undefined;
     window.waiting += 1;
     const result = await new Promise<Ticket | RpcError>((settle) => {
@@ -276,8 +308,10 @@ export class CallAdmission {
         const now = this.#now();
         this.#admit(window, now);
         if (!queue.has(call)) return;
-        if (queue.expires(call, now)) return fail(window.refusal());
-        const left = queuedAt + queue.waitMax(expiresAt - queuedAt, now) - now;
+        const error = window.expiry(call, now);
+        if (error) return fail(error);
+        const dueAt = movingDeadline?.() ?? queuedAt + queue.waitMax(expiresAt - queuedAt, now);
+        const left = dueAt - now;
         const milliseconds =
           left > 0 ? Math.ceil(Math.min(left, CHECK_MILLISECONDS)) : TAIL_CHECK_MILLISECONDS;
         cancelTimer = limit({ milliseconds, signal }, check);

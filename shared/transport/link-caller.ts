@@ -243,10 +243,14 @@ export class LinkCaller implements Caller {
 
   /**
    * A write in flight may wait for a fence, or for a write that is ordered apart, so those must not wait for its place.
-   * A call whose deadline moves has passed an ordered client's own queue.
+   *
+   * A call with a `deadline` is an ordered client's. Its writes by POST leave one at a time, so they need no window.
+   * Its function calls wait in `send-order.ts` for the writes before them, and so can't overtake a queued write.
+   * Writes get their places in the order of their calls, so none holds a place that an earlier one waits for.
    */
   #admissionOf(request: LinkRequest, options: SendOptions): CallAdmission | undefined {
-    if (request === EMPTY_WRITE || options.isApart || options.deadline) return undefined;
+    if (request === EMPTY_WRITE || options.isApart) return undefined;
+    if (options.deadline && (this.#posts || request.method === "run")) return undefined;
     if (this.#posts) return this.#options.admission;
     return (this.#admission ??= linkAdmission(this.#options.platform));
   }

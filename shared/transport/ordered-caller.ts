@@ -1,7 +1,7 @@
 /**
- * The transport of `connect({ ordered: true })`. Writes and function calls leave at once, and the store
- * keeps their order (`send-order.ts`). A transaction runs in the client, so it has a turn of its own between
- * them. Each resolves once the client's live views show it. Reads, watches and leases never wait.
+ * The transport of `connect({ ordered: true })`. Writes and function calls don't wait for each other's responses, and
+ * the store keeps their order (`send-order.ts`). A transaction runs in the client, so it has a turn of its own between
+ * them. Each resolves once the client's live views show it. Reads, watches and leases take no turn.
  */
 import { deferred } from "../base/deferred.ts";
 import { limit, runtimeTimer } from "../base/time/timers.ts";

@@ -99,8 +99,13 @@ export async function callWithRetries(
   let last: RpcError | undefined;
   const end: { error?: unknown; response?: LinkResponse } = {};
   try {
-    const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow });
+    const turn = options.deadline && {
+      deadline: options.deadline,
+      isMoving: !options.timeoutMilliseconds,
+    };
+    const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow, turn });
     attempts.ticket = entering instanceof Promise ? await entering : entering;
+    deadline = options.deadline?.() ?? deadline;
     for (let attempt = 1; ; attempt += 1) {
       attempts.check(signal);
       try {

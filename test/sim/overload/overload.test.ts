@@ -4,7 +4,7 @@ import { expect, test, vi } from "vitest";
 import { ProposalWindow } from "../../../shared/peer/consensus/proposal-window.ts";
 import { BusyMeter } from "../../../shared/peer/link/busy-meter.ts";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
-import type { Store } from "../../../shared/sdk/client/index.ts";
+import { connect, type Store } from "../../../shared/sdk/client/index.ts";
 import { FixedRing } from "../../../shared/transport/endpoints.ts";
 import { Attempts } from "../../../shared/transport/retry-loop.ts";
 import { releasedConnect } from "../../support/clients/released-client.ts";
@@ -92,6 +92,33 @@ test("clients' windows close in a peak beside a steady load of functions at the 
   // The functions take a part of the capacity.
   expect(peak.phases[1]?.goodput).toBeGreaterThan(0.5);
   expect(peak.phases[2]?.goodput).toBeGreaterThan(0.5);
+});
+
+const connectOrdered: typeof connect = (options) => connect({ ...options, ordered: true });
+const ORDERED_PEAK = {
+  servers: "voters",
+  count: 1,
+  callers: "socket",
+  readShare: 0.5,
+  sdk: connectOrdered,
+} as const;
+
+test("in a peak by ordered clients, the surplus waits in the clients and then succeeds", async () => {
+  const { phases, ...peak } = await simulatePeak(ORDERED_PEAK, 1);
+  expect(peak).toMatchObject({ leasesLost: 0, elections: 0, dials: 0, refused: 0, unknown: 0 });
+  // The backlog keeps the store at its capacity after the peak too.
+  for (const { goodput } of phases.slice(1)) expect(goodput).toBeGreaterThan(0.8);
+});
+
+test("in a peak by ordered clients whose calls have their own timeout, the surplus is refused", async () => {
+  const setting = { ...ORDERED_PEAK, timeoutMilliseconds: 10_000 };
+  const { phases, calls, unknown, ...harm } = await simulatePeak(setting, 1);
+  expect(harm).toMatchObject({ leasesLost: 0, elections: 0, dials: 0 });
+  expect(phases[1]?.goodput).toBeGreaterThan(0.8);
+  expect(phases[2]?.goodput).toBeGreaterThan(0.5);
+  expect(phases[3]?.goodput).toBeGreaterThan(0.45);
+  expect(phases[3]?.medianMilliseconds).toBeLessThan(500);
+  expect(unknown / calls).toBeLessThan(0.02);
 });
 
 test("busy POST clients stay with their members, although half of them use one", async () => {

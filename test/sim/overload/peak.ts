@@ -1,7 +1,13 @@
 /** One simulated peak of two and then four times a store's capacity, beside bystanders that hold leases. */
 import { assert } from "../../../shared/base/assert.ts";
 import type { connect } from "../../../shared/sdk/client/index.ts";
-import { offerPeak, outcomeOf, termOf, type PeakFigures } from "../../support/open-loop.ts";
+import {
+  offerPeak,
+  outcomeOf,
+  termOf,
+  type CallOutcome,
+  type PeakFigures,
+} from "../../support/open-loop.ts";
 import { runScenario, type Run } from "../serverless/run.ts";
 import { DEPLOYMENTS, type Deployment } from "./deployments.ts";
 import { chargeMembers, type Costs } from "./processor.ts";
@@ -21,6 +27,8 @@ export interface Setting {
   readonly putMilliseconds?: number;
   /** The busy clients' `connect`, if they are of another release. */
   readonly sdk?: typeof connect;
+  /** The timeout of the busy clients' calls, if it isn't the default one. */
+  readonly timeoutMilliseconds?: number;
   /** A steady load of functions beside the peak, in calls per second. */
   readonly functionRate?: number;
   /** By default, a handshake costs its member as much as a put. */
@@ -90,7 +98,7 @@ function startFunctions(store: CostlyStore, rate: number | undefined): () => Pro
 
 export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult> {
   return onCostlyStore(setting, seed, async (store) => {
-    const { callers } = setting;
+    const { callers, timeoutMilliseconds } = setting;
     const observer = store.connect("socket");
     const bystanders = Array.from({ length: BYSTANDERS }, () => store.connect("socket"));
     const leases = await Promise.all(bystanders.map((each) => each.lease(10)));
@@ -99,20 +107,27 @@ export function simulatePeak(setting: Setting, seed: number): Promise<PeakResult
       ? Array.from({ length: BUSY_CLIENTS }, () => store.connect(callers, setting.sdk))
       : [];
     await Promise.all(busy.map((each) => each.get("k")));
+    const bounds = timeoutMilliseconds === undefined ? {} : { timeoutMilliseconds };
     const put = async (index: number): Promise<unknown> => {
       const key = `k${index % 100}`;
       if (callers !== "one post each")
-        return busy[index % BUSY_CLIENTS]?.put(key, "v") ?? store.put(key);
+        return busy[index % BUSY_CLIENTS]?.put(key, "v", bounds) ?? store.put(key);
       await using client = store.connect("post");
       return await client.put(key, "v");
     };
     const termBefore = await termOf(observer);
     const dialsBefore = store.dials();
     const stopFunctions = startFunctions(store, setting.functionRate);
-    const figures = await offerPeak(store.capacity, (index, ended) => {
-      void outcomeOf(put(index)).then(ended);
+    const outcomes: Promise<CallOutcome>[] = [];
+    const { calls, phases } = await offerPeak(store.capacity, (index, ended) => {
+      const outcome = outcomeOf(put(index));
+      outcomes.push(outcome);
+      void outcome.then(ended);
     });
     await stopFunctions();
+    // An ordered client's backlog can outlast the time for which `offerPeak` waits.
+    const figures = { calls, phases, succeeded: 0, refused: 0, unknown: 0 };
+    for (const outcome of await Promise.all(outcomes)) figures[outcome] += 1;
     const leasesLost = leases.filter(({ signal }) => signal.aborted).length;
     const dials = store.dials() - dialsBefore;
     const elections = (await termOf(observer)) - termBefore;

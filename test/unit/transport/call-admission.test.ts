@@ -434,3 +434,34 @@ test.for([
   for (const ticket of tickets) admission.leave(ticket, { error: timeout });
   expect(admission.enter(PUT, BOUNDS) instanceof Promise).toBe(waits);
 });
+
+test.for([
+  { client: "a plain", hasTurns: false, opens: true },
+  { client: "an ordered", hasTurns: true, opens: false },
+])(
+  "$client client's window opens as soon as its queue runs empty at a busy store: $opens",
+  async ({ hasTurns, opens }) => {
+    const admission = new CallAdmission(() => Date.now(), 1000);
+    const deadline = (): number => Date.now() + BOUNDS.timeoutMilliseconds;
+    const bounds = { ...BOUNDS, turn: hasTurns ? { deadline, isMoving: true } : undefined };
+    const call = async (latency: number): Promise<DelayWindow | undefined> => {
+      const ticket = await admission.enter(PUT, bounds);
+      await new Promise((resolve) => setTimeout(resolve, latency));
+      admission.leave(ticket, served(4000));
+      return ticket?.window.limit;
+    };
+    const first = call(10);
+    await vi.advanceTimersByTimeAsync(500);
+    const window = await first;
+    for (let count = 0; count < 20; count += 1) void call(2000);
+    await vi.advanceTimersByTimeAsync(1500);
+    void call(10);
+    await vi.advanceTimersByTimeAsync(1000);
+    expect(window?.size).toBeLessThan(Infinity);
+    for (let count = 0; count < 6; count += 1) {
+      void call(400);
+      await vi.advanceTimersByTimeAsync(500);
+    }
+    expect(window?.size === Infinity).toBe(opens);
+  },
+);

@@ -1,0 +1,66 @@
+/** An ordered client's writes pass its socket's window, and keep their order and their restarting timeout. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { DelayWindow } from "../../../shared/base/delay-window.ts";
+import { pause } from "../../../shared/base/time/timers.ts";
+import { defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
+import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";
+import { failureOf } from "../../support/failure-of.ts";
+
+const ROUND_TRIP = 40;
+const WINDOW_SIZE = 2;
+
+const functions = defineFunctions({
+  async append(tx, text: string) {
+    tx.put("log", `${(await tx.get("log")) ?? ""}${text}`);
+  },
+});
+
+beforeEach(() => void vi.spyOn(DelayWindow.prototype, "size", "get").mockReturnValue(WINDOW_SIZE));
+afterEach(() => void vi.restoreAllMocks());
+
+test.for([
+  { name: "a calm network", outageMilliseconds: 0 },
+  { name: "an outage", outageMilliseconds: 300 },
+])("writes, functions and transactions wait beyond their timeout, in order ($name)", (setting) =>
+  inVirtualTime(
+    async (cluster) => {
+      const network = new PageNetwork(cluster);
+      const store = network.connect({ ordered: true, timeoutMilliseconds: 1000 });
+      const api = functionsOf<typeof functions>(store);
+      await store.get("log");
+      const start = performance.now();
+      const calls: Promise<unknown>[] = [];
+      const logs: Promise<string | undefined>[] = [];
+      for (const letter of "abc") {
+        for (let count = 0; count < 100; count += 1) calls.push(store.put("log", `${count}`));
+        calls.push(api.append(letter));
+        if (letter === "b") calls.push(store.update("log", (log) => `${log}!`));
+        const last = store.put("log", "", { previous: true });
+        logs.push(last.then(({ previous }) => previous?.value));
+      }
+      await pause(500);
+      if (setting.outageMilliseconds > 0) network.fail(setting.outageMilliseconds);
+      await Promise.all(calls);
+      expect(await Promise.all(logs)).toEqual(["99a", "99b!", "99c"]);
+      expect(performance.now() - start).toBeGreaterThan((300 / WINDOW_SIZE) * ROUND_TRIP);
+    },
+    { functions },
+  ),
+);
+
+test("in a lasting outage, the queued writes fail at their timeout without having been sent", () =>
+  inVirtualTime(async (cluster) => {
+    const network = new PageNetwork(cluster);
+    const store = network.connect({ ordered: true, timeoutMilliseconds: 1000 });
+    await store.get("a");
+    const start = performance.now();
+    const puts = Array.from({ length: 20 }, () => failureOf(store.put("a", "lost")));
+    await pause(1);
+    network.fail(1500);
+    const unknown = (await Promise.all(puts)).filter(({ outcome }) => outcome === "unknown");
+    expect(unknown.length).toBeLessThanOrEqual(WINDOW_SIZE);
+    expect(performance.now() - start).toBeLessThan(1100);
+    await pause(1000);
+    await store.put("a", "last");
+    expect((await store.get("a"))?.value).toBe("last");
+  }));
