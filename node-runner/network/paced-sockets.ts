@@ -3,9 +3,9 @@
  * of clients dialled in one iteration, as after a member's restart, every handshake would time out before its second
  * step, and they would all dial again without end.
  *
- * A client gets its WebSocket at once, and only the TLS connection below it waits. So a socket that is closed before its
- * turn, such as a probe that has become unnecessary, leaves the queue and costs no dial. The client's connect timeout
- * starts with the turn (`shared/transport/handshakes.ts`), because another socket would only wait in the same queue.
+ * A client gets its WebSocket at once, and only the TLS connection below it waits. So a socket that is closed before
+ * its turn, such as a probe that has become unnecessary, leaves the queue and costs no dial. The client's connect
+ * timeout starts with the turn (`handshakes.ts`), because another socket would only wait in the same queue.
  */
 import { Agent, type RequestOptions } from "node:https";
 import type { Duplex } from "node:stream";
@@ -16,7 +16,7 @@ const DIALS_PER_ITERATION = 16;
 /** An app's tests may replace the global later. */
 const { setImmediate } = globalThis;
 
-/** The functions that give the waiting sockets their turns. There are none unless this iteration has had all its dials. */
+/** Each function gives a waiting socket its turn. There are none unless this iteration has had all its dials. */
 const waiting = new Set<() => void>();
 /** The dials of this iteration. While there are any, `nextIteration` is scheduled. */
 let dials = 0;

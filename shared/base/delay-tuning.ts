@@ -41,7 +41,7 @@ export const SHRINK_MIN = 0.7;
 export const SHRINK_MAX = 0.9;
 export const GROW_MIN = 1.1;
 export const GROW_MAX = 2;
-/** The growth above the lenient target at a store that is not busy. If it has a queue after all, few more calls time out. */
+/** The growth above the lenient target at a store that is not busy, but may have a queue that it doesn't report. */
 export const CAUTIOUS_GROWTH = 1.25;
 /** A slow call counts less with each interval. A stall says little about the next call, so its time is capped. */
 export const SWING_MILLISECONDS_MAX = 2000;
