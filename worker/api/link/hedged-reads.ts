@@ -1,6 +1,6 @@
 /**
- * The hedged reads that are in flight on a member's socket. The hedge must learn when the member has
- * replied, although the reply passes undecoded. And if the second member was faster, the client already
+ * The hedged reads and renewals that are in flight on a member's socket. The hedge must learn when the member has
+ * replied, although the reply passes undecoded. And if a second member or a lease hub was faster, the client already
  * has its reply, so the first member's must be dropped.
  */
 import type { Bytes } from "../../../shared/base/bytes.ts";

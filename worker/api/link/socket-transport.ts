@@ -206,6 +206,13 @@ export class SocketTransport implements Transport {
     return this.#hedged.whenReplied(frame.id);
   }
 
+  /** In an election the member must hold the renewal, because its refusal would replace the hub's response. */
+  hedgeRenewal({ frame }: Call): Promise<Forwarded> | undefined {
+    if (!this.#hedged.hasRoom) return undefined;
+    this.#forward({ ...frame, requireLeader: false });
+    return this.#hedged.whenReplied(frame.id);
+  }
+
   readReplica(
     replica: Member,
     call: Call,
@@ -231,10 +238,10 @@ export class SocketTransport implements Transport {
     return routed.then((outcome) => this.#settle(frame, outcome));
   }
 
-  #settle({ id }: CallFrame, outcome: Outcome): void {
+  #settle({ id, request }: CallFrame, outcome: Outcome): void {
     if (outcome.kind === "forwarded") return;
     // A watch has opened since the read was hedged, so only this member's reply may reach the client.
-    if (this.#hasWatched && this.#hedged.has(id)) return;
+    if (request.method === "range" && this.#hasWatched && this.#hedged.has(id)) return;
     this.#hedged.supersede(id);
     this.#reply({ kind: "result", id, response: outcome.response });
   }

@@ -60,6 +60,11 @@ export interface Transport {
   firstMember(call: Call): Member | Promise<Member> | undefined;
   /** Sends a hedged read to its first member. Settles when that member has responded. */
   readMember(member: Member, call: Call, aborter: Aborter): Promise<Reply | Forwarded>;
+  /**
+   * Sends a renewal that a hub has too on the caller's open connection, and resolves when its member has responded.
+   * Returns undefined if it has no room. A transport without such a connection lacks the method.
+   */
+  hedgeRenewal?(call: Call): Promise<Forwarded> | undefined;
   readReplica(replica: Member, call: Call, timeoutMilliseconds: number): Promise<Reply> | Declined;
 }
 

@@ -2,16 +2,23 @@
  * The stage that sends lease renewals through a lease hub, which merges those of many clients into one
  * message. The members confirm every renewal either way, so the stage declines if a hub can't be reached,
  * or if it serves another cluster.
+ *
+ * If a hub is late, a socket also sends the renewal to its own member, and the first response counts. That costs the
+ * member one message. A renewal that timed out would cost it a new connection, and could cost the client its lease.
+ * Other callers have no connection open, and would overload the members if they all went there directly.
  */
 import { RpcError } from "../../../../shared/api/errors.ts";
 import { LIMITS } from "../../../../shared/base/limits.ts";
-import { within } from "../../../../shared/base/time/timers.ts";
+import { limit, within } from "../../../../shared/base/time/timers.ts";
 import { cancelledError } from "../../../../shared/transport/caller.ts";
 import type { EdgeConfig } from "../../edge-config.ts";
 import type { LeaseHubs } from "../../lease-hubs.ts";
 import { DECLINED, timeLeft } from "../call.ts";
-import type { Call, Declined, Responded, Stage } from "../call.ts";
+import type { Call, Declined, Outcome, Responded, Stage } from "../call.ts";
 import { ENTRY_POINTS } from "../entry-points.ts";
+
+/** A hub responds within this time anywhere on earth, and the renewal of a lease of 10 s has three times as long. */
+const HEDGE_MILLISECONDS = 1000;
 
 export const renewAtHub: Stage = (call) => {
   const { route } = call;
@@ -27,8 +34,30 @@ export const renewAtHub: Stage = (call) => {
   const mayDiffer = route.entry === ENTRY_POINTS.openStore;
   const clusterId = call.clusterId ?? (mayDiffer ? route.membersCluster : undefined);
   if (clusterId === undefined ? mayDiffer : clusterId === route.clusterWithoutHubs) return DECLINED;
-  return renew(hubs, ids, { ...call, clusterId });
+  return hedged(renew(hubs, ids, { ...call, clusterId }), call);
 };
+
+/** Once the member has the renewal too, only a response of the hub replaces the member's, and its failure doesn't. */
+function hedged(atHub: Promise<Responded | Declined>, call: Call): Promise<Outcome | Declined> {
+  const { transport } = call;
+  if (transport.hedgeRenewal === undefined) return atHub;
+  return new Promise((resolve, reject) => {
+    let isHedged = false;
+    const cancel = limit({ milliseconds: HEDGE_MILLISECONDS, schedule: transport.after }, () => {
+      const atMember = transport.hedgeRenewal?.(call);
+      isHedged = atMember !== undefined;
+      void atMember?.then(resolve);
+    });
+    atHub.finally(cancel).then(
+      (outcome) => {
+        if (!isHedged || outcome.kind === "responded") resolve(outcome);
+      },
+      (error: RpcError) => {
+        if (!isHedged) reject(error);
+      },
+    );
+  });
+}
 
 function benefitsFromHubs({ store, voters, settings }: EdgeConfig): boolean {
   // A store that doesn't exist has no leases, and must get no hubs.
@@ -45,8 +74,6 @@ async function renew(
 ): Promise<Responded | Declined> {
   const { route, signal } = call;
   const region = await route.findRegion(timeLeft(call) / 4);
-  // A hub that is late is waiting for the members. If its callers went there directly, they would
-  // overload them.
   const abandoned = (isAborted: boolean): RpcError =>
     isAborted
       ? cancelledError({ write: false, cause: signal?.reason })

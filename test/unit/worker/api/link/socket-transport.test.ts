@@ -1,9 +1,10 @@
-/** The order of a socket's calls, when a stage of the call path fails or responds. */
+/** The order and the replies of a socket's calls, when a stage of the call path fails, responds or is late. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../../shared/base/bytes.ts";
 import type { SocketLike } from "../../../../../shared/transport/platform.ts";
 import {
+  decodeCallBatch,
   decodeReplyBatch,
   encodeReplyFrame,
   joinFrames,
@@ -15,6 +16,7 @@ import { SocketTransport } from "../../../../../worker/api/link/socket-transport
 import { Gate } from "../../../../../worker/auth/gate.ts";
 import { EVERYTHING } from "../../../../../worker/auth/grant.ts";
 import type { EdgeConfig } from "../../../../../worker/upstream/edge-config.ts";
+import type { HubResponse } from "../../../../../worker/upstream/hub-stub.ts";
 import { Hedges } from "../../../../../worker/upstream/members/hedge.ts";
 import type { StoreAccess } from "../../../../../worker/upstream/named-stores/store-access.ts";
 import { ENTRY_POINTS } from "../../../../../worker/upstream/path/entry-points.ts";
@@ -54,7 +56,7 @@ function readAt(revision: number): LinkReplyFrame {
 }
 
 /** A link whose member has sent its welcome. Another member responds to reads at revision 9. */
-async function openLink(parts: Partial<EdgeConfig>) {
+async function openLink(parts: Partial<EdgeConfig>, env: object = {}) {
   const member = Object.assign(new EventTarget(), { readyState: 1, send: vi.fn(), close: vi.fn() });
   const fetch = vi.fn(async () => new Response(batchOf(WELCOME, readAt(9))));
   const openSocket = (): SocketLike => member as unknown as SocketLike;
@@ -71,7 +73,7 @@ async function openLink(parts: Partial<EdgeConfig>) {
     refuse: vi.fn(),
     end: vi.fn(),
   };
-  const options = { entry: ENTRY_POINTS.socket, env: {} };
+  const options = { entry: ENTRY_POINTS.socket, env };
   const transport = new SocketTransport(config, new Gate(config, EVERYTHING), options, client);
   const reply = (frame: LinkReplyFrame): void => {
     member.dispatchEvent(new MessageEvent("message", { data: batchOf(frame).buffer }));
@@ -111,3 +113,64 @@ test.for([
   expect(fetch).toHaveBeenCalledOnce();
   expect(delivered).toMatchObject([{ id: 1, response: { header: { revision } } }]);
 });
+
+const RENEWAL = {
+  ...CALL,
+  id: 1,
+  timeoutMilliseconds: 20_000,
+  request: { method: "leaseKeepAlive", ids: [7n] },
+} as const;
+const BY_HUB: HubResponse = { ok: true, ttlSeconds: [30], revision: 1, raftTerm: 1 };
+const BY_MEMBER: LinkReplyFrame = {
+  kind: "result",
+  id: 1,
+  response: { method: "leaseKeepAlive", header: { revision: 1, raftTerm: 1 }, ttlSeconds: [60] },
+};
+
+/** A link that watches, and whose renewal waits at a hub. */
+async function renewAtSlowHub() {
+  const hub = Promise.withResolvers<HubResponse>();
+  const LEASE_HUB = { getByName: () => ({ keepAlive: () => hub.promise }) };
+  const link = await openLink({}, { LEASE_HUB });
+  await link.transport.send([WATCH, RENEWAL]);
+  const forwarded = () =>
+    link.member.send.mock.calls
+      .flatMap(([batch]) => (typeof batch === "string" ? [] : decodeCallBatch(batch as Bytes)))
+      .filter(({ kind }) => kind === "call");
+  return { ...link, hub, forwarded };
+}
+
+test("a renewal that its hub confirms within a second never reaches the member", async () => {
+  const { hub, forwarded, delivered } = await renewAtSlowHub();
+  await vi.advanceTimersByTimeAsync(900);
+  hub.resolve(BY_HUB);
+  await vi.advanceTimersByTimeAsync(500);
+  expect(forwarded()).toEqual([]);
+  expect(delivered).toMatchObject([{ id: 1, response: { ttlSeconds: [30] } }]);
+});
+
+type Hub = PromiseWithResolvers<HubResponse>;
+
+test.for([
+  { course: "stays silent", act: () => undefined, ttl: 60 },
+  { course: "responds first", act: (hub: Hub) => hub.resolve(BY_HUB), ttl: 30 },
+  { course: "is evicted", act: (hub: Hub) => hub.reject(new Error("it was reset")), ttl: 60 },
+  {
+    course: "refuses",
+    act: (hub: Hub) => hub.resolve({ ok: false, status: "resourceExhausted", message: "full" }),
+    ttl: 60,
+  },
+])(
+  "a late renewal goes to the member once, and gets one response, if its hub then $course",
+  async ({ act, ttl }) => {
+    const { hub, forwarded, reply, delivered } = await renewAtSlowHub();
+    await vi.advanceTimersByTimeAsync(1100);
+    act(hub);
+    await vi.advanceTimersByTimeAsync(100);
+    reply(BY_MEMBER);
+    hub.resolve(BY_HUB);
+    await vi.advanceTimersByTimeAsync(100);
+    expect(forwarded()).toMatchObject([{ id: 1, requireLeader: false, request: { ids: [7n] } }]);
+    expect(delivered).toMatchObject([{ id: 1, response: { ttlSeconds: [ttl] } }]);
+  },
+);
