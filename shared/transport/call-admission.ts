@@ -258,11 +258,13 @@ export class CallAdmission {
     flow,
     timeoutMilliseconds,
     signal,
+    turn,
   }: CallBounds): Promise<Ticket | undefined> | undefined {
     const window = this.#windows.get("write");
     if (this.#callsMax === Infinity || !window?.waiting) return undefined;
     const now = this.#now();
-    const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds };
+    const movingDeadline = turn?.isMoving ? turn.deadline : undefined;
+    const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds, movingDeadline };
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 

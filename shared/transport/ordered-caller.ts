@@ -71,6 +71,9 @@ export class OrderedCaller implements Caller {
     if (transaction && transaction.signal === options.signal) {
       return this.#keepTurn(transaction, this.#send(request, options));
     }
+    // A revocation waits behind the writes in the socket's window, so its timeout must restart like theirs.
+    if (asked.method === "leaseRevoke")
+      return this.#transport.call(request, { ...options, deadline: this.#deadlineOf(options) });
     const takesTurn = !options.isApart && (asked.method === "run" || isKeyWrite(asked));
     if (!takesTurn) return this.#transport.call(request, options);
     const response = await this.#takeTurn(options, true, (deadline) =>
@@ -122,19 +125,24 @@ export class OrderedCaller implements Caller {
     return response;
   }
 
+  #deadlineOf({ timeoutMilliseconds: own }: CallOptions): () => number {
+    const calledAt = this.#options.platform.now();
+    return () =>
+      own ? calledAt + own : Math.max(calledAt, this.#respondedAt) + this.timeoutMilliseconds;
+  }
+
   /**
    * Queues a call at once, and runs `begin` at its turn. That may end the turn early. The client's default
    * timeout restarts while the queue moves, so that only an outage fails a long queue.
    */
   #takeTurn<Result>(
-    { signal, timeoutMilliseconds: own }: CallOptions,
+    options: CallOptions,
     isShared: boolean,
     begin: (deadline: () => number, end: () => void) => Promise<Result>,
   ): Promise<Result> {
+    const { signal } = options;
     const { platform, endpoints } = this.#options;
-    const calledAt = platform.now();
-    const deadline = (): number =>
-      own ? calledAt + own : Math.max(calledAt, this.#respondedAt) + this.timeoutMilliseconds;
+    const deadline = this.#deadlineOf(options);
     let turn = this.#sharing;
     if (!isShared || !turn || turn.calls >= SHARING_CALLS_MAX) {
       this.#start = this.#end;

@@ -64,3 +64,16 @@ test("in a lasting outage, the queued writes fail at their timeout without havin
     await store.put("a", "last");
     expect((await store.get("a"))?.value).toBe("last");
   }));
+
+test("a revocation waits beyond its timeout for the queued writes that use its lease", () =>
+  inVirtualTime(async (cluster) => {
+    const store = new PageNetwork(cluster).connect({ ordered: true, timeoutMilliseconds: 1000 });
+    const lease = await store.lease(60);
+    const puts = Promise.allSettled(
+      Array.from({ length: 150 }, (_, key) => store.put(`seat/${key}`, "taken", { lease })),
+    );
+    await pause(5);
+    await lease.revoke();
+    expect((await puts).filter(({ status }) => status === "rejected")).toHaveLength(0);
+    expect(await store.get("seat/149")).toBeUndefined();
+  }));
