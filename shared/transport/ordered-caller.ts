@@ -72,8 +72,10 @@ export class OrderedCaller implements Caller {
       return this.#keepTurn(transaction, this.#send(request, options));
     }
     // A revocation waits behind the writes in the socket's window, so its timeout must restart like theirs.
-    if (asked.method === "leaseRevoke")
-      return this.#transport.call(request, { ...options, deadline: this.#deadlineOf(options) });
+    if (asked.method === "leaseRevoke") {
+      const bounds: SendOptions = { ...options, deadline: this.#deadlineOf(options) };
+      return this.#transport.call(request, bounds);
+    }
     const takesTurn = !options.isApart && (asked.method === "run" || isKeyWrite(asked));
     if (!takesTurn) return this.#transport.call(request, options);
     const response = await this.#takeTurn(options, true, (deadline) =>
