@@ -8,6 +8,7 @@
 import type { RpcError } from "../api/errors.ts";
 import { isOverloaded } from "../base/cloudflare-errors.ts";
 import type { DelayWindow } from "../base/delay-window.ts";
+import { isRecent } from "../base/time/is-recent.ts";
 import {
   COMMITTING_MILLISECONDS,
   CONVOY_MILLISECONDS,
@@ -70,12 +71,12 @@ export function isEndpointFailure(error: unknown): boolean {
  * has an edge's isolate (`member-health.ts`).
  */
 export class EndpointHealth {
-  protected readonly now: () => number;
+  readonly #now: () => number;
   #heardAt = -Infinity;
   #servedAt = -Infinity;
 
   constructor(now: () => number) {
-    this.now = now;
+    this.#now = now;
   }
 
   get isSilent(): boolean {
@@ -89,7 +90,7 @@ export class EndpointHealth {
 
   /** Reports any sign of life. */
   heard(): void {
-    this.#heardAt = this.now();
+    this.#heardAt = this.#now();
   }
 
   /** Reports a call that has succeeded. */
@@ -99,16 +100,11 @@ export class EndpointHealth {
   }
 
   wasHeardWithin(milliseconds: number): boolean {
-    return this.isRecent(this.#heardAt, milliseconds);
+    return isRecent(this.#heardAt, milliseconds, this.#now());
   }
 
   protected hasServedWithin(milliseconds: number): boolean {
-    return this.isRecent(this.#servedAt, milliseconds);
-  }
-
-  /** The edge uses the wall clock. After that has jumped back, an old time must not stay recent. */
-  protected isRecent(time: number, milliseconds: number): boolean {
-    return Math.abs(this.now() - time) < milliseconds;
+    return isRecent(this.#servedAt, milliseconds, this.#now());
   }
 }
 
@@ -135,10 +131,5 @@ export class WindowHealth extends EndpointHealth implements QueueHealth {
 
   override get isServingQueue(): boolean {
     return this.isBusy && this.hasServedWithin(CONVOY_MILLISECONDS);
-  }
-
-  /** A window's clock is monotonic, and its bounds are inclusive. */
-  protected override isRecent(time: number, milliseconds: number): boolean {
-    return this.now() - time <= milliseconds;
   }
 }

@@ -5,10 +5,10 @@
  * Calls in the link's form take `path/call-path.ts`.
  */
 import type { Bytes } from "../../shared/base/bytes.ts";
+import { isRecent } from "../../shared/base/time/is-recent.ts";
 import { reportFailure } from "../../shared/transport/endpoint-health.ts";
 import { headWithin } from "../cluster/head-within.ts";
 import type { EdgeConfig } from "./edge-config.ts";
-import { isRecent } from "./members/is-recent.ts";
 import { withMember } from "./members/failover.ts";
 import type { Member } from "./members/members.ts";
 

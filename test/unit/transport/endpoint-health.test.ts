@@ -47,7 +47,7 @@ const RECORDS = {
 
 test.each([
   { owner: "socket", silentAt: 900, stuckAt: 2000 },
-  { owner: "window", silentAt: 901, stuckAt: 2501 },
+  { owner: "window", silentAt: 900, stuckAt: 2500 },
 ] as const)(
   "a $owner's record is silent $silentAt ms after a call, and stops serving after $stuckAt ms",
   ({ owner, silentAt, stuckAt }) => {

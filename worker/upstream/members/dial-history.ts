@@ -3,7 +3,7 @@
  * backlog from a lost one. An accepted dial is no sign of life for other paths, because a relay may have accepted it.
  */
 import { LIMITS } from "../../../shared/base/limits.ts";
-import { isRecent } from "./is-recent.ts";
+import { isRecent } from "../../../shared/base/time/is-recent.ts";
 
 /** Dials that begin within this time may reach a member in any order. */
 const REORDER_MILLISECONDS = 300;

@@ -16,9 +16,9 @@
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
+import { isRecent } from "../../../shared/base/time/is-recent.ts";
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import { mayWakeOtherRequests } from "../../../shared/transport/call-admission.ts";
-import { isRecent } from "./is-recent.ts";
 
 /** At a round trip of 100 ms, the initial window opens 200 sockets a second. */
 const WINDOW = { min: 8, initial: 64, max: 1024 };

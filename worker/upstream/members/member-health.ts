@@ -11,6 +11,7 @@
  *
  * A request may be canceled at any moment, so whatever a socket claims here also expires.
  */
+import { isRecent } from "../../../shared/base/time/is-recent.ts";
 import { EndpointHealth, type QueueHealth } from "../../../shared/transport/endpoint-health.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import { DialHistory } from "./dial-history.ts";
@@ -53,7 +54,7 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
   get isBusy(): boolean {
-    return this.isRecent(this.#busyAt, BUSY_MILLISECONDS);
+    return isRecent(this.#busyAt, BUSY_MILLISECONDS);
   }
 
   /** Reports a sign of a queue of writes. */
@@ -88,7 +89,7 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
   /** Returns whether the caller is the one to test the member now. */
   claimRace(): boolean {
     if (!this.isSilent) return false;
-    if (this.isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
+    if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
     this.#racedAt = Date.now();
     return true;
   }

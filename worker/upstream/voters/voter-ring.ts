@@ -10,6 +10,7 @@
  * don't, so they rely on the probes of `nearest-ring.ts`.
  */
 import { assert } from "../../../shared/base/assert.ts";
+import { isRecent } from "../../../shared/base/time/is-recent.ts";
 import { runtimeTimer } from "../../../shared/base/time/timers.ts";
 import type { Aborter } from "../../../shared/transport/aborter.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
@@ -21,7 +22,6 @@ import { MISDIRECTED, REGIONS_HEADER, VOTERS_HEADER } from "../../cluster/voter-
 import { RPC_DECLINED, type RpcResult, type VoterList } from "../../cluster/call-group.ts";
 import { HttpError, problemResponse } from "../../http/problem.ts";
 import { distance } from "../../settings/location.ts";
-import { isRecent } from "../members/is-recent.ts";
 import { memberOver, type Member, type RpcCall } from "../members/members.ts";
 import { NearestRing } from "../members/nearest-ring.ts";
 import { RegionalRoute } from "./regional-route.ts";
