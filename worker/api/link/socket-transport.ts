@@ -30,7 +30,7 @@ import { DECLINED, FORWARDED } from "../../upstream/path/call.ts";
 import type { Call, Forwarded, Outcome, Transport } from "../../upstream/path/call.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
 import type { ClientWindow } from "./client-window.ts";
-import { HedgedReads } from "./hedged-reads.ts";
+import { HedgedCalls } from "./hedged-calls.ts";
 import { deadlineOf, errorReply } from "./link-call.ts";
 import { knownFrames } from "./member-failure.ts";
 import { OrderedCalls } from "./ordered-calls.ts";
@@ -64,7 +64,7 @@ export class SocketTransport implements Transport {
   readonly #client: ClientEnd;
   readonly #socket: UpstreamSocket;
   readonly #replicas: ReplicaLinks;
-  readonly #hedged = new HedgedReads();
+  readonly #hedged = new HedgedCalls();
   readonly #pages: PacedPages;
   /** Undefined for a user of etcd, whose frames all stay on the socket. */
   readonly #live: LiveLink | undefined;
@@ -200,10 +200,13 @@ export class SocketTransport implements Transport {
     return isCalm && !this.#hasWatched && this.#hedged.hasRoom ? this.#socket.member : undefined;
   }
 
-  /** The read can't be aborted, so it stays in flight until the member replies or the link ends. */
+  /**
+   * The read can't be aborted, so it stays in flight until the member replies or the link ends.
+   * If a watch opens meanwhile, only this member's reply may reach the client.
+   */
   readMember(_member: Member, { frame }: Call): Promise<Forwarded> {
     this.#forward(frame);
-    return this.#hedged.whenReplied(frame.id);
+    return this.#hedged.whenReplied(frame.id, () => !this.#hasWatched);
   }
 
   /** In an election the member must hold the renewal, because its refusal would replace the hub's response. */
@@ -238,11 +241,8 @@ export class SocketTransport implements Transport {
     return routed.then((outcome) => this.#settle(frame, outcome));
   }
 
-  #settle({ id, request }: CallFrame, outcome: Outcome): void {
-    if (outcome.kind === "forwarded") return;
-    // A watch has opened since the read was hedged, so only this member's reply may reach the client.
-    if (request.method === "range" && this.#hasWatched && this.#hedged.has(id)) return;
-    this.#hedged.supersede(id);
+  #settle({ id }: CallFrame, outcome: Outcome): void {
+    if (outcome.kind === "forwarded" || !this.#hedged.supersede(id)) return;
     this.#reply({ kind: "result", id, response: outcome.response });
   }
 

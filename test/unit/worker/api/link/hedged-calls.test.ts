@@ -6,7 +6,7 @@ import {
   joinFrames,
 } from "../../../../../shared/wire/link-codec.ts";
 import type { LinkReplyFrame } from "../../../../../shared/wire/link.ts";
-import { HedgedReads } from "../../../../../worker/api/link/hedged-reads.ts";
+import { HedgedCalls } from "../../../../../worker/api/link/hedged-calls.ts";
 
 const header = { revision: 1, raftTerm: 1 };
 const failure = {
@@ -24,7 +24,7 @@ const result = (id: number): LinkReplyFrame => ({
 const batchOf = (...frames: LinkReplyFrame[]) => joinFrames(frames.map(encodeReplyFrame));
 
 test("a member's results and errors end their reads, and pass as they are", async () => {
-  const reads = new HedgedReads();
+  const reads = new HedgedCalls();
   const ended: number[] = [];
   for (const id of [1, 2, 70_000]) void reads.whenReplied(id).then(() => ended.push(id));
   const batch = batchOf({ kind: "watchEnd", stream: 1, failure }, result(70_000), {
@@ -38,7 +38,7 @@ test("a member's results and errors end their reads, and pass as they are", asyn
 });
 
 test("a client never gets a second reply to a read that the other member has served", () => {
-  const reads = new HedgedReads();
+  const reads = new HedgedCalls();
   for (const id of [1, 2]) {
     void reads.whenReplied(id);
     reads.supersede(id);

@@ -9,48 +9,47 @@ import { decodeReplyBatch, encodeReplyFrame, joinFrames } from "../../../shared/
 import { FORWARDED, type Forwarded } from "../../upstream/path/call.ts";
 
 /** The isolate's budget would allow no hedge for more than these. */
-const READS_MAX = 64;
+const CALLS_MAX = 64;
 
-interface HedgedRead {
+interface HedgedCall {
   readonly replied: (outcome: Forwarded) => void;
+  /** Whether another reply may replace the member's. */
+  readonly isReplaceable: () => boolean;
   isSuperseded: boolean;
 }
 
-export class HedgedReads {
-  /** By the calls' ids. A read stays here until the member's reply arrives. */
-  readonly #reads = new Map<number, HedgedRead>();
+export class HedgedCalls {
+  /** By the calls' ids. A call stays here until the member's reply arrives. */
+  readonly #calls = new Map<number, HedgedCall>();
 
   get hasRoom(): boolean {
-    return this.#reads.size < READS_MAX;
-  }
-
-  /** Whether this call is a hedged read to which the member has not replied. */
-  has(id: number): boolean {
-    return this.#reads.has(id);
+    return this.#calls.size < CALLS_MAX;
   }
 
   /** Resolves when the member replies to this call, or when the link ends. */
-  whenReplied(id: number): Promise<Forwarded> {
+  whenReplied(id: number, isReplaceable = (): boolean => true): Promise<Forwarded> {
     return new Promise((replied) => {
-      this.#reads.set(id, { replied, isSuperseded: false });
+      this.#calls.set(id, { replied, isReplaceable, isSuperseded: false });
     });
   }
 
-  /** Records that the client has got another reply to this call. Any other call is ignored. */
-  supersede(id: number): void {
-    const read = this.#reads.get(id);
-    if (read !== undefined) read.isSuperseded = true;
+  /** Returns whether the client may get another reply than the member's to this call. The member's is then dropped. */
+  supersede(id: number): boolean {
+    const call = this.#calls.get(id);
+    if (call === undefined) return true;
+    call.isSuperseded = call.isReplaceable();
+    return call.isSuperseded;
   }
 
   /** Takes a member's batch, and returns what is left of it for the client. Throws `WireError`. */
   withoutSuperseded(batch: Bytes): Bytes | undefined {
-    if (this.#reads.size === 0) return batch;
+    if (this.#calls.size === 0) return batch;
     const superseded = new Set<number>();
     for (const id of repliedCalls(batch)) {
-      const read = this.#reads.get(id);
-      this.#reads.delete(id);
-      read?.replied(FORWARDED);
-      if (read?.isSuperseded === true) superseded.add(id);
+      const call = this.#calls.get(id);
+      this.#calls.delete(id);
+      call?.replied(FORWARDED);
+      if (call?.isSuperseded === true) superseded.add(id);
     }
     if (superseded.size === 0) return batch;
     const frames = decodeReplyBatch(batch).filter(
@@ -60,7 +59,7 @@ export class HedgedReads {
   }
 
   close(): void {
-    for (const read of this.#reads.values()) read.replied(FORWARDED);
-    this.#reads.clear();
+    for (const call of this.#calls.values()) call.replied(FORWARDED);
+    this.#calls.clear();
   }
 }
