@@ -52,8 +52,8 @@ type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "s
 /** The bounds of an ordered client's write, which may already have waited for its turn (`ordered-caller.ts`). */
 interface TurnBounds {
   readonly deadline: () => number;
-  /** Whether the deadline moves with each response to the client. */
-  readonly isMoving: boolean;
+  /** The same function, if the deadline moves with each response to the client. */
+  readonly movingDeadline: (() => number) | undefined;
 }
 
 export interface CallBounds extends Pick<Queued, "flow"> {
@@ -230,8 +230,7 @@ export class CallAdmission {
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
     const isNext = this.#callsMax === Infinity || !window.waiting;
     if (isNext && this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
-    const movingDeadline = turn?.isMoving ? turn.deadline : undefined;
-    const queued = { flow: bounds.flow, queuedAt, expiresAt, movingDeadline };
+    const queued = { flow: bounds.flow, queuedAt, expiresAt, movingDeadline: turn?.movingDeadline };
     return this.#wait(window, queued, bounds.signal);
   }
 
@@ -263,7 +262,7 @@ export class CallAdmission {
     const window = this.#windows.get("write");
     if (this.#callsMax === Infinity || !window?.waiting) return undefined;
     const now = this.#now();
-    const movingDeadline = turn?.isMoving ? turn.deadline : undefined;
+    const movingDeadline = turn?.movingDeadline;
     const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds, movingDeadline };
     return this.#wait(window, queued, signal).catch(() => undefined);
   }

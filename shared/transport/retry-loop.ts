@@ -101,7 +101,7 @@ export async function callWithRetries(
   try {
     const turn = options.deadline && {
       deadline: options.deadline,
-      isMoving: !options.timeoutMilliseconds,
+      movingDeadline: options.timeoutMilliseconds ? undefined : options.deadline,
     };
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow, turn });
     attempts.ticket = entering instanceof Promise ? await entering : entering;

@@ -443,7 +443,10 @@ test.for([
   async ({ hasTurns, opens }) => {
     const admission = new CallAdmission(() => Date.now(), 1000);
     const deadline = (): number => Date.now() + BOUNDS.timeoutMilliseconds;
-    const bounds = { ...BOUNDS, turn: hasTurns ? { deadline, isMoving: true } : undefined };
+    const bounds = {
+      ...BOUNDS,
+      turn: hasTurns ? { deadline, movingDeadline: deadline } : undefined,
+    };
     const call = async (latency: number): Promise<DelayWindow | undefined> => {
       const ticket = await admission.enter(PUT, bounds);
       await new Promise((resolve) => setTimeout(resolve, latency));
