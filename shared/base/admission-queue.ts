@@ -8,7 +8,8 @@
  *         ^                                                |
  *         +------- the queue rests, or a minute ends ------+
  *
- * A burst looks like overload until its end. So an absorbing queue keeps work for as long as it can still finish.
+ * A burst or a cold start looks like overload until its end, so no forecast may refuse it. An absorbing queue keeps
+ * work for as long as it can still finish.
  * If that keeps failing, the load is known to exceed the capacity. A long queue then adds only latency, and would
  * outlast the peak. So a shedding queue keeps work for a fifth of its timeout, as CoDel shortens a standing queue.
  */

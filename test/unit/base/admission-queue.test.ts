@@ -94,6 +94,27 @@ test("callers in a loop recover from each pause", () => {
   expect(waitMax).toBe(4000);
 });
 
+test.for([
+  { load: "a burst", rate: 9, seconds: 1 },
+  { load: "a short peak", rate: 2, seconds: 8.9 },
+  { load: "a long, low peak", rate: 1.2, seconds: 44 },
+  { load: "a pause", rate: 0.95, seconds: 120, slow: { cost: Infinity, seconds: 8.5 } },
+  { load: "a cold start", rate: 0.5, seconds: 120, slow: { cost: 4, seconds: 17 } },
+])("an open loop that fits its timeout is served through $load", ({ rate, seconds, slow }) => {
+  const queue = new AdmissionQueue();
+  let [due, room, waitMax] = [0, 0, 0];
+  for (let now = 0; now < 120_000; now += 10) {
+    for (due += now < seconds * 1000 ? rate : 0; due >= 1; due -= 1) queue.add(work(now, 10_000));
+    room = Math.min(1, room + (slow && now < slow.seconds * 1000 ? 1 / slow.cost : 1));
+    const next = room === 1 ? queue.shift() : undefined;
+    if (next === undefined) continue;
+    room = 0;
+    expect(queue.expires(next, now)).toBe(false);
+    waitMax = Math.max(waitMax, now - next.queuedAt);
+  }
+  expect(waitMax).toBeGreaterThan(7900);
+});
+
 test("once work has expired, the work behind it gets its full time to finish", () => {
   const queue = new AdmissionQueue();
   queue.reserveMilliseconds = 2500;
