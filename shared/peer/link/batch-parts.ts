@@ -89,13 +89,23 @@ export function repliedCalls(batch: Bytes): number[] {
   const ids: number[] = [];
   for (let left = scanner.array("batch"); left > 0; left -= 1) {
     const start = scanner.position;
-    scanner.array("frame");
-    const kind = scanner.count();
-    if (kind === RESULT || kind === ERROR) ids.push(scanner.count());
+    const id = scanner.repliedCall();
+    if (id !== undefined) ids.push(id);
     scanner.position = start;
     scanner.skip();
   }
   return ids;
+}
+
+/** Like `repliedCalls`, but reads only the head of the first frame. Returns undefined for a malformed batch too. */
+export function firstRepliedCall(batch: Bytes): number | undefined {
+  const scanner = new CborScanner(batch);
+  try {
+    scanner.array("batch");
+    return scanner.repliedCall();
+  } catch {
+    return undefined;
+  }
 }
 
 /** The encoded frames of the next part. */
@@ -184,6 +194,13 @@ class CborScanner {
   /** Reads an unsigned integer. */
   count(): number {
     return this.#argument(this.#byte());
+  }
+
+  /** Reads the head of a server's frame, and returns its call's id if it is a result or an error. */
+  repliedCall(): number | undefined {
+    this.array("frame");
+    const kind = this.count();
+    return kind === RESULT || kind === ERROR ? this.count() : undefined;
   }
 
   /** Skips one item, and returns the number of items in it, itself included. */

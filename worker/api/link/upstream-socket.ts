@@ -9,6 +9,7 @@ import type { Bytes } from "../../../shared/base/bytes.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
 import { withJitter } from "../../../shared/base/time/backoff.ts";
 import { runtimeTimer, type Schedule } from "../../../shared/base/time/timers.ts";
+import { firstRepliedCall } from "../../../shared/peer/link/batch-parts.ts";
 import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import { reportFailure, type FailureKind } from "../../../shared/transport/endpoint-health.ts";
@@ -93,8 +94,11 @@ export class UpstreamSocket {
   #guard: ClusterGuard | undefined;
   /** The detector's pings in flight, whose pongs the client doesn't get. */
   #ownPings = 0;
-  /** Responses pass undecoded, so a call counts as in flight until the next ping. */
-  #hasCalledSincePing = false;
+  /**
+   * The calls since the last ping. Responses pass undecoded, so several calls count as in flight until the next one.
+   * But a lone call, whose id this is, ends with its response, or each call of a light client would cost a ping too.
+   */
+  #inFlight: number | "several" | undefined;
   #hasWatched = false;
   /** Whether messages show that the member lives. A relay's must not hide a failed voter with a substitute. */
   #reportsHealth = false;
@@ -145,7 +149,10 @@ export class UpstreamSocket {
   send(frames: readonly LinkCallFrame[]): void {
     this.#guard?.check();
     if (this.#isClosed) return;
-    this.#hasCalledSincePing ||= frames.some(({ kind }) => kind === "call");
+    for (const frame of frames) {
+      if (frame.kind === "call")
+        this.#inFlight = this.#inFlight === undefined ? frame.id : "several";
+    }
     this.#hasWatched ||= frames.some(({ kind }) => kind === "watchCreate");
     this.#detector?.sent();
     const batch = joinFrames(this.#credit.addTo(frames).map(encodeCallFrame));
@@ -218,6 +225,8 @@ export class UpstreamSocket {
     const batch = new Uint8Array(data);
     if (this.#isFirstBatch) this.#greeted(member, batch);
     this.#isFirstBatch = false;
+    if (typeof this.#inFlight === "number" && firstRepliedCall(batch) === this.#inFlight)
+      this.#inFlight = undefined;
     if (this.#reportsHealth) this.#health.of(member).heard();
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
@@ -299,14 +308,14 @@ export class UpstreamSocket {
         raceLost: () => this.#health.of(member).raceLost(),
       },
       others: () => endpointsOf(this.#members).filter(({ name }) => name !== member.name),
-      hasCalls: () => this.#hasCalledSincePing,
+      hasCalls: () => this.#inFlight !== undefined,
       // Responses pass undecoded, so any of them may be large.
       hasBulk: () => true,
       idleTickMilliseconds: () => (this.#hasWatched ? WATCH_TICK_MILLISECONDS : Infinity),
       // The member itself accepts the upgrade.
       probe: whenOpen,
       ping: () => {
-        this.#hasCalledSincePing = false;
+        this.#inFlight = undefined;
         this.#ownPings += 1;
         this.ping();
       },

@@ -53,7 +53,7 @@ function fakeMember() {
     openMilliseconds: 1,
     pongMilliseconds: 1,
     pings: 0,
-    sockets: [] as { isDead: boolean; signal: AbortSignal | undefined }[],
+    sockets: [] as (EventTarget & { isDead: boolean; signal: AbortSignal | undefined })[],
     dial(signal?: AbortSignal): SocketLike {
       const emit = (event: Event, delay: number): void =>
         void setTimeout(
@@ -122,6 +122,32 @@ test("idle watchers ping rarely, and all leave a silent member within ten second
   expect(end).toHaveBeenCalledTimes(100);
   expect(other.sockets.length).toBeLessThan(3);
 });
+
+test.for([
+  { calls: [1], replied: [1], pings: 0 },
+  { calls: [1], replied: [], pings: 1 },
+  { calls: [1], replied: [7], pings: 1 },
+  { calls: [1, 2], replied: [1], pings: 1 },
+])(
+  "after the calls $calls and responses to $replied, a socket sends $pings pings",
+  async ({ calls, replied, pings }) => {
+    const { near, open } = await edgeWith(0);
+    const socket = open({ watches: false });
+    await vi.advanceTimersByTimeAsync(100);
+    const request = { method: "leaseKeepAlive", ids: [1n] } as const;
+    for (const id of calls)
+      socket.send([{ kind: "call", id, request, requireLeader: true, timeoutMilliseconds: 5000 }]);
+    for (const id of replied) {
+      const header = { revision: 1, raftTerm: 1 };
+      const response = { method: "leaseKeepAlive", header, ttlSeconds: [5] } as const;
+      const batch = joinFrames([encodeReplyFrame({ kind: "result", id, response })]);
+      const data = Uint8Array.from(batch).buffer;
+      near.sockets[0]?.dispatchEvent(new MessageEvent("message", { data }));
+    }
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(near.pings).toBe(pings);
+  },
+);
 
 test("an open socket clears no runtime timer, for each of which workerd would keep memory", async () => {
   const { near } = await edgeWith(1);
