@@ -58,6 +58,10 @@ export class Census {
     this.#now = now;
   }
 
+  get admitsAll(): boolean {
+    return this.pinned === undefined && this.#names.length === 1;
+  }
+
   get isSettled(): boolean {
     return this.clusterId !== undefined && this.#now() < this.#recountAt;
   }

@@ -124,6 +124,7 @@ export function endpointsAt(
       if (!doubt) memory.responded(position);
       return doubt;
     },
+    admitsAll: census.admitsAll,
     standing: (welcome, token) => census.standing(name, welcome, askWith(token)),
   }));
   return new Endpoints(new FixedRing(all, memory));

@@ -11,6 +11,7 @@ import type { RpcError } from "../api/errors.ts";
 import * as LIMITS from "../base/link-limits.ts";
 import { doubledDelay } from "../base/time/backoff.ts";
 import { within } from "../base/time/timers.ts";
+import type { LinkRequest, LinkResponse } from "../wire/link.ts";
 import type { LinkConnection } from "./link-connection.ts";
 import { onWake, type Endpoint } from "./platform.ts";
 import { unreachableError } from "./unreachable.ts";
@@ -44,6 +45,11 @@ export class Handshakes {
     return !this.isPending && this.#latest?.progressMilliseconds === undefined;
   }
 
+  /** Whether a socket has opened, and waits for its welcome. */
+  get hasOpened(): boolean {
+    return [...this.#pending].some((each) => each.progressMilliseconds !== undefined);
+  }
+
   get isPending(): boolean {
     return this.#pending.size > 0;
   }
@@ -52,6 +58,18 @@ export class Handshakes {
   completed(): LinkConnection | undefined {
     const connection = [...this.#pending].find((each) => each.welcome && !each.closed);
     return connection && this.#choose(connection);
+  }
+
+  /**
+   * Sends a renewal on a socket that waits in its edge's queue of dials, which a crowd may need longer than a TTL to
+   * pass. Returns undefined without such a socket. It never rejects, because the call's own attempts go on beside it.
+   */
+  renew(request: LinkRequest, timeoutMilliseconds: number): Promise<LinkResponse> | undefined {
+    const queued = [...this.#pending].find((each) => each.isQueued && !each.closed);
+    if (!queued?.endpoint.admitsAll) return undefined;
+    return new Promise((resolve) => {
+      queued.call(request, { timeoutMilliseconds, requireLeader: false }).then(resolve, () => {});
+    });
   }
 
   /** Waits for the handshakes in flight, if the endpoint has one and it is too early for a second socket. */

@@ -222,9 +222,15 @@ export class LinkCaller implements Caller {
     const movingDeadline = options.deadline;
     const schedule = movingDeadline && timerUntil(movingDeadline, this.#options.platform);
     let attempter: Attempt | undefined;
+    let earlyRenewal: Promise<LinkResponse> | undefined;
     const once: Attempt = (attempts, bounds, attempt) => {
       const posts = this.#posts;
-      if (!posts) return this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, place);
+      if (!posts) {
+        if (request.method === "leaseKeepAlive")
+          earlyRenewal ??= this.#handshakes.renew(request, this.#timeLeft(bounds));
+        const response = this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, place);
+        return earlyRenewal ? Promise.race([earlyRenewal, response]) : response;
+      }
       this.#handshakes.close();
       const send = (): Promise<LinkResponse> => {
         const deadline = movingDeadline?.() ?? bounds.deadline;
@@ -452,7 +458,7 @@ export class LinkCaller implements Caller {
 
   /** An edge that has served a socket is suspected only if it keeps refusing upgrades, which a busy one doesn't. */
   #mayLackSockets(): boolean {
-    if (!this.#hasConnected) return true;
+    if (!this.#hasConnected) return !this.#handshakes.hasOpened;
     return (
       this.#handshakes.wasRefused && backoff(this.#failedDials, 1) === BACKOFF_MILLISECONDS_MAX
     );

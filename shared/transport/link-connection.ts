@@ -91,6 +91,8 @@ export class LinkConnection {
   readonly dialedAt: number;
   /** @internal The handshake's age when the socket opened, or when an edge last reported it as queued. */
   progressMilliseconds: number | undefined;
+  /** @internal Whether an edge has reported the handshake as queued, and has not completed it since. */
+  isQueued = false;
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
   readonly #streams = new Map<number, WatchListener>();
@@ -338,6 +340,7 @@ export class LinkConnection {
     switch (frame.kind) {
       case "welcome":
         this.welcome = frame;
+        this.isQueued = false;
         this.#welcomed?.();
         if (this.#state.kind === "connecting") this.#monitor(frame);
         return;
@@ -352,7 +355,8 @@ export class LinkConnection {
         this.#settle(frame.id)?.reject(errorOf(frame.failure));
         return;
       case "sync":
-        if (this.#state.kind === "connecting") return this.#progressed();
+        this.isQueued = this.#state.kind === "connecting";
+        if (this.isQueued) return this.#progressed();
         if (frame.nextBytes) this.#detector?.announced(frame.nextBytes);
         this.#queue({ kind: "synced", number: frame.number });
         return;

@@ -64,6 +64,8 @@ export interface Endpoint {
   dial(signal?: AbortSignal): SocketLike | Promise<SocketLike>;
   /** @internal Checks the cluster in its welcome, as `Census.admit` does. No reply counts before that. */
   admit?(welcome: LinkWelcome, token: PresentedToken): Promise<void> | undefined;
+  /** @internal Whether `admit` accepts every cluster, so that a reply counts without a welcome. */
+  readonly admitsAll?: boolean;
   /** @internal Returns what an open socket must go on checking after `admit`, as `Census.standing` does. */
   standing?(welcome: LinkWelcome, token: PresentedToken): Standing | undefined;
   /** @internal Returns the error for its refusal of credentials that aren't the caller's. */

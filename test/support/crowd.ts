@@ -19,12 +19,16 @@ export interface CrowdFigures {
 }
 
 /** Gives each client a lease and a watch. They arrive over a third of the TTL, so that their renewals are spread. */
-export async function gatherCrowd(size: number, connect: () => Store<string>): Promise<Resident[]> {
+export async function gatherCrowd(
+  size: number,
+  connect: () => Store<string>,
+  ttl = LEASE_SECONDS,
+): Promise<Resident[]> {
   const crowd: Resident[] = [];
   while (crowd.length < size) {
-    const gap = sleep((1000 * LEASE_SECONDS) / 3 / size);
+    const gap = sleep((1000 * ttl) / 3 / size);
     const store = connect();
-    const lease = await store.lease(LEASE_SECONDS);
+    const lease = await store.lease(ttl);
     await store.watch(`own/${crowd.length}`).ready;
     crowd.push({ store, lease });
     await gap;

@@ -18,6 +18,8 @@ const SEEDS = Array.from(
 
 type Crowd = Pick<Setting, "servers" | "count" | "socketCosts" | "sdk"> & {
   readonly slowest: string;
+  readonly clients?: number;
+  readonly ttl?: number;
 };
 
 const SLOW_EDGE = { handshake: 5, edgeUpgrade: 15, edgeDial: 45 };
@@ -39,7 +41,8 @@ const CROWDS: readonly Crowd[] = [
 
 function simulateCrowd(setting: Crowd, seed: number): Promise<CrowdFigures> {
   return onCostlyStore({ ...setting, readShare: 0.9 }, seed, async (deployment) => {
-    const crowd = await gatherCrowd(CLIENTS, () => deployment.connect("socket", setting.sdk));
+    const connect = () => deployment.connect("socket", setting.sdk);
+    const crowd = await gatherCrowd(setting.clients ?? CLIENTS, connect, setting.ttl);
     const figures = await disconnectCrowd(crowd, deployment);
     for (const { store } of crowd) store.close();
     return figures;
@@ -52,6 +55,19 @@ test.for(CROWDS.flatMap((setting) => SEEDS.map((seed) => ({ ...setting, seed }))
     const figures = await simulateCrowd(setting, seed);
     expect(figures).toMatchObject({ connected: CLIENTS, leasesLost: 0 });
     expect(figures.dialsPerClient).toBeLessThan(3.5);
+  },
+);
+
+test.for(SEEDS)(
+  "a crowd that needs longer than a TTL to return to its voter keeps its leases (SEED=%i)",
+  async (seed) => {
+    const crowd = { clients: 1200, ttl: 21, socketCosts: { handshake: 20 } };
+    const figures = await simulateCrowd(
+      { servers: "voters", count: 1, slowest: "voter", ...crowd },
+      seed,
+    );
+    expect(figures).toMatchObject({ connected: crowd.clients, leasesLost: 0 });
+    expect(figures.secondsToReturn).toBeGreaterThan(crowd.ttl);
   },
 );
 

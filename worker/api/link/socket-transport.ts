@@ -26,7 +26,7 @@ import { hostBehind, sharedCallsOf } from "../../upstream/live-functions.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import { routeCall } from "../../upstream/path/call-path.ts";
 import { CallRoute, type RouteOptions } from "../../upstream/path/call-route.ts";
-import { DECLINED, FORWARDED } from "../../upstream/path/call.ts";
+import { DECLINED, FORWARDED, timeLeft } from "../../upstream/path/call.ts";
 import type { Call, Forwarded, Outcome, Transport } from "../../upstream/path/call.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
 import type { ClientWindow } from "./client-window.ts";
@@ -185,7 +185,14 @@ export class SocketTransport implements Transport {
     this.#socket.close();
   }
 
-  callMember({ frame }: Call): Forwarded {
+  /**
+   * A renewal must not wait for its socket's turn to dial, so it takes a hub, or else a call to the voter.
+   * At a Node member, such a call could cost the TLS handshake that the queue of dials holds back.
+   */
+  callMember(call: Call): Forwarded | Promise<Outcome> {
+    const { frame } = call;
+    if (!this.#socket.member && this.#voterReads && frame.request.method === "leaseKeepAlive")
+      return callVoter(call);
     this.#forward(frame);
     return FORWARDED;
   }
@@ -211,7 +218,7 @@ export class SocketTransport implements Transport {
 
   /** In an election the member must hold the renewal, because its refusal would replace the hub's response. */
   hedgeRenewal({ frame }: Call): Promise<Forwarded> | undefined {
-    if (!this.#hedged.hasRoom) return undefined;
+    if (!this.#socket.member || !this.#hedged.hasRoom) return undefined;
     this.#forward({ ...frame, requireLeader: false });
     return this.#hedged.whenReplied(frame.id);
   }
@@ -298,6 +305,14 @@ export class SocketTransport implements Transport {
   #toMember(frames: readonly LinkCallFrame[]): void {
     (this.#voterReads ?? this.#socket).send(frames);
   }
+}
+
+async function callVoter(call: Call): Promise<Outcome> {
+  const { client, members } = call.route;
+  const { request, requireLeader, traceparent } = call.frame;
+  const how = { requireLeader, traceparent, timeoutMilliseconds: timeLeft(call) };
+  const { response } = await client.send(members.current, request, how);
+  return { kind: "responded", response };
 }
 
 /** A write's timeout ends the link here, and the client's watches resume only after `unavailable`. */

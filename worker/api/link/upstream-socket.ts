@@ -230,7 +230,7 @@ export class UpstreamSocket {
     if (this.#reportsHealth) this.#health.of(member).heard();
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
-    // A client waits for its welcome before it calls, so little can arrive meanwhile.
+    // Before its welcome a client only renews leases, so little can arrive meanwhile.
     if (this.#unadmitted.length > UNADMITTED_BATCHES_MAX) {
       this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too much before the link opened");
     }

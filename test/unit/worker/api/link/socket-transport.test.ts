@@ -55,9 +55,9 @@ function readAt(revision: number): LinkReplyFrame {
   return { kind: "result", id: 1, response };
 }
 
-/** A link whose member has sent its welcome. Another member responds to reads at revision 9. */
-async function openLink(parts: Partial<EdgeConfig>, env: object = {}) {
-  const member = Object.assign(new EventTarget(), { readyState: 1, send: vi.fn(), close: vi.fn() });
+/** A link whose member has sent its welcome, unless its socket hasn't opened. Another responds to reads at revision 9. */
+async function openLink(parts: Partial<EdgeConfig>, env: object = {}, readyState = 1) {
+  const member = Object.assign(new EventTarget(), { readyState, send: vi.fn(), close: vi.fn() });
   const fetch = vi.fn(async () => new Response(batchOf(WELCOME, readAt(9))));
   const openSocket = (): SocketLike => member as unknown as SocketLike;
   const config = {
@@ -80,7 +80,7 @@ async function openLink(parts: Partial<EdgeConfig>, env: object = {}) {
   };
   transport.open({ kind: "hello", version: LINK_VERSION, role: "edge", token: "" });
   await vi.advanceTimersByTimeAsync(0);
-  reply(WELCOME);
+  if (readyState === 1) reply(WELCOME);
   delivered.length = 0;
   member.send.mockClear();
   return { transport, member, fetch, reply, delivered };
@@ -174,3 +174,25 @@ test.for([
     expect(delivered).toMatchObject([{ id: 1, response: { ttlSeconds: [ttl] } }]);
   },
 );
+
+test("a hub renews for a socket that is still dialling, and the member gets no stale copy", async () => {
+  const hub = Promise.withResolvers<HubResponse>();
+  const LEASE_HUB = { getByName: () => ({ keepAlive: () => hub.promise }) };
+  const { transport, member, delivered } = await openLink({}, { LEASE_HUB }, 0);
+  await transport.send([RENEWAL]);
+  await vi.advanceTimersByTimeAsync(1100);
+  hub.resolve(BY_HUB);
+  await vi.advanceTimersByTimeAsync(100);
+  expect(delivered).toMatchObject([{ id: 1, response: { ttlSeconds: [30] } }]);
+  member.dispatchEvent(new Event("open"));
+  await vi.advanceTimersByTimeAsync(100);
+  const sent = member.send.mock.calls.flatMap(([batch]) => decodeCallBatch(batch as Bytes));
+  expect(sent).toMatchObject([{ kind: "hello" }]);
+});
+
+test("without a hub, a renewal opens no second connection to a Node member", async () => {
+  const { transport, fetch } = await openLink({}, {}, 0);
+  await transport.send([RENEWAL]);
+  await vi.advanceTimersByTimeAsync(1500);
+  expect(fetch).not.toHaveBeenCalled();
+});
