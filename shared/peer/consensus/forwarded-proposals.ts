@@ -14,10 +14,11 @@ import type { Forwarded, ProposedEntry, RaftNode } from "../../raft/types.ts";
 import { ownSequence, proposerOf } from "../../wire/command-codec.ts";
 
 /**
- * Forwarded proposals that a leader remembers per follower, so that none is appended twice. It is
- * far more than can be in flight, and takes 8 KB.
+ * Forwarded proposals that a leader remembers per follower, so that none is appended twice. A write has its sequence
+ * while other users' writes pass it in the follower's queue, so this covers minutes of those. It takes up to 512 KiB.
  */
-const FORWARDS_REMEMBERED = 65_536;
+const FORWARDS_REMEMBERED = 2 ** 22;
+const PAGE_SEQUENCES = 8192;
 /** Followers for which a leader remembers them. Each restart of a follower counts as a new one. */
 const FORWARDERS_REMEMBERED = 256;
 
@@ -69,38 +70,44 @@ function sequenceOf({ kind, data }: ProposedEntry, proposer: Bytes): number | un
   return kind === "normal" ? ownSequence(data, proposer) : undefined;
 }
 
-/** A sliding bitmap of the sequences seen in (newest - size, newest]. */
+/** A sliding bitmap of the sequences seen in (newest - size, newest]. It has only the pages that were used. */
 export class SequenceWindow {
   readonly #size: number;
-  readonly #bits: Uint8Array;
+  readonly #pageSize: number;
+  readonly #pages = new Map<number, Uint8Array>();
   #newest = 0;
 
-  constructor(size: number = FORWARDS_REMEMBERED) {
-    assert(size > 0 && size % 8 === 0, "whole bytes of bits");
+  constructor(size: number = FORWARDS_REMEMBERED, pageSize: number = PAGE_SEQUENCES) {
+    assert(pageSize > 0 && pageSize % 8 === 0, "whole bytes of bits");
     this.#size = size;
-    this.#bits = new Uint8Array(size / 8);
+    this.#pageSize = pageSize;
   }
 
   /** Also returns true for sequences that are too old to tell. */
   has(sequence: number): boolean {
     if (sequence > this.#newest) return false;
     if (sequence <= this.#newest - this.#size) return true;
-    const place = sequence % this.#size;
-    return ((this.#bits[place >> 3] as number) & (1 << (place & 7))) !== 0;
+    const place = sequence % this.#pageSize;
+    const byte = this.#pages.get(sequence - place)?.[place >> 3] ?? 0;
+    return (byte & (1 << (place & 7))) !== 0;
   }
 
   /** Sequences that are too old already count as seen. */
   add(sequence: number): void {
     if (this.has(sequence)) return;
-    if (sequence - this.#newest >= this.#size) this.#bits.fill(0);
-    else for (let next = this.#newest + 1; next < sequence; next += 1) this.#clear(next);
     this.#newest = Math.max(this.#newest, sequence);
-    const place = sequence % this.#size;
-    this.#bits[place >> 3] = (this.#bits[place >> 3] as number) | (1 << (place & 7));
+    const place = sequence % this.#pageSize;
+    const page = this.#pages.get(sequence - place) ?? this.#addPage(sequence - place);
+    page[place >> 3] = (page[place >> 3] as number) | (1 << (place & 7));
   }
 
-  #clear(sequence: number): void {
-    const place = sequence % this.#size;
-    this.#bits[place >> 3] = (this.#bits[place >> 3] as number) & ~(1 << (place & 7));
+  /** `first` is its lowest sequence. Drops the pages that have become too old. */
+  #addPage(first: number): Uint8Array {
+    for (const each of this.#pages.keys()) {
+      if (each + this.#pageSize <= this.#newest - this.#size) this.#pages.delete(each);
+    }
+    const page = new Uint8Array(this.#pageSize / 8);
+    this.#pages.set(first, page);
+    return page;
   }
 }

@@ -62,6 +62,13 @@ test("a proposal that was refused, or belongs to another term, may be sent again
   expect(leader.take([entry(1)])).toBe(0);
 });
 
+test("a write that a million others have passed in its follower's queue is taken once", () => {
+  const leader = new Leader();
+  expect(leader.take([entry(1), entry(1_000_002)])).toBe(2);
+  expect(leader.take([entry(1), entry(2)])).toBe(1);
+  expect(leader.take([entry(2), entry(1_000_002)])).toBe(0);
+});
+
 test("changes of the members and entries without a request are always taken", () => {
   const leader = new Leader();
   const change: ProposedEntry = { ...entry(5), kind: "membership" };
@@ -75,7 +82,7 @@ test("changes of the members and entries without a request are always taken", ()
 test("a window detects duplicates like a set, and treats numbers that are too old as seen", async () => {
   await fc.assert(
     fc.property(fc.array(fc.integer({ min: 1, max: 120 }), { maxLength: 200 }), (sequences) => {
-      const window = new SequenceWindow(SIZE);
+      const window = new SequenceWindow(SIZE, 8);
       const model = new Set<number>();
       let newest = 0;
       for (const sequence of sequences) {
