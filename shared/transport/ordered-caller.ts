@@ -3,6 +3,7 @@
  * the store keeps their order (`send-order.ts`). A transaction runs in the client, so it has a turn of its own between
  * them. Each resolves once the client's live views show it. Reads, watches and leases take no turn.
  */
+import { RpcError } from "../api/errors.ts";
 import { deferred } from "../base/deferred.ts";
 import { limit, runtimeTimer } from "../base/time/timers.ts";
 import { isKeyWrite } from "../wire/link.ts";
@@ -120,7 +121,8 @@ export class OrderedCaller implements Caller {
     options: SendOptions,
   ): Promise<LinkResponseOf<Method>> {
     const settled = (outcome: unknown): void => {
-      if (!isOutage(outcome)) this.#respondedAt = this.#options.platform.now();
+      const isCancelled = outcome instanceof RpcError && outcome.status === "canceled";
+      if (!isOutage(outcome) && !isCancelled) this.#respondedAt = this.#options.platform.now();
     };
     const response = this.#transport.call(request, options);
     response.then(settled, settled);

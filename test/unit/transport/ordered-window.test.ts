@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { DelayWindow } from "../../../shared/base/delay-window.ts";
 import { pause } from "../../../shared/base/time/timers.ts";
-import { defineFunctions, functionsOf } from "../../../shared/sdk/client/index.ts";
+import { defineFunctions, functionsOf, RateLimiter } from "../../../shared/sdk/client/index.ts";
 import { inVirtualTime, PageNetwork } from "../../support/clients/page-network.ts";
 import { failureOf } from "../../support/failure-of.ts";
 
@@ -76,4 +76,32 @@ test("a revocation waits beyond its timeout for the queued writes that use its l
     await lease.revoke();
     expect((await puts).filter(({ status }) => status === "rejected")).toHaveLength(0);
     expect(await store.get("seat/149")).toBeUndefined();
+  }));
+
+test("in an outage, writes that their app cancels don't restart a revocation's timeout", () =>
+  inVirtualTime(async (cluster) => {
+    const network = new PageNetwork(cluster);
+    const store = network.connect({ ordered: true });
+    const lease = await store.lease(600);
+    network.fail(60_000);
+    const start = performance.now();
+    const failedAt = failureOf(lease.revoke()).then(() => performance.now());
+    for (let count = 0; count < 10; count += 1) {
+      const aborter = new AbortController();
+      const cancelled = failureOf(store.put("draft", "text", { signal: aborter.signal }));
+      await pause(2000);
+      aborter.abort();
+      await cancelled;
+    }
+    expect((await failedAt) - start).toBeLessThan(10_100);
+  }));
+
+test("a limiter's excess takes wait beyond their timeout behind queued writes, and get a verdict", () =>
+  inVirtualTime(async (cluster) => {
+    const store = new PageNetwork(cluster).connect({ ordered: true, timeoutMilliseconds: 1000 });
+    const limiter = new RateLimiter(store, "posts", { limit: 1, windowMilliseconds: 3_600_000 });
+    const puts = Promise.all(Array.from({ length: 150 }, () => store.put("a", "1")));
+    const takes = await Promise.all([1, 2, 3].map(() => limiter.take("grace")));
+    expect(takes.map(({ allowed }) => allowed)).toEqual([true, false, false]);
+    await puts;
   }));

@@ -141,6 +141,7 @@ export class SharedLimit {
         : undefined;
       const refusal = known ?? memory.localRefusal(request);
       if (refusal !== undefined) return refusal;
+      if (this.#isQueuedInOrder(options)) return this.#send(request, memory, options);
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
       if (hasTime && this.#maySend(request, memory, timeoutMilliseconds)) {
         const bounded = polls === 0 ? options : { ...options, timeoutMilliseconds: left };
@@ -152,6 +153,11 @@ export class SharedLimit {
     }
     const text = `this caller's earlier takes got no verdict in ${timeoutMilliseconds} ms: nothing was spent, try again`;
     throw new RpcError("deadlineExceeded", text, { code: "deadlineExceeded", outcome: "none" });
+  }
+
+  /** An ordered client has its own queue, in which its default timeout restarts. A wait here would lose that. */
+  #isQueuedInOrder({ timeoutMilliseconds }: CallOptions): boolean {
+    return timeoutMilliseconds === undefined && this.#store.scope.client.inTurn !== undefined;
   }
 
   #maySend(request: Request, memory: CallerMemory, timeoutMilliseconds: number): boolean {
