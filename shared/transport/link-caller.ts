@@ -228,8 +228,12 @@ export class LinkCaller implements Caller {
       if (!posts) {
         if (request.method === "leaseKeepAlive")
           earlyRenewal ??= this.#handshakes.renew(request, this.#timeLeft(bounds));
-        const response = this.#onSocket(attempts, { ...bounds, schedule, movingDeadline }, place);
-        return earlyRenewal ? Promise.race([earlyRenewal, response]) : response;
+        return this.#onSocket(
+          attempts,
+          { ...bounds, schedule, movingDeadline },
+          place,
+          earlyRenewal,
+        );
       }
       this.#handshakes.close();
       const send = (): Promise<LinkResponse> => {
@@ -286,12 +290,19 @@ export class LinkCaller implements Caller {
     };
   }
 
-  async #onSocket(attempts: Attempts, bounds: SocketBounds, place?: Placed): Promise<LinkResponse> {
+  /** `early` may bring the call's response before there is a connection. */
+  async #onSocket(
+    attempts: Attempts,
+    bounds: SocketBounds,
+    place?: Placed,
+    early?: Promise<LinkResponse>,
+  ): Promise<LinkResponse> {
     // Each round waits or sends, and either fails at the deadline.
     for (;;) {
       const connecting = this.#connect(this.#timeLeft(bounds), bounds.signal);
       if (!mayBeSpaced(attempts.request, bounds)) this.#spacing.hurry();
-      const connection = await connecting;
+      const connection = await (early ? Promise.race([early, connecting]) : connecting);
+      if (!(connection instanceof LinkConnection)) return connection;
       const send: WriteAttempt["send"] = (identity) =>
         this.#send(connection, attempts.request, bounds, identity);
       if (!place) return send(attempts.identity(bounds.signal));

@@ -46,7 +46,7 @@ import { WatchCredit } from "./watch-credit.ts";
 
 /** The first check for the end of a detour. A check may cost subrequests, so the time doubles. */
 const DETOUR_CHECK_MILLISECONDS = 5000;
-const UNADMITTED_BATCHES_MAX = 4;
+const UNADMITTED_BYTES_MAX = 64 * 1024;
 
 interface UpstreamHost {
   readonly members: Members;
@@ -231,7 +231,7 @@ export class UpstreamSocket {
     if (this.#unadmitted === undefined) return this.#deliver(member, batch);
     this.#unadmitted.push(batch);
     // Before its welcome a client only renews leases, so little can arrive meanwhile.
-    if (this.#unadmitted.length > UNADMITTED_BATCHES_MAX) {
+    if (this.#unadmitted.reduce((sum, { length }) => sum + length, 0) > UNADMITTED_BYTES_MAX) {
       this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too much before the link opened");
     }
   }

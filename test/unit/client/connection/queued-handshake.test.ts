@@ -30,6 +30,7 @@ function clientOfEdge(options: object = {}) {
     isQueueing: false,
     reportsQueue: true,
     renewMilliseconds: 10,
+    ttl: TTL,
     early: [] as string[],
     sockets: [] as EventTarget[],
   };
@@ -54,7 +55,7 @@ function clientOfEdge(options: object = {}) {
           reply({ kind: "result", id, response: { method, header, id: 1n, ttlSeconds: TTL } });
         if (method === "leaseKeepAlive")
           reply(
-            { kind: "result", id, response: { method, header, ttlSeconds: [TTL] } },
+            { kind: "result", id, response: { method, header, ttlSeconds: [edge.ttl] } },
             edge.renewMilliseconds,
           );
       }
@@ -102,6 +103,25 @@ test("a slow renewal is sent once, although its call makes several attempts", as
   // The renewal begins after five seconds, and has five more.
   await vi.advanceTimersByTimeAsync(9000);
   expect(edge.early).toEqual(["leaseKeepAlive"]);
+});
+
+test("a renewal that has its response is not repeated after the welcome", async () => {
+  const { edge, store } = await queuedWithLease();
+  store.get("k").catch(() => undefined);
+  await vi.advanceTimersByTimeAsync(5100);
+  expect(edge.early).toEqual(["leaseKeepAlive"]);
+  const data = Uint8Array.from(joinFrames([encodeReplyFrame(WELCOME)])).buffer;
+  edge.sockets[1]?.dispatchEvent(new MessageEvent("message", { data }));
+  await vi.advanceTimersByTimeAsync(200);
+  expect(edge.early).toEqual(["leaseKeepAlive", "range"]);
+});
+
+test("before the welcome, a report that the lease has expired doesn't end it", async () => {
+  const { edge, lease } = await queuedWithLease();
+  edge.ttl = 0;
+  await vi.advanceTimersByTimeAsync(1000 * (TTL - 1));
+  expect(edge.early).toContain("leaseKeepAlive");
+  expect(lease.signal.aborted).toBe(false);
 });
 
 test.for([

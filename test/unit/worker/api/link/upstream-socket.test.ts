@@ -46,6 +46,13 @@ const WATCH: LinkCallFrame = {
   },
 };
 
+function renewed(id: number): MessageEvent {
+  const header = { revision: 1, raftTerm: 1 };
+  const response = { method: "leaseKeepAlive", header, ttlSeconds: [5] } as const;
+  const batch = joinFrames([encodeReplyFrame({ kind: "result", id, response })]);
+  return new MessageEvent("message", { data: Uint8Array.from(batch).buffer });
+}
+
 function fakeMember() {
   const member = {
     name: randomUUID(),
@@ -137,17 +144,23 @@ test.for([
     const request = { method: "leaseKeepAlive", ids: [1n] } as const;
     for (const id of calls)
       socket.send([{ kind: "call", id, request, requireLeader: true, timeoutMilliseconds: 5000 }]);
-    for (const id of replied) {
-      const header = { revision: 1, raftTerm: 1 };
-      const response = { method: "leaseKeepAlive", header, ttlSeconds: [5] } as const;
-      const batch = joinFrames([encodeReplyFrame({ kind: "result", id, response })]);
-      const data = Uint8Array.from(batch).buffer;
-      near.sockets[0]?.dispatchEvent(new MessageEvent("message", { data }));
-    }
+    for (const id of replied) near.sockets[0]?.dispatchEvent(renewed(id));
     await vi.advanceTimersByTimeAsync(10_000);
     expect(near.pings).toBe(pings);
   },
 );
+
+test("responses to held renewals wait while their member's cluster is in doubt", async () => {
+  const { near, open, end, batch } = await edgeWith(0);
+  Object.assign(near, { admit: () => pause(500) });
+  open({ watches: false });
+  await vi.advanceTimersByTimeAsync(100);
+  for (let id = 1; id <= 10; id += 1) near.sockets[0]?.dispatchEvent(renewed(id));
+  expect(batch).not.toHaveBeenCalled();
+  await vi.advanceTimersByTimeAsync(500);
+  expect(batch).toHaveBeenCalledTimes(11);
+  expect(end).not.toHaveBeenCalled();
+});
 
 test("an open socket clears no runtime timer, for each of which workerd would keep memory", async () => {
   const { near } = await edgeWith(1);
