@@ -19,6 +19,8 @@ export interface Budgets {
   readonly proposalBytes: number;
   /** The largest window of proposals in flight (`consensus/proposal-window.ts`). */
   readonly proposalsInFlight: number;
+  /** A follower's calls in flight that forward renewals, if its transport has a limit. Later renewals share the next. */
+  readonly renewalCallsMax?: number;
 }
 
 export const NODE_BUDGETS: Budgets = {
@@ -27,7 +29,7 @@ export const NODE_BUDGETS: Budgets = {
   unsentResultBytes: 64 * MIB,
   uncommittedBytes: 64 * MIB,
   proposalBytes: 128 * MIB,
-  // A leader remembers twice as many of a follower's proposals (`consensus/forwarded-proposals.ts`).
+  // A leader remembers far more of a follower's proposals (`consensus/forwarded-proposals.ts`).
   proposalsInFlight: 32_768,
 };
 
@@ -43,6 +45,8 @@ export const OBJECT_BUDGETS: Budgets = {
   proposalBytes: 24 * MIB,
   // With 140 ms between voters, that is about 1800 writes a second.
   proposalsInFlight: 256,
+  // Further calls would wait for a connection one by one (`voter-calls.ts`), which at that distance carries 20 a second.
+  renewalCallsMax: 3,
 };
 
 for (const { readBytes, uncommittedBytes, proposalBytes } of [NODE_BUDGETS, OBJECT_BUDGETS]) {
