@@ -55,7 +55,7 @@ function readAt(revision: number): LinkReplyFrame {
   return { kind: "result", id: 1, response };
 }
 
-/** A link whose member has sent its welcome, unless its socket hasn't opened. Another responds to reads at revision 9. */
+/** A link whose member has sent its welcome, if its socket is open. Another responds to reads at revision 9. */
 async function openLink(parts: Partial<EdgeConfig>, env: object = {}, readyState = 1) {
   const member = Object.assign(new EventTarget(), { readyState, send: vi.fn(), close: vi.fn() });
   const fetch = vi.fn(async () => new Response(batchOf(WELCOME, readAt(9))));
