@@ -63,14 +63,14 @@ export class Handshakes {
   /**
    * Sends a renewal on a socket that waits in its edge's queue of dials, which a crowd may need longer than a TTL to
    * pass. Returns undefined without such a socket. The call's own attempts go on beside it, so it never rejects.
-   * It also leaves a lease's end to them, because no welcome has shown yet that the right cluster reports it.
+   * Without a welcome, only a renewed lease shows that the right cluster responds. Other responses are ignored.
    */
   renew(request: LinkRequest, timeoutMilliseconds: number): Promise<LinkResponse> | undefined {
     const queued = [...this.#pending].find((each) => each.isQueued && !each.closed);
     if (!queued?.endpoint.admitsAll) return undefined;
     return new Promise((resolve) => {
       const renewed = (response: LinkResponse): void => {
-        if (response.method === "leaseKeepAlive" && !response.ttlSeconds.includes(0))
+        if (response.method === "leaseKeepAlive" && response.ttlSeconds.some((ttl) => ttl > 0))
           resolve(response);
       };
       queued.call(request, { timeoutMilliseconds, requireLeader: false }).then(renewed, () => {});

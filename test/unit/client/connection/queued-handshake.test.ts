@@ -30,7 +30,7 @@ function clientOfEdge(options: object = {}) {
     isQueueing: false,
     reportsQueue: true,
     renewMilliseconds: 10,
-    ttl: TTL,
+    ttlSeconds: [TTL],
     early: [] as string[],
     sockets: [] as EventTarget[],
   };
@@ -55,7 +55,7 @@ function clientOfEdge(options: object = {}) {
           reply({ kind: "result", id, response: { method, header, id: 1n, ttlSeconds: TTL } });
         if (method === "leaseKeepAlive")
           reply(
-            { kind: "result", id, response: { method, header, ttlSeconds: [edge.ttl] } },
+            { kind: "result", id, response: { method, header, ttlSeconds: edge.ttlSeconds } },
             edge.renewMilliseconds,
           );
       }
@@ -118,10 +118,20 @@ test("a renewal that has its response is not repeated after the welcome", async 
 
 test("before the welcome, a report that the lease has expired doesn't end it", async () => {
   const { edge, lease } = await queuedWithLease();
-  edge.ttl = 0;
+  edge.ttlSeconds = [0];
   await vi.advanceTimersByTimeAsync(1000 * (TTL - 1));
   expect(edge.early).toContain("leaseKeepAlive");
   expect(lease.signal.aborted).toBe(false);
+});
+
+test("a lease that has ended doesn't cost the one that is renewed with it", async () => {
+  const { edge, store } = clientOfEdge();
+  const granted = Promise.all([store.lease(TTL), store.lease(TTL)]);
+  await vi.advanceTimersByTimeAsync(100);
+  Object.assign(edge, { isQueueing: true, ttlSeconds: [0, TTL] });
+  edge.sockets[0]?.dispatchEvent(new Event("close"));
+  await vi.advanceTimersByTimeAsync(9000);
+  expect((await granted).map(({ signal }) => signal.aborted)).toEqual([true, false]);
 });
 
 test.for([
