@@ -34,6 +34,8 @@ import { LEASE_TTL_SECONDS_MAX, leaseSecondsMinOf } from "../../../lease/limits.
 
 /** How many leases are authorized per step when listing them. */
 const AUTHORIZED_PER_STEP = 500;
+/** If no batch of renewals has left for this long, the next goes to the transport, which handles calls that hang. */
+const STALL_MILLISECONDS = 1000;
 
 interface KeepAlive {
   readonly ids: readonly bigint[];
@@ -52,6 +54,7 @@ export class ReplicatedLeases implements LeaseService, Duty {
   #batch: KeepAlive[] = [];
   #batchIds = 0;
   #isSendDue = false;
+  #sentAt = -Infinity;
   /** The batches in flight to each leader. Those to a former one hold back no others. */
   readonly #forwarded = new Tally<NodeId | undefined>();
 
@@ -317,11 +320,15 @@ export class ReplicatedLeases implements LeaseService, Duty {
   }
 
   #sendBatch(): void {
-    const { budgets, consensus } = this.#context;
+    const { budgets, consensus, host } = this.#context;
     const { leader } = consensus.leadership;
     const hasRoom = this.#forwarded.of(leader) < (budgets.renewalCallsMax ?? Infinity);
     const batch = this.#batch;
-    if (batch.length === 0 || (!hasRoom && this.#batchIds < leaseRenewIdsMax)) return;
+    if (batch.length === 0) return;
+    const now = host.now();
+    const mayGather = this.#batchIds < leaseRenewIdsMax && now - this.#sentAt < STALL_MILLISECONDS;
+    if (!hasRoom && mayGather) return;
+    this.#sentAt = now;
     this.#batch = [];
     this.#batchIds = 0;
     void this.#renewBatch(batch);

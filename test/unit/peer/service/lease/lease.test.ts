@@ -170,6 +170,16 @@ describe("three members", () => {
     expect(call).toHaveBeenCalledTimes(each.calls);
   });
 
+  test("if a voter's calls hang for a second, its next renewal doesn't wait for them", async () => {
+    const { clock, settled, follower, call, release, renewals } = await withHeldCalls();
+    await clock.advance(1000);
+    renewals.push(leaseOf(follower).keepAlive([1n], OWN_CALL));
+    await clock.advance(10);
+    expect(call).toHaveBeenCalledTimes(4);
+    release();
+    await settled(Promise.all(renewals));
+  });
+
   test("a voter's calls that hang at a former leader hold back no renewal", async () => {
     const { settled, follower, other, leader, release, renewals } = await withHeldCalls();
     await settled(leader.peer.services.maintenance.moveLeader(other.id, OWN_CALL));
