@@ -19,8 +19,6 @@ export interface Budgets {
   readonly proposalBytes: number;
   /** The largest window of proposals in flight (`consensus/proposal-window.ts`). */
   readonly proposalsInFlight: number;
-  /** A follower's calls in flight that forward renewals, if its transport has a limit. Later ones share a call. */
-  readonly renewalCallsMax?: number;
 }
 
 export const NODE_BUDGETS: Budgets = {
@@ -45,8 +43,6 @@ export const OBJECT_BUDGETS: Budgets = {
   proposalBytes: 24 * MIB,
   // With 140 ms between voters, that is about 1800 writes a second.
   proposalsInFlight: 256,
-  // More would wait for a connection one by one (`voter-calls.ts`). At that distance, only 20 a second would pass.
-  renewalCallsMax: 3,
 };
 
 for (const { readBytes, uncommittedBytes, proposalBytes } of [NODE_BUDGETS, OBJECT_BUDGETS]) {

@@ -2,7 +2,7 @@
  * The transport between voters in Durable Objects, over their stubs. Each call arrives at most once.
  * A batch of Raft messages is one call, and its result carries the receiver's immediate responses,
  * because every call is billed. A snapshot is one call a chunk, so the receiver sets the pace.
- * Messages that have to wait for a call (`voter-calls.ts`) share one.
+ * Messages that have to wait for a call (`voter-calls.ts`) share one, and so do renewals.
  *
  * A response to what arrived as a call's argument needs no fence row (`fence.ts`). A response to what
  * arrived as a call's result does, because a superseded instance still gets its results.
@@ -24,6 +24,7 @@ import type { CallDepth } from "./call-depth.ts";
 import type { Fence } from "../../sql/fence.ts";
 import type { ObjectTimers } from "../object-timers.ts";
 import { PushedChunks } from "./pushed-chunks.ts";
+import { SharedRenewals, type PendingCall } from "./shared-renewals.ts";
 import { VoterCalls } from "./voter-calls.ts";
 
 /** The receiver's version, and frames of Raft messages for the caller. */
@@ -72,6 +73,7 @@ export class StubTransport implements PeerTransport {
   readonly #calls = new Map<NodeId, VoterCalls<PeerStub>>();
   /** The messages for each member that wait for a call. */
   readonly #waiting = new Map<NodeId, Message[]>();
+  readonly #renewals = new Map<NodeId, SharedRenewals>();
   /** Bytes of entries that wait or are in flight to each member. */
   readonly #unsent = new Map<NodeId, number>();
   readonly #intakes = new Map<NodeId, Intake>();
@@ -217,14 +219,22 @@ export class StubTransport implements PeerTransport {
   }
 
   /** A request counts towards no quorum and states only what is durable, so it needs no fence. */
-  async call(to: NodeId, call: PeerCall, timeoutMilliseconds: number): Promise<PeerReply> {
-    const asked = encodePeerFrame({ kind: "call", id: 1, call });
-    const reply = await this.#called(to, timeoutMilliseconds, (stub, depth) =>
-      stub.ask(this.#self, asked, depth),
+  call(to: NodeId, call: PeerCall, timeoutMilliseconds: number): Promise<PeerReply> {
+    const pending =
+      call.kind === "leaseRenew" ? this.#renewalsTo(to).add(call.ids) : this.#ask(to, () => call);
+    return this.#within(timeoutMilliseconds, pending);
+  }
+
+  #ask(to: NodeId, build: () => PeerCall): PendingCall<PeerReply> {
+    const pending = this.#queueCall(to, (stub, depth) =>
+      stub.ask(this.#self, encodePeerFrame({ kind: "call", id: 1, call: build() }), depth),
     );
-    const frame = decodePeerFrame(reply, this.#ends(to), FRAME_BYTES_MAX);
-    if (frame.kind !== "reply") throw new Error(`a ${frame.kind} frame for a reply`);
-    return frame.reply;
+    const reply = pending.reply.then((bytes) => {
+      const frame = decodePeerFrame(bytes, this.#ends(to), FRAME_BYTES_MAX);
+      if (frame.kind !== "reply") throw new Error(`a ${frame.kind} frame for a reply`);
+      return frame.reply;
+    });
+    return { ...pending, reply };
   }
 
   async sendSnapshot(to: NodeId, mark: SnapshotMark, chunks: AsyncIterable<Bytes>): Promise<void> {
@@ -232,9 +242,8 @@ export class StubTransport implements PeerTransport {
       // A superseded sender would mix its chunks into its successor's snapshot.
       this.#options.fence.pass();
       const bytes = encodePeerFrame(frame);
-      return this.#called(to, CHUNK_MILLISECONDS, (stub, depth) =>
-        stub.stream(this.#self, bytes, depth),
-      );
+      const pending = this.#queueCall(to, (stub, depth) => stub.stream(this.#self, bytes, depth));
+      return this.#within(CHUNK_MILLISECONDS, pending);
     };
     await pass({ kind: "snapshot", mark });
     for await (const bytes of chunks) await pass({ kind: "chunk", bytes });
@@ -308,30 +317,34 @@ export class StubTransport implements PeerTransport {
     intake?.chunks.cut(reason);
   }
 
-  /** Makes a call outside Raft. The timeout includes its wait in the queue. */
-  #called<Reply>(
+  /** Queues a call outside Raft. */
+  #queueCall<Reply>(
     to: NodeId,
-    milliseconds: number,
     call: (stub: PeerStub, depth: number | undefined) => Promise<Reply>,
-  ): Promise<Reply> {
-    let cancelTimeout = (): void => {};
-    return new Promise<Reply>((resolve, reject) => {
-      const start = async (stub: PeerStub, depth: number | undefined): Promise<void> => {
-        try {
-          const reply = await call(stub, depth);
-          resolve(this.#timers.admit(() => reply));
-        } catch (error) {
-          this.#noteFailure(to, error);
-          reject(error);
-          throw error;
-        }
-      };
-      const withdraw = this.#callsTo(to).add("other", { start, refused: reject });
-      cancelTimeout = this.#timers.after(milliseconds, () => {
-        withdraw();
-        reject(new Error("the member did not respond in time"));
-      });
-    }).finally(() => cancelTimeout());
+  ): PendingCall<Reply> {
+    const { promise, resolve, reject } = Promise.withResolvers<Reply>();
+    const start = async (stub: PeerStub, depth: number | undefined): Promise<void> => {
+      try {
+        const reply = await call(stub, depth);
+        resolve(this.#timers.admit(() => reply));
+      } catch (error) {
+        this.#noteFailure(to, error);
+        reject(error);
+        throw error;
+      }
+    };
+    return { reply: promise, withdraw: this.#callsTo(to).add("other", { start, refused: reject }) };
+  }
+
+  /** The timeout includes the call's wait in the queue. */
+  #within<Reply>(milliseconds: number, pending: PendingCall<Reply>): Promise<Reply> {
+    const { promise, resolve, reject } = Promise.withResolvers<Reply>();
+    const cancelTimeout = this.#timers.after(milliseconds, () => {
+      pending.withdraw();
+      reject(new Error("the member did not respond in time"));
+    });
+    pending.reply.then(resolve, reject);
+    return promise.finally(cancelTimeout);
   }
 
   get #self(): string {
@@ -362,6 +375,18 @@ export class StubTransport implements PeerTransport {
       this.#calls.set(to, calls);
     }
     return calls;
+  }
+
+  #renewalsTo(to: NodeId): SharedRenewals {
+    let renewals = this.#renewals.get(to);
+    if (renewals === undefined) {
+      renewals = new SharedRenewals({
+        add: (build) => this.#ask(to, build),
+        drain: () => this.#callsTo(to).drain(),
+      });
+      this.#renewals.set(to, renewals);
+    }
+    return renewals;
   }
 
   #count(to: NodeId, bytes: number): void {

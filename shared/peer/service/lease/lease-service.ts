@@ -1,19 +1,15 @@
 /**
  * The Lease service. Grants and revocations go through the log. The leader serves keepalives and
  * TTL queries, after a leadership confirmation that began after they arrived. Followers forward the
- * keepalives of one event-loop iteration in one call, and at a voter also those that wait for a
- * connection. A renewal doesn't wait for a large write that is being applied, nor for a stalled
- * disk, or the lease could expire meanwhile.
+ * keepalives of one event-loop iteration in one call. A renewal doesn't wait for a large write
+ * that is being applied, nor for a stalled disk, or the lease could expire meanwhile.
  */
 import { rpcError } from "../../../api/errors.ts";
 import { LimitError } from "../../../api/limit-error.ts";
 import { leaseRefusal } from "../../../auth/command-rules.ts";
 import { hexOf, utf8 } from "../../../base/bytes.ts";
-import { Tally } from "../../../base/fair-share.ts";
-import { leaseRenewIdsMax } from "../../../base/link-limits.ts";
 import { LeaseGroups, separated } from "../../../lease/lease-groups.ts";
 import type { WriteIdentity } from "../../../wire/command.ts";
-import type { NodeId } from "../../../raft/types.ts";
 import type { LeaseCall, PeerReply } from "../../../wire/peer-call.ts";
 import type { UnappliedLeases } from "../../consensus/unapplied-leases.ts";
 import type { Duty } from "../../duty.ts";
@@ -34,8 +30,6 @@ import { LEASE_TTL_SECONDS_MAX, leaseSecondsMinOf } from "../../../lease/limits.
 
 /** How many leases are authorized per step when listing them. */
 const AUTHORIZED_PER_STEP = 500;
-/** If no batch of renewals has left for this long, the next goes to the transport, which handles calls that hang. */
-const STALL_MILLISECONDS = 1000;
 
 interface KeepAlive {
   readonly ids: readonly bigint[];
@@ -50,13 +44,8 @@ export class ReplicatedLeases implements LeaseService, Duty {
   readonly #quota: Quota;
   readonly #leader: LeaderCalls;
   readonly #groups = new LeaseGroups();
-  /** The keepalives that have not been forwarded yet, and the number of their ids. */
+  /** The keepalives of this event-loop iteration. */
   #batch: KeepAlive[] = [];
-  #batchIds = 0;
-  #isSendDue = false;
-  #sentAt = -Infinity;
-  /** The batches in flight to each leader. Those to a former one hold back no others. */
-  readonly #forwarded = new Tally<NodeId | undefined>();
 
   constructor(context: ServiceContext, parts: { clock: LeaseClock; quota: Quota }) {
     this.#context = context;
@@ -119,13 +108,7 @@ export class ReplicatedLeases implements LeaseService, Duty {
       if (this.#leader.stopped) throw rpcError("stopped");
       if (this.#clock.active) return this.#renewAsLeader(ids, call, { resolve, reject });
       this.#batch.push({ ids, deadline: this.#leader.deadlineOf(call), resolve, reject });
-      this.#batchIds += ids.length;
-      if (this.#isSendDue) return;
-      this.#isSendDue = true;
-      this.#context.host.defer(() => {
-        this.#isSendDue = false;
-        this.#sendBatch();
-      });
+      if (this.#batch.length === 1) this.#context.host.defer(() => this.#sendBatch());
     });
   }
 
@@ -320,30 +303,9 @@ export class ReplicatedLeases implements LeaseService, Duty {
   }
 
   #sendBatch(): void {
-    const { budgets, consensus, host } = this.#context;
-    const { leader } = consensus.leadership;
-    const hasRoom = this.#forwarded.of(leader) < (budgets.renewalCallsMax ?? Infinity);
     const batch = this.#batch;
-    if (batch.length === 0) return;
-    const now = host.now();
-    const mayGather = this.#batchIds < leaseRenewIdsMax && now - this.#sentAt < STALL_MILLISECONDS;
-    if (!hasRoom && mayGather) return;
-    this.#sentAt = now;
     this.#batch = [];
-    this.#batchIds = 0;
-    void this.#renewBatch(batch);
-  }
-
-  /** Makes one attempt. Its end makes room for the next batch. */
-  async #forward(ids: readonly bigint[], deadline: number): Promise<PeerReply | undefined> {
-    const { leader } = this.#context.consensus.leadership;
-    this.#forwarded.add(leader, 1);
-    try {
-      return await this.#askLeader({ kind: "leaseRenew", ids }, deadline);
-    } finally {
-      this.#forwarded.add(leader, -1);
-      this.#sendBatch();
-    }
+    if (batch.length > 0) void this.#renewBatch(batch);
   }
 
   /** Never rejects: errors go to the waiting calls. */
@@ -353,7 +315,7 @@ export class ReplicatedLeases implements LeaseService, Duty {
     const deadline = batch.reduce((latest, each) => Math.max(latest, each.deadline), 0);
     try {
       for (;;) {
-        const reply = await this.#forward(ids, deadline);
+        const reply = await this.#askLeader({ kind: "leaseRenew", ids }, deadline);
         if (reply?.kind === "leaseRenew" && reply.ttlSeconds.length === ids.length) {
           let start = 0;
           for (const each of batch) {

@@ -1,10 +1,9 @@
 /** Leases through members: whose clock counts, who may answer, and what expiry may do. */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { RpcError } from "../../../../../shared/api/errors.ts";
 import { decodeCommand, encodeCommand } from "../../../../../shared/wire/command-codec.ts";
 import { listOf, nameOf } from "../../../../../shared/lease/lease-groups.ts";
 import { writeLease } from "../../../../../shared/lease/lease-layout.ts";
-import { NODE_BUDGETS, OBJECT_BUDGETS } from "../../../../../shared/peer/budgets.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
 import type { LeaseService } from "../../../../../shared/peer/services.ts";
 import type { InProcessMember } from "../../../../support/peers/in-process-cluster.ts";
@@ -137,57 +136,6 @@ describe("three members", () => {
     expect(kept.map((each) => each.ttlSeconds)).toEqual([[5], [5], [0]]);
     expect(calls).toBe(1);
     expect(await ttl(driven, follower, 1n)).toBe(5);
-  });
-
-  /** A follower whose calls get no response until the test releases them. */
-  async function withHeldCalls(budgets = OBJECT_BUDGETS) {
-    const driven = await startDriven({ members: 3, config: { budgets } });
-    const [follower, other] = driven.cluster.followers as [InProcessMember, InProcessMember];
-    await driven.settled(grant(follower, 1n, 60n));
-    const leader = await driven.leader();
-    const endpoint = driven.cluster.network.inbox(follower.nodeId, leader.nodeId);
-    if (endpoint === undefined) throw new Error("the leader is connected");
-    const answer = endpoint.call.bind(endpoint);
-    const { promise: released, resolve: release } = Promise.withResolvers<void>();
-    const call = vi.spyOn(endpoint, "call");
-    call.mockImplementation((...args) => released.then(() => answer(...args)));
-    const renewals = [];
-    for (let count = 0; count < 20; count += 1) {
-      renewals.push(leaseOf(follower).keepAlive([1n], OWN_CALL));
-      await driven.clock.advance(10);
-    }
-    return { ...driven, follower, other, leader, call, release, renewals };
-  }
-
-  test.for([
-    { host: "voter", budgets: OBJECT_BUDGETS, calls: 4 },
-    { host: "Node member", budgets: NODE_BUDGETS, calls: 20 },
-  ])("a $host far from its leader forwards 20 renewals in $calls calls", async (each) => {
-    const { settled, call, release, renewals } = await withHeldCalls(each.budgets);
-    release();
-    for (const { ttlSeconds } of await settled(Promise.all(renewals)))
-      expect(ttlSeconds).toEqual([60]);
-    expect(call).toHaveBeenCalledTimes(each.calls);
-  });
-
-  test("if a voter's calls hang for a second, its next renewal doesn't wait for them", async () => {
-    const { clock, settled, follower, call, release, renewals } = await withHeldCalls();
-    await clock.advance(1000);
-    renewals.push(leaseOf(follower).keepAlive([1n], OWN_CALL));
-    await clock.advance(10);
-    expect(call).toHaveBeenCalledTimes(4);
-    release();
-    await settled(Promise.all(renewals));
-  });
-
-  test("a voter's calls that hang at a former leader hold back no renewal", async () => {
-    const { settled, follower, other, leader, release, renewals } = await withHeldCalls();
-    await settled(leader.peer.services.maintenance.moveLeader(other.id, OWN_CALL));
-    const next = leaseOf(follower).keepAlive([1n], { ...OWN_CALL, timeoutMilliseconds: 500 });
-    const first = Promise.race([next, renewals[0]?.then(() => "an old call", String)]);
-    expect(await settled(first)).toMatchObject({ ttlSeconds: [60] });
-    release();
-    await settled(Promise.all(renewals));
   });
 
   test("a follower that was held up renews however many leases have waited for it", async () => {

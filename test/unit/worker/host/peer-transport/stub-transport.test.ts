@@ -149,3 +149,77 @@ test("messages that wait for a connection share the next call, in order", async 
   }
   await expect.poll(() => rounds).toEqual([[1], [2], [3], [4, 5, 6]]);
 });
+
+describe("renewals at a voter whose calls are all in flight", () => {
+  beforeEach(() => {
+    vi.useFakeTimers();
+  });
+  afterEach(() => {
+    vi.useRealTimers();
+  });
+
+  /** The leader gives each lease its id as the TTL, once the test releases its calls. */
+  function withHeldCalls() {
+    const calls: (readonly bigint[])[] = [];
+    const { promise: released, resolve: release } = Promise.withResolvers<void>();
+    const leader = transportTo(() => undefined);
+    leader.inbox = {
+      ...NOT_STARTED,
+      call: async (_from, call) => {
+        const ids = call.kind === "leaseRenew" ? call.ids : [];
+        calls.push(ids);
+        await released;
+        return { kind: "leaseRenew", ttlSeconds: ids.map((id) => Math.abs(Number(id))) };
+      },
+    };
+    const transport = transportTo(() => leader.receiver);
+    const renew = (ids: bigint[], milliseconds = 20_000) =>
+      transport.call("2", { kind: "leaseRenew", ids }, milliseconds).then(
+        (reply) => (reply.kind === "leaseRenew" ? reply.ttlSeconds : reply),
+        (error: Error) => error.message,
+      );
+    for (const id of [1n, 2n, 3n]) void renew([id]);
+    return { renew, release, later: () => calls.slice(3) };
+  }
+
+  test("share the next call, in which no caller's last id can start a group", async () => {
+    const { renew, release, later } = withHeldCalls();
+    const renewals = [renew([4n, 5n]), renew([-6n]), renew([7n])];
+    release();
+    expect(await Promise.all(renewals)).toEqual([[4, 5], [6], [7]]);
+    expect(later()).toEqual([[4n, 5n, -6n, 0n, 7n]]);
+  });
+
+  test("take a second call once the first has 5000 ids", async () => {
+    const { renew, release, later } = withHeldCalls();
+    const renewals = [3000, 2000, 1].map((length) => renew(Array.from({ length }, () => 9n)));
+    release();
+    await Promise.all(renewals);
+    expect(later().map(({ length }) => length)).toEqual([5000, 1]);
+  });
+
+  test("have their own timeouts, after which they renew nothing", async () => {
+    const { renew, release, later } = withHeldCalls();
+    const alone = renew([4n], 50);
+    await vi.advanceTimersByTimeAsync(50);
+    const renewals = [alone, renew([5n], 100), renew([6n])];
+    await vi.advanceTimersByTimeAsync(100);
+    release();
+    const late = "the member did not respond in time";
+    expect(await Promise.all(renewals)).toEqual([late, late, [6]]);
+    expect(later()).toEqual([[6n]]);
+  });
+
+  test("probe a leader that has stalled, and are then refused", async () => {
+    const { renew, later } = withHeldCalls();
+    void renew([4n]);
+    await vi.advanceTimersByTimeAsync(5000);
+    void renew([5n]);
+    await vi.advanceTimersByTimeAsync(5000);
+    void renew([6n]);
+    await vi.advanceTimersByTimeAsync(5000);
+    expect(later()).toEqual([[4n, 5n], [6n]]);
+    expect(await renew([7n])).toBe("the member has not responded to earlier calls");
+    expect(await renew([8n])).toBe("the member has not responded to earlier calls");
+  });
+});
