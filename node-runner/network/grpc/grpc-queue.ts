@@ -42,7 +42,7 @@ export class GrpcQueue {
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
-  #period = { since: 0, iterations: 0 };
+  #period = { since: 0, last: 0, iterations: 0, longest: 0 };
 
   get size(): number {
     return this.#queue.size;
@@ -104,13 +104,17 @@ export class GrpcQueue {
     const period = this.#period;
     const milliseconds = now - period.since;
     period.iterations += 1;
+    period.longest = Math.max(period.longest, now - period.last);
+    period.last = now;
     if (milliseconds < PERIOD_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
-    this.#queue.finishMilliseconds = (ITERATIONS_PER_CALL * milliseconds) / period.iterations;
+    // The longest iteration may be a pause of the process, which says nothing about the next ones.
+    const usual = (milliseconds - period.longest) / (period.iterations - 1);
+    this.#queue.finishMilliseconds = ITERATIONS_PER_CALL * usual;
     this.#beginPeriod(now);
   }
 
   #beginPeriod(now: number): void {
-    this.#period = { since: now, iterations: 0 };
+    this.#period = { since: now, last: now, iterations: 0, longest: 0 };
   }
 
   /** Starts the next call that can still finish, and refuses those before it. */

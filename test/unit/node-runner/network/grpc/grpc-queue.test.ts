@@ -63,3 +63,11 @@ test("where iterations are long, no call starts so late that it would end after 
   }
   expect([queue.size, seen.started.length + seen.refusedLate]).toEqual([0, 1000]);
 });
+
+test("one pause of the process costs no call of a burst that still fits its timeout", () => {
+  const { queue, seen, arrive, iterate } = server();
+  for (let call = 0; call < 500; call += 1) arrive(BUSY);
+  seen.now += 2700;
+  while (queue.size > 0) iterate();
+  expect([seen.started.length, seen.refusedLate]).toEqual([500, 0]);
+});
