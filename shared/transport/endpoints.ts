@@ -65,7 +65,7 @@ export class FixedRing<Each extends Endpoint> implements Ring<Each> {
     if (failed !== this.current) return;
     const from = this.#position as number;
     this.#position = (from + 1) % this.count;
-    this.#memory?.failedOver({ from, to: this.#position });
+    this.#memory?.left(from);
   }
 }
 
@@ -121,8 +121,9 @@ export function endpointsAt(
     ...at(name),
     admit(welcome, token) {
       const doubt = census.admit(name, welcome, askWith(token));
-      if (!doubt) memory.responded(position);
-      return doubt;
+      if (doubt) return doubt.then(() => memory.responded(position));
+      memory.responded(position);
+      return undefined;
     },
     admitsAll: census.admitsAll,
     standing: (welcome, token) => census.standing(name, welcome, askWith(token)),

@@ -10,6 +10,8 @@ export class RingMemory {
   readonly census: Census;
   readonly #now: () => number;
   #position = 0;
+  /** A client has left `#position`. The others follow only to an endpoint that responds, as the next may be worse. */
+  #isSuspect = false;
   #failbackAt = 0;
 
   constructor(names: readonly string[], now: () => number, clusterId?: bigint) {
@@ -25,13 +27,16 @@ export class RingMemory {
   }
 
   /** A client that leaves an endpoint which the others have left already doesn't move them. */
-  failedOver({ from, to }: { readonly from: number; readonly to: number }): void {
-    if (from !== this.#position) return;
-    this.#position = to;
-    this.#failbackAt = this.#now() + FAILBACK_MILLISECONDS;
+  left(position: number): void {
+    if (position === this.#position) this.#isSuspect = true;
   }
 
   responded(position: number): void {
-    this.#position = Math.min(this.#position, position);
+    if (position > this.#position) {
+      if (!this.#isSuspect) return;
+      this.#failbackAt = this.#now() + FAILBACK_MILLISECONDS;
+    }
+    this.#position = position;
+    this.#isSuspect = false;
   }
 }

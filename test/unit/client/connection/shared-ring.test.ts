@@ -40,3 +40,24 @@ test("one client in a minute waits for a silent endpoint, and all return once it
   await sleep(60_000);
   expect(await attemptsOfFive(true)).toBe(5);
 });
+
+test.for([
+  { other: "is silent", respond: () => new Promise<Response>(() => undefined) },
+  { other: "refuses them", respond: () => Promise.resolve(new Response("", { status: 401 })) },
+])("one lost request moves no new clients to an endpoint that $other", async ({ respond }) => {
+  await using cluster = await startTestCluster({ members: 3 });
+  let losses = 1;
+  const fetch: FetchLike = (url, init) => {
+    if (url.startsWith("http://b")) return respond();
+    return losses-- > 0 ? Promise.reject(new Error("reset")) : cluster.member(0).fetch(init);
+  };
+  const get = (): Promise<unknown> => {
+    const aborter = new AbortController();
+    void sleep(2000).then(() => aborter.abort());
+    const endpoints = "http://a,http://b";
+    const store = connect({ endpoints, transport: "post", platform: { fetch }, share: true });
+    return store.get("k", { signal: aborter.signal });
+  };
+  await expect(get()).rejects.toThrow();
+  await expect(get()).resolves.toBeUndefined();
+});
