@@ -66,7 +66,7 @@ export class Handshakes {
    * Without a welcome, only a renewed lease shows that the right cluster responds. Other responses are ignored.
    */
   renew(request: LinkRequest, timeoutMilliseconds: number): Promise<LinkResponse> | undefined {
-    const queued = [...this.#pending].find((each) => each.isQueued && !each.closed);
+    const queued = [...this.#pending].find((each) => each.isQueued);
     if (!queued?.endpoint.admitsAll) return undefined;
     return new Promise((resolve) => {
       const renewed = (response: LinkResponse): void => {

@@ -91,8 +91,7 @@ export class LinkConnection {
   readonly dialedAt: number;
   /** @internal The handshake's age when the socket opened, or when an edge last reported it as queued. */
   progressMilliseconds: number | undefined;
-  /** @internal Whether an edge has reported the handshake as queued, and has not completed it since. */
-  isQueued = false;
+  #hasQueueReport = false;
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
   readonly #streams = new Map<number, WatchListener>();
@@ -150,6 +149,11 @@ export class LinkConnection {
   /** @internal See `SocketLike.turn`. */
   get turn(): Promise<void> | undefined {
     return this.#socket.turn;
+  }
+
+  /** @internal Whether the handshake waits in an edge's queue of dials. */
+  get isQueued(): boolean {
+    return this.#hasQueueReport && this.#state.kind === "connecting";
   }
 
   get closed(): boolean {
@@ -340,7 +344,6 @@ export class LinkConnection {
     switch (frame.kind) {
       case "welcome":
         this.welcome = frame;
-        this.isQueued = false;
         this.#welcomed?.();
         if (this.#state.kind === "connecting") this.#monitor(frame);
         return;
@@ -355,8 +358,10 @@ export class LinkConnection {
         this.#settle(frame.id)?.reject(errorOf(frame.failure));
         return;
       case "sync":
-        this.isQueued = this.#state.kind === "connecting";
-        if (this.isQueued) return this.#progressed();
+        if (this.#state.kind === "connecting") {
+          this.#hasQueueReport = true;
+          return this.#progressed();
+        }
         if (frame.nextBytes) this.#detector?.announced(frame.nextBytes);
         this.#queue({ kind: "synced", number: frame.number });
         return;

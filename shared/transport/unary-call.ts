@@ -44,7 +44,7 @@ export interface BatchOptions {
   readonly callMilliseconds?: number;
   readonly signal?: AbortSignal | undefined;
   /** For a caller that runs its own timer: then only this aborts the POST. */
-  readonly aborter?: Aborter;
+  readonly aborter?: Aborter | undefined;
   /** The timer of the timeout. */
   readonly schedule?: Schedule | undefined;
   /** Whether the frames contain a write. */

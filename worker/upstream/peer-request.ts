@@ -80,7 +80,7 @@ export function requestPeer(
 function isTrusted({ members, settings, health }: Route, { name, isServerless }: Member): boolean {
   if (members.count === 1 && isServerless === true) return true;
   if (settings.probesEachWrite) return false;
-  return isRecent(health.of({ name }).proxiedAt, HEALTHY_MILLISECONDS);
+  return isRecent(health.of({ name }).proxiedAt, HEALTHY_MILLISECONDS, Date.now());
 }
 
 async function noteHealth(

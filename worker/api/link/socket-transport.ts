@@ -26,9 +26,10 @@ import { hostBehind, sharedCallsOf } from "../../upstream/live-functions.ts";
 import type { Member } from "../../upstream/members/members.ts";
 import { routeCall } from "../../upstream/path/call-path.ts";
 import { CallRoute, type RouteOptions } from "../../upstream/path/call-route.ts";
-import { DECLINED, FORWARDED, timeLeft } from "../../upstream/path/call.ts";
+import { DECLINED, FORWARDED } from "../../upstream/path/call.ts";
 import type { Call, Forwarded, Outcome, Transport } from "../../upstream/path/call.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
+import { sendUnary } from "../../upstream/path/unary-transport.ts";
 import type { ClientWindow } from "./client-window.ts";
 import { HedgedCalls } from "./hedged-calls.ts";
 import { deadlineOf, errorReply } from "./link-call.ts";
@@ -308,10 +309,7 @@ export class SocketTransport implements Transport {
 }
 
 async function callVoter(call: Call): Promise<Outcome> {
-  const { client, members } = call.route;
-  const { request, requireLeader, traceparent } = call.frame;
-  const how = { requireLeader, traceparent, timeoutMilliseconds: timeLeft(call) };
-  const { response } = await client.send(members.current, request, how);
+  const { response } = await sendUnary(call.route.members.current, call);
   return { kind: "responded", response };
 }
 

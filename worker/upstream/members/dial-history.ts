@@ -25,11 +25,11 @@ export class DialHistory {
 
   /** Whether the sockets that wait for it should dial the next member too. */
   get isOutrun(): boolean {
-    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds);
+    return isRecent(this.#outrunAt, LIMITS.clientConnectMilliseconds, Date.now());
   }
 
   hasAcceptedWithin(milliseconds: number): boolean {
-    return isRecent(this.#acceptedAt, milliseconds);
+    return isRecent(this.#acceptedAt, milliseconds, Date.now());
   }
 
   /** Whether it has just accepted a dial in clearly less than this time. */
@@ -53,7 +53,7 @@ export class DialHistory {
 
   /** Returns whether the caller is the one to send the probes for the dials that wait for this member. */
   claimProbe(): boolean {
-    if (isRecent(this.#probedAt, STALL_MILLISECONDS)) return false;
+    if (isRecent(this.#probedAt, STALL_MILLISECONDS, Date.now())) return false;
     this.#probedAt = Date.now();
     return true;
   }

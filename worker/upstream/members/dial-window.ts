@@ -88,7 +88,7 @@ export class DialWindow {
 
   /** Returns the socket's place, or undefined if it must `wait`. Either way, it must `leave`. */
   enter(dial: QueuedDial): Place | undefined {
-    const hasRested = !isRecent(this.#resizedAt, BURST_MILLISECONDS);
+    const hasRested = !isRecent(this.#resizedAt, BURST_MILLISECONDS, Date.now());
     const isNewBurst = !this.hasQueue && hasRested;
     if (isNewBurst) this.#size = WINDOW.initial;
     this.#queue.add(dial);
@@ -135,7 +135,7 @@ export class DialWindow {
   /** Afterwards, the window is full or the queue is empty. */
   #admit(): void {
     for (const place of this.#places) {
-      if (isRecent(place.renewedAt, PLACE_MILLISECONDS)) break;
+      if (isRecent(place.renewedAt, PLACE_MILLISECONDS, Date.now())) break;
       this.#places.delete(place);
       this.#resize(-1);
     }
@@ -165,13 +165,15 @@ export class DialWindow {
   #isBaseline(milliseconds: number): boolean {
     // Beyond a lone dial's timeout, the minimum windows of many isolates may be the cause.
     if (milliseconds >= LIMITS.clientConnectMilliseconds) return false;
-    return this.#size === WINDOW.min && !isRecent(this.#wideAt, DRAIN_ROUNDS * milliseconds);
+    return (
+      this.#size === WINDOW.min && !isRecent(this.#wideAt, DRAIN_ROUNDS * milliseconds, Date.now())
+    );
   }
 
   /** Records a dial's duration, and returns that of the member's fastest recent dial. */
   #record(memberName: string, milliseconds: number): number {
     for (const [name, { at }] of this.#fastest) {
-      if (!isRecent(at, FASTEST_KEPT_MILLISECONDS)) this.#fastest.delete(name);
+      if (!isRecent(at, FASTEST_KEPT_MILLISECONDS, Date.now())) this.#fastest.delete(name);
     }
     const fastest = this.#fastest.get(memberName)?.milliseconds ?? Infinity;
     if (milliseconds > fastest) return fastest;

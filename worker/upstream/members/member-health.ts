@@ -54,7 +54,7 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
 
   /** Whether writes wait in its queue, so that a late response doesn't suggest a failure. */
   get isBusy(): boolean {
-    return isRecent(this.#busyAt, BUSY_MILLISECONDS);
+    return isRecent(this.#busyAt, BUSY_MILLISECONDS, Date.now());
   }
 
   /** Reports a sign of a queue of writes. */
@@ -89,7 +89,7 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
   /** Returns whether the caller is the one to test the member now. */
   claimRace(): boolean {
     if (!this.isSilent) return false;
-    if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS)) return false;
+    if (isRecent(this.#racedAt, RACES_APART_MILLISECONDS, Date.now())) return false;
     this.#racedAt = Date.now();
     return true;
   }

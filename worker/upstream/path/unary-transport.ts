@@ -4,6 +4,14 @@ import type { Reply } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
 import { timeLeft, type Call, type Forwarded, type Outcome, type Transport } from "./call.ts";
 
+/** Sends a call to this member in a request of its own. */
+export function sendUnary(member: Member, call: Call, aborter?: Aborter): Promise<Reply> {
+  const { frame, route, signal } = call;
+  const { request, requireLeader, traceparent } = frame;
+  const how = { requireLeader, traceparent, timeoutMilliseconds: timeLeft(call) };
+  return route.client.send(member, request, { ...how, signal, aborter });
+}
+
 export abstract class UnaryTransport implements Transport {
   abstract callMember(call: Call): Promise<Outcome>;
 
@@ -15,10 +23,7 @@ export abstract class UnaryTransport implements Transport {
   }
 
   readMember(member: Member, call: Call, aborter: Aborter): Promise<Reply | Forwarded> {
-    const { frame, route, signal } = call;
-    const { request, requireLeader, traceparent } = frame;
-    const how = { requireLeader, traceparent, timeoutMilliseconds: timeLeft(call) };
-    return route.client.send(member, request, { ...how, signal, aborter });
+    return sendUnary(member, call, aborter);
   }
 
   readReplica(

@@ -128,7 +128,10 @@ export class VoterRing extends NearestRing {
 
   /** A POST costs a voter far more than a grouped call. So between two lookups, calls stay grouped despite failures. */
   get #isLookUpDue(): boolean {
-    return this.#failures >= this.count && !isRecent(this.#lookedUpAt, LOOKUP_PAUSE_MILLISECONDS);
+    return (
+      this.#failures >= this.count &&
+      !isRecent(this.#lookedUpAt, LOOKUP_PAUSE_MILLISECONDS, Date.now())
+    );
   }
 
   #routeTo(number: number): VoterRoute {
