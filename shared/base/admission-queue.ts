@@ -14,6 +14,8 @@
  * outlast the peak. So a shedding queue keeps work for a fifth of its timeout, as CoDel shortens a standing queue.
  */
 import {
+  BURST_MARGINS,
+  BURST_START_MILLISECONDS,
   EXCESS_MILLISECONDS,
   EXCESS_SHARE,
   FINISH_MILLISECONDS,
@@ -53,6 +55,8 @@ export interface Queued extends QueueLink {
 /** The work since the queue's last rest. */
 interface Burst {
   served: number;
+  /** The highest load of its first second. Work that arrives together is no growth. */
+  startLoad: number;
   /** When work last began to expire although the load was steady, as after a pause of the store. */
   setbackAt: number;
 }
@@ -108,10 +112,12 @@ export class AdmissionQueue<Work extends Queued> {
       this.#shedsUntil = -Infinity;
       this.#excess = undefined;
       this.#restedAt = work.queuedAt;
-      this.#burst = { served: 0, setbackAt: -Infinity };
+      this.#burst = { served: 0, startLoad: 0, setbackAt: -Infinity };
     }
     this.#size += 1;
     work.load = this.load;
+    if (this.#burst && work.queuedAt - this.#restedAt < BURST_START_MILLISECONDS)
+      this.#burst.startLoad = Math.max(this.#burst.startLoad, work.load);
     const flow = this.#flows.get(work.flow) ?? {};
     this.#flows.set(work.flow, flow);
     work.previous = flow.previous ?? flow;
@@ -170,21 +176,17 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /** Returns whether the work has waited too long. The owner must then refuse it. */
-  expires({ queuedAt, expiresAt, load }: Work, now: number): boolean {
+  expires(work: Work, now: number): boolean {
+    const { queuedAt, expiresAt } = work;
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
     if (now - queuedAt < this.waitMax(timeout, now)) return false;
     const burst = this.#burst;
     if (burst) {
-      const margin = marginOf(timeout);
-      const spare = expiresAt - now - margin * TAIL_SHARE;
-      const canFinish = spare > 0 && expiresAt - now > (this.finishMilliseconds || margin);
       // New work will wait longer than this by the factor by which the load has grown.
-      const growth = this.load / (load as number);
-      const loadFits = (now - queuedAt) * growth < timeout;
-      const endsInTime = spare * burst.served > (now - this.#restedAt) * this.#size;
-      // In both cases a refusal would make room for nobody, unless earlier work has already proved them wrong.
-      if (((canFinish && loadFits) || endsInTime) && queuedAt >= burst.setbackAt) return false;
+      const growth = this.load / (work.load as number);
+      // Work from before a setback gets no more time, because its neighbours have already waited in vain.
+      if (queuedAt >= burst.setbackAt && this.#mayAllFinish(burst, work, growth, now)) return false;
       // A pause delays the work before it, and the work that replaces its failures. Only later expiries show overload.
       if (growth > STEADY_GROWTH_MIN && now - burst.setbackAt > SETBACK_TIMEOUTS * timeout)
         burst.setbackAt = now;
@@ -197,6 +199,21 @@ export class AdmissionQueue<Work extends Queued> {
     this.#expiredAt = now;
     if (timeout > this.pushback(now)) this.#countExcess(timeout, now);
     return true;
+  }
+
+  /** Returns whether this work and all behind it may still finish, so that a refusal would make room for nobody. */
+  #mayAllFinish(burst: Burst, { queuedAt, expiresAt }: Work, growth: number, now: number): boolean {
+    const timeout = expiresAt - queuedAt;
+    const margin = marginOf(timeout);
+    const left = expiresAt - now;
+    // A pause raises the reserve and lowers the rate so far, so neither predicts the rest of a burst.
+    const hasGrown = this.load > burst.startLoad * STEADY_GROWTH_MAX;
+    if (!hasGrown && left > margin * BURST_MARGINS) return true;
+    const spare = left - margin * TAIL_SHARE;
+    const canFinish = spare > 0 && left > (this.finishMilliseconds || margin);
+    const loadFits = (now - queuedAt) * growth < timeout;
+    const endsInTime = spare * burst.served > (now - this.#restedAt) * this.#size;
+    return (canFinish && loadFits) || endsInTime;
   }
 
   #countExcess(timeout: number, now: number): void {

@@ -6,6 +6,10 @@ export const FINISH_MILLISECONDS = 1000;
 export const FINISH_FACTOR = 1.5;
 /** The end of a burst keeps only this share of that time, which a refusal needs to reach its caller. */
 export const TAIL_SHARE = 0.25;
+/** The work of this time after a rest counts as arriving together. */
+export const BURST_START_MILLISECONDS = 1000;
+/** While the load stays near that work's, none is refused with over so many margins left, whatever the reserve. */
+export const BURST_MARGINS = 2;
 /** Callers in a loop keep the load within these factors. */
 export const STEADY_GROWTH_MIN = 0.95;
 export const STEADY_GROWTH_MAX = 1.1;

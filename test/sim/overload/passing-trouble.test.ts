@@ -66,3 +66,15 @@ test.for<[string, Phase[]]>([
 ])("all puts succeed if %s", async ([, phases]) => {
   expect(await outcomesOf(phases)).toEqual(new Set(["succeeded"]));
 });
+
+test("a burst that fits its timeout succeeds, although an earlier one has limited some isolates' windows", async () => {
+  const setting = { servers: "voters", count: 1, readShare: 0.3, putMilliseconds: 4 } as const;
+  const outcomes = await onCostlyStore(setting, 1, async (store) => {
+    const burst = (length: number) =>
+      Promise.all(Array.from({ length }, () => outcomeOf(store.put("k"))));
+    await burst(300);
+    await sleep(1500);
+    return burst(1500);
+  });
+  expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
+});

@@ -71,6 +71,15 @@ test.for([
   expect(late).toHaveLength(expired);
 });
 
+test("one pause doesn't cost a burst its end, although it has raised the reserve", () => {
+  const queue = new AdmissionQueue();
+  const all = Array.from({ length: 100 }, () => work(0, 10_000));
+  for (const each of all) queue.add(each);
+  queue.reserveMilliseconds = 7500;
+  const late = all.filter((_, turn) => queue.expires(queue.shift() as Queued, 5000 + 10 * turn));
+  expect(late).toEqual([]);
+});
+
 /** Callers in a loop, of whom one is served every 10 ms. Returns the times of the refusals. */
 function refusalsInLoop(callers: number, { pausesAt = [] as number[] } = {}) {
   const queue = new AdmissionQueue();
