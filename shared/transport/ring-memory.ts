@@ -4,7 +4,7 @@
  * It is plain data, which any Worker request may use.
  */
 import { Census } from "./census.ts";
-import { FAILBACK_MILLISECONDS } from "./call-tuning.ts";
+import { FAILBACK_MILLISECONDS, SILENCE_MILLISECONDS } from "./call-tuning.ts";
 
 export class RingMemory {
   readonly census: Census;
@@ -13,6 +13,8 @@ export class RingMemory {
   /** A client has left `#position`. The others follow only to an endpoint that responds, as the next may be worse. */
   #isSuspect = false;
   #failbackAt = 0;
+  /** When `#position` counts as silent for the new clients that wait for it. They may give up before a failover. */
+  #silentAt = Infinity;
 
   constructor(names: readonly string[], now: () => number, clusterId?: bigint) {
     this.census = new Census(names, now, clusterId);
@@ -21,8 +23,13 @@ export class RingMemory {
 
   /** Returns the position in the list at which a client makes its first attempt. */
   start(): number {
-    if (this.#now() < this.#failbackAt) return this.#position;
-    this.#failbackAt = this.#now() + FAILBACK_MILLISECONDS;
+    const now = this.#now();
+    if (now < Math.min(this.#failbackAt, this.#silentAt)) {
+      this.#silentAt = Math.min(this.#silentAt, now + SILENCE_MILLISECONDS);
+      return this.#position;
+    }
+    this.#failbackAt = now + FAILBACK_MILLISECONDS;
+    this.#silentAt = Infinity;
     return 0;
   }
 
@@ -38,5 +45,6 @@ export class RingMemory {
     }
     this.#position = position;
     this.#isSuspect = false;
+    this.#silentAt = Infinity;
   }
 }

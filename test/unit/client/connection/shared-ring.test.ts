@@ -61,3 +61,28 @@ test.for([
   await expect(get()).rejects.toThrow();
   await expect(get()).resolves.toBeUndefined();
 });
+
+test("new clients return to the first endpoint if their own goes silent, although they give up before a failover", async () => {
+  await using cluster = await startTestCluster({ members: 3 });
+  let working = "http://b";
+  let attemptsAtFirst = 0;
+  const fetch: FetchLike = (url, init) => {
+    if (url.startsWith("http://a")) attemptsAtFirst += 1;
+    if (url.startsWith(working)) return cluster.member(0).fetch(init);
+    if (url.startsWith("http://a")) return Promise.reject(new Error("refused"));
+    return new Promise(() => undefined);
+  };
+  const get = (): Promise<unknown> => {
+    const aborter = new AbortController();
+    void sleep(1000).then(() => aborter.abort());
+    const endpoints = "http://a,http://b";
+    const store = connect({ endpoints, transport: "post", platform: { fetch }, share: true });
+    return store.get("k", { signal: aborter.signal });
+  };
+  for (let count = 0; count < 5; count += 1) await get().then(() => sleep(2000));
+  expect(attemptsAtFirst).toBe(1);
+  working = "http://a";
+  await expect(get()).rejects.toThrow();
+  await expect(get()).resolves.toBeUndefined();
+  await expect(get()).resolves.toBeUndefined();
+});
