@@ -413,6 +413,9 @@ export class LinkCaller implements Caller {
   #report(connection: LinkConnection, kind: FailureKind, error?: unknown): void {
     if (this.#open !== connection) return;
     const { endpoints } = this.#options;
+    // The next socket would join the same queue, and a second wave of handshakes would delay the election further.
+    const isLeaderless = error instanceof RpcError && error.code === "noLeader";
+    if (isLeaderless && connection.isInCrowd && endpoints.ring.count === 1) return;
     // A relay has no member ID. Its end says nothing about the endpoint.
     const isRelay = connection.welcome?.server === "intermediary";
     const ring = isRelay ? { leave: () => endpoints.become("disconnected") } : endpoints;
@@ -496,8 +499,19 @@ export class LinkCaller implements Caller {
       const greeting = { role, token: presented, asksForOrder: true } as const;
       const latest = new LinkConnection(endpoint, socket, greeting, { endpoints, schedule, now });
       if (this.closed) latest.close();
+      latest.opened.then(
+        () => this.#welcomed(endpoint),
+        () => {},
+      );
       return this.#handshakes.race(latest, now());
     });
+  }
+
+  /** A welcome may come after its dial has given up. If the watches are on a retired socket, no other dial follows. */
+  #welcomed(endpoint: Endpoint): void {
+    const { kind } = this.#state;
+    if (endpoint.admitsAll && (kind === "idle" || kind === "backoff"))
+      this.#options.endpoints.become("connected");
   }
 
   /** Tries each endpoint once, starting with the current one. */

@@ -1,6 +1,8 @@
 /** What a client sends while its socket waits in an edge's queue of dials. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { rpcError } from "../../../../shared/api/errors.ts";
 import type { Bytes } from "../../../../shared/base/bytes.ts";
+import { linkFailure } from "../../../../shared/peer/link/link-calls.ts";
 import { connect } from "../../../../shared/sdk/client/index.ts";
 import type { SocketLike } from "../../../../shared/transport/platform.ts";
 import {
@@ -24,6 +26,13 @@ const WELCOME = {
   appliedIndex: 1,
 } as const;
 
+const NO_LEADER = linkFailure(rpcError("noLeader"), false);
+
+function welcome(socket: EventTarget | undefined): void {
+  const data = Uint8Array.from(joinFrames([encodeReplyFrame(WELCOME)])).buffer;
+  socket?.dispatchEvent(new MessageEvent("message", { data }));
+}
+
 /** An edge that welcomes no socket while `isQueueing`. `early` has the methods of the calls before a welcome. */
 function clientOfEdge(options: object = {}) {
   const edge = {
@@ -31,6 +40,7 @@ function clientOfEdge(options: object = {}) {
     reportsQueue: true,
     renewMilliseconds: 10,
     ttlSeconds: [TTL],
+    isLeaderless: false,
     early: [] as string[],
     sockets: [] as EventTarget[],
   };
@@ -51,6 +61,7 @@ function clientOfEdge(options: object = {}) {
           request: { method },
         } = frame;
         if (isQueued) edge.early.push(method);
+        if (edge.isLeaderless) reply({ kind: "error", id, failure: NO_LEADER });
         if (method === "leaseGrant")
           reply({ kind: "result", id, response: { method, header, id: 1n, ttlSeconds: TTL } });
         if (method === "leaseKeepAlive")
@@ -110,8 +121,7 @@ test("a renewal that has its response is not repeated after the welcome", async 
   store.get("k").catch(() => undefined);
   await vi.advanceTimersByTimeAsync(5100);
   expect(edge.early).toEqual(["leaseKeepAlive"]);
-  const data = Uint8Array.from(joinFrames([encodeReplyFrame(WELCOME)])).buffer;
-  edge.sockets[1]?.dispatchEvent(new MessageEvent("message", { data }));
+  welcome(edge.sockets[1]);
   await vi.advanceTimersByTimeAsync(200);
   expect(edge.early).toEqual(["leaseKeepAlive", "range"]);
 });
@@ -156,4 +166,35 @@ test("a new client whose socket has opened doesn't ask whether its edge serves s
   await vi.advanceTimersByTimeAsync(11_000);
   expect(await read).toMatchObject({ code: "unreachable" });
   expect(fetch).not.toHaveBeenCalled();
+});
+
+test.for([
+  { queued: 3000, stays: 12_000 },
+  { queued: 9000, stays: 20_000 },
+])(
+  "after $queued ms in the queue, a client waits $stays ms for a leader before it dials again",
+  async ({ queued, stays }) => {
+    const { edge, store } = clientOfEdge();
+    Object.assign(edge, { isQueueing: true, isLeaderless: true });
+    const read = (): void => void store.get("k").catch(() => undefined);
+    read();
+    await vi.advanceTimersByTimeAsync(queued);
+    welcome(edge.sockets[0]);
+    setInterval(read, 500);
+    await vi.advanceTimersByTimeAsync(stays - 100);
+    expect(edge.sockets).toHaveLength(1);
+    await vi.advanceTimersByTimeAsync(1500);
+    expect(edge.sockets).toHaveLength(2);
+  },
+);
+
+test("a welcome that comes after its dial has given up makes the client connected", async () => {
+  const { edge, store } = clientOfEdge();
+  edge.isQueueing = true;
+  store.get("k", { timeoutMilliseconds: 1000 }).catch(() => undefined);
+  await vi.advanceTimersByTimeAsync(5000);
+  expect(store.connection.state).toBe("disconnected");
+  welcome(edge.sockets[0]);
+  await vi.advanceTimersByTimeAsync(10);
+  expect(store.connection.state).toBe("connected");
 });
