@@ -510,7 +510,7 @@ export class LinkCaller implements Caller {
   /** A welcome may come after its dial has given up. If the watches are on a retired socket, no other dial follows. */
   #welcomed(endpoint: Endpoint): void {
     const { kind } = this.#state;
-    if (endpoint.admitsAll && (kind === "idle" || kind === "backoff"))
+    if (this.#hasConnected && endpoint.admitsAll && (kind === "idle" || kind === "backoff"))
       this.#options.endpoints.become("connected");
   }
 

@@ -52,7 +52,7 @@ import {
   BATCH_HEAD_BYTES_MAX,
   BULK_REQUEST_BYTES,
   BUSY_FACTOR,
-  CROWD_MILLISECONDS_MAX,
+  CROWD_MILLISECONDS,
   HELD_TIMEOUT_MILLISECONDS_MIN,
   WATCH_TICK_MILLISECONDS,
 } from "./link-tuning.ts";
@@ -93,8 +93,6 @@ export class LinkConnection {
   /** @internal The handshake's age when the socket opened, or when an edge last reported it as queued. */
   progressMilliseconds: number | undefined;
   #hasQueueReport = false;
-  /** After a handshake that has queued, the rest of its crowd may keep the server busy until this time. */
-  #busyUntil = -Infinity;
   #welcomedAt = -Infinity;
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
@@ -176,8 +174,7 @@ export class LinkConnection {
 
   /** @internal Whether it has just passed an edge's queue, whose other handshakes may hold up an election. */
   get isInCrowd(): boolean {
-    const until = Math.min(this.#busyUntil, this.#welcomedAt + CROWD_MILLISECONDS_MAX);
-    return this.#hasQueueReport && this.#now() < until;
+    return this.#hasQueueReport && this.#now() < this.#welcomedAt + CROWD_MILLISECONDS;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -409,7 +406,7 @@ export class LinkConnection {
     const waited = wasQueued ? this.#now() - this.dialedAt : 0;
     this.#outbox.handshakeMilliseconds = this.#now() - this.dialedAt;
     this.#welcomedAt = this.#now();
-    this.#busyUntil = this.#welcomedAt + BUSY_FACTOR * waited;
+    const busyUntil = this.#welcomedAt + BUSY_FACTOR * waited;
     const detector = new FailureDetector({
       endpoint,
       socket: this.#socket,
@@ -419,7 +416,7 @@ export class LinkConnection {
       hasCalls: () => this.#calls.size > 0 || this.#isDoubted,
       hasBulk: () =>
         [...this.#calls.values()].reduce((sum, { bytes }) => sum + bytes, 0) > BULK_REQUEST_BYTES,
-      queueMilliseconds: () => (this.#now() < this.#busyUntil ? waited : 0),
+      queueMilliseconds: () => (this.#now() < busyUntil ? waited : 0),
       idleTickMilliseconds: () =>
         canFailOver && this.#streams.size > 0
           ? WATCH_TICK_MILLISECONDS

@@ -168,33 +168,25 @@ test("a new client whose socket has opened doesn't ask whether its edge serves s
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test.for([
-  { queued: 3000, stays: 12_000 },
-  { queued: 9000, stays: 20_000 },
-])(
-  "after $queued ms in the queue, a client waits $stays ms for a leader before it dials again",
-  async ({ queued, stays }) => {
-    const { edge, store } = clientOfEdge();
-    Object.assign(edge, { isQueueing: true, isLeaderless: true });
-    const read = (): void => void store.get("k").catch(() => undefined);
-    read();
-    await vi.advanceTimersByTimeAsync(queued);
-    welcome(edge.sockets[0]);
-    setInterval(read, 500);
-    await vi.advanceTimersByTimeAsync(stays - 100);
-    expect(edge.sockets).toHaveLength(1);
-    await vi.advanceTimersByTimeAsync(1500);
-    expect(edge.sockets).toHaveLength(2);
-  },
-);
-
-test("a welcome that comes after its dial has given up makes the client connected", async () => {
+test("after the queue, a client waits five seconds for a leader before it dials again", async () => {
   const { edge, store } = clientOfEdge();
-  edge.isQueueing = true;
+  Object.assign(edge, { isQueueing: true, isLeaderless: true });
+  setInterval(() => void store.get("k").catch(() => undefined), 500);
+  await vi.advanceTimersByTimeAsync(3000);
+  welcome(edge.sockets[0]);
+  await vi.advanceTimersByTimeAsync(4900);
+  expect(edge.sockets).toHaveLength(1);
+  await vi.advanceTimersByTimeAsync(1500);
+  expect(edge.sockets).toHaveLength(2);
+});
+
+test("a welcome that comes after its dial has given up makes the client connected again", async () => {
+  const { edge, store, lease } = await queuedWithLease();
+  lease.close();
   store.get("k", { timeoutMilliseconds: 1000 }).catch(() => undefined);
   await vi.advanceTimersByTimeAsync(5000);
   expect(store.connection.state).toBe("disconnected");
-  welcome(edge.sockets[0]);
+  welcome(edge.sockets[1]);
   await vi.advanceTimersByTimeAsync(10);
   expect(store.connection.state).toBe("connected");
 });
