@@ -26,7 +26,7 @@ interface Renewal {
 }
 
 /** The renewals of one call. */
-class Batch {
+class RenewalCall {
   readonly #renewals = new Set<Renewal>();
   #idCount = 0;
   #isWaiting = true;
@@ -77,14 +77,14 @@ class Batch {
 
 export class SharedRenewals {
   readonly #queue: RenewalQueue;
-  #last = new Batch();
+  #last = new RenewalCall();
 
   constructor(queue: RenewalQueue) {
     this.#queue = queue;
   }
 
   add(ids: readonly bigint[]): PendingCall<PeerReply> {
-    if (!this.#last.hasRoom) this.#last = new Batch();
+    if (!this.#last.hasRoom) this.#last = new RenewalCall();
     return this.#last.add(ids, this.#queue);
   }
 }
