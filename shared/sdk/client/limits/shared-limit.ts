@@ -13,7 +13,6 @@ import { RpcError } from "../../../api/errors.ts";
 import { doubledDelay } from "../../../base/time/backoff.ts";
 import { pause } from "../../../base/time/timers.ts";
 import { realTimer } from "../../../base/time/real-time.ts";
-import { isWorkerd } from "../../../base/is-workerd.ts";
 import * as LIMITS from "../../../base/link-limits.ts";
 import { get, key as keyIs, nested, remove } from "../data/operations.ts";
 import type { GetResult, OperationResult, Transaction } from "../data/operations.ts";
@@ -173,8 +172,8 @@ export class SharedLimit {
     memory: CallerMemory,
     options: CallOptions,
   ): Promise<RateLimitResult> {
-    // A Worker's request may end without releasing its reservation, and the next take still needs time for its call.
-    const lifetime = isWorkerd() ? this.#timeoutOf(options) / 2 : Infinity;
+    // The call may be lost, or its Worker's request may end, and the next take still needs time for its own call.
+    const lifetime = this.#timeoutOf(options) / 2;
     const reservation = memory.reserve(
       request,
       Math.min(lifetime, this.#algorithm.windowMilliseconds),

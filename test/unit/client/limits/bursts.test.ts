@@ -126,7 +126,8 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
     await burst(store, 600, { onOutage: "allow" });
     const calls = throttle(store, 5000);
     expect(await burst(store, 600, { onOutage: "allow" })).toBe(600);
-    expect(calls).toHaveBeenCalledTimes(10);
+    // The first takes hold back the others for half of the timeout.
+    expect(calls).toHaveBeenCalledTimes(2 * 10);
   });
 
   test.each([
@@ -140,7 +141,7 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
       await burst(store, 3, { onOutage });
       const calls = throttle(store, 5000);
       expect(await burst(store, 50, { onOutage })).toBe(during);
-      expect(calls).toHaveBeenCalledTimes(7);
+      expect(calls).toHaveBeenCalledTimes(2 * 7);
       calls.mockRestore();
       expect(await burst(store, 50, { onOutage })).toBe(after);
     },
@@ -158,6 +159,21 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
       { reason: { code: "canceled" } },
     ]);
   });
+
+  test.each(["throw", "deny"] as const)(
+    "one lost request doesn't fail the takes that wait behind it (%s)",
+    async (onOutage) => {
+      const store = cases.connect();
+      vi.spyOn(store.scope.client, "call").mockImplementationOnce(async (_request, options) => {
+        await sleep(options?.timeoutMilliseconds ?? 10_000);
+        throw new RpcError("deadlineExceeded", "silence");
+      });
+      const lost = burst(store, 1, { limit: 1, onOutage }).catch(() => 0);
+      await sleep(100);
+      expect(await burst(store, 3, { limit: 1, onOutage })).toBe(1);
+      expect(await lost).toBe(0);
+    },
+  );
 
   test("a caller within its limit passes if a round trip outlasts the window", async () => {
     const store = cases.connect();
