@@ -3,6 +3,7 @@
  * names more candidates in its next transaction, which helps with a backlog. It also backs off, which helps when
  * many consumers wait for one item. Wins undo both, so a sole consumer never waits.
  */
+import type { WaitOptions } from "../../../transport/signals.ts";
 import type { Entry } from "../data/values.ts";
 import { HEAD_BYTES_MAX } from "./queue-head.ts";
 
@@ -13,6 +14,19 @@ const BACKOFF = { growth: 16, tripsMax: 256, tripMillisecondsMin: 2, millisecond
 
 /** After this long without an item, the rivals may be gone, and a race that rare burdens no store. */
 const QUIET_MILLISECONDS = 10_000;
+
+/** A signal may be a timeout that it doesn't show. The longer a wait has lasted, the more time it is taken to have. */
+const SIGNAL = { millisecondsMin: 1000, waitedFactor: 2 };
+
+/** Returns a function that tells how much time a wait that starts now has left. */
+export function timeLeftOf({ signal, timeoutMilliseconds }: WaitOptions): () => number {
+  const startedAt = performance.now();
+  return () => {
+    const waited = performance.now() - startedAt;
+    const assumed = Math.max(SIGNAL.millisecondsMin, SIGNAL.waitedFactor * waited);
+    return Math.min((timeoutMilliseconds ?? Infinity) - waited, signal ? assumed : Infinity);
+  };
+}
 
 export class Contention {
   /** It is false once the store has refused a transaction of many keys, as with a low `--max-txn-ops`. */

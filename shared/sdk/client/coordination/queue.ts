@@ -14,7 +14,7 @@ import { key as keyIs, nested, remove } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { Entry } from "../data/values.ts";
 import { throwIfAborted, uniqueName, boundedWait } from "../../../transport/signals.ts";
-import { Contention } from "./queue-contention.ts";
+import { Contention, timeLeftOf } from "./queue-contention.ts";
 import { headOf, type Head, type HeadRead } from "./queue-head.ts";
 import { firstMatching, untilChanged } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
@@ -44,19 +44,20 @@ abstract class Items<Value> {
    *   its own `timeoutMilliseconds`.
    */
   dequeue(options: WaitOptions = {}): Promise<QueueItem<Value>> {
-    return boundedWait(options, (signal) => this.#untilItem({ ...options, signal }));
+    return boundedWait(options, (signal) =>
+      this.#untilItem({ ...options, signal }, timeLeftOf(options)),
+    );
   }
 
   #traced({ traceparent }: WaitOptions): Store<Value> {
     return this.store.withDefaults({ traceparent });
   }
 
-  async #untilItem(options: WaitOptions): Promise<QueueItem<Value>> {
+  async #untilItem(options: WaitOptions, timeLeft: () => number): Promise<QueueItem<Value>> {
     const { signal, timeoutMilliseconds } = options;
     const store = this.#traced(options);
-    const deadline = performance.now() + (timeoutMilliseconds ?? Infinity);
     const backOff = async (): Promise<void> => {
-      const delay = this.#contention().delay(deadline - performance.now());
+      const delay = this.#contention().delay(timeLeft());
       if (delay > 0) await pause(delay, signal, realTimer);
     };
     for (;;) {

@@ -4,7 +4,7 @@
  * @module-tag slow
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Contention } from "../../../../shared/sdk/client/coordination/queue-contention.ts";
 import {
   PriorityQueue,
@@ -85,6 +85,22 @@ test("a consumer that has lost races doesn't back off after a quiet time", async
   expect(longestDelay()).toBeGreaterThan(500);
   await sleep(11_000);
   expect(longestDelay()).toBe(0);
+});
+
+test("a consumer that has lost races takes an item before its signal's timeout", async () => {
+  const store = cases.connect();
+  const loser = new Contention();
+  for (let race = 0; race < 3; race += 1) loser.raced([], -1, 20);
+  const delay = loser.delay.bind(loser);
+  using _ = vi.spyOn(Contention.prototype, "delay").mockImplementation(delay);
+  for (const item of numbers(10)) {
+    const timeout = new AbortController();
+    void sleep(600).then(() => timeout.abort());
+    const taken = new Queue(store, "q").dequeue({ signal: timeout.signal });
+    await sleep(150);
+    await new Queue(store, "q").enqueue(`${item}`);
+    expect((await taken).value).toBe(`${item}`);
+  }
 });
 
 test("a backlog of 1100 items is drained in order with three scans", async () => {
