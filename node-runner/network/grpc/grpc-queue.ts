@@ -107,9 +107,10 @@ export class GrpcQueue {
     period.longest = Math.max(period.longest, now - period.last);
     period.last = now;
     if (milliseconds < PERIOD_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
-    // The longest iteration may be a pause of the process, which says nothing about the next ones.
-    const usual = (milliseconds - period.longest) / (period.iterations - 1);
-    this.#queue.finishMilliseconds = ITERATIONS_PER_CALL * usual;
+    // A pause of a whole period says nothing about the next iterations. Shorter ones recur under a CPU limit.
+    const pause = period.longest >= PERIOD_MILLISECONDS ? period.longest : 0;
+    const iterationMilliseconds = (milliseconds - pause) / period.iterations;
+    this.#queue.finishMilliseconds = ITERATIONS_PER_CALL * iterationMilliseconds;
     this.#beginPeriod(now);
   }
 
