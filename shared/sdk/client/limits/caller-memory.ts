@@ -98,6 +98,11 @@ export class CallerMemory {
     return this.#unwritten().value === true;
   }
 
+  /** Whether the known state has arrived since this take began. */
+  get hasNews(): boolean {
+    return (this.#record.known?.readTick ?? 0) > this.#beganTick;
+  }
+
   get isSkewed(): boolean | undefined {
     return this.#record.known?.isSkewed;
   }

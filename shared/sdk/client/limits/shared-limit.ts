@@ -71,6 +71,9 @@ export class SharedLimit {
       return await this.#admit(request, memory, this.#timed(options));
     } catch (error) {
       if (!isUnserved(error)) throw error;
+      // Other takes may have had responses meanwhile. If those leave no room at its arrival, a new window adds none.
+      const refusal = memory.hasNews ? memory.knownRefusal(request) : undefined;
+      if (refusal !== undefined) return { ...refusal, error: error as RpcError };
       return this.#withoutStore({ ...request, now: Date.now() }, memory, error as RpcError);
     }
   }
@@ -130,6 +133,8 @@ export class SharedLimit {
     const { signal } = options;
     const timeoutMilliseconds = this.#timeoutOf(options);
     const deadline = memory.now() + timeoutMilliseconds;
+    // A call may be lost, or its Worker's request may end, and the takes behind it still need time for their own.
+    const lifetime = Math.min(timeoutMilliseconds / 2, this.#algorithm.windowMilliseconds);
     let left = timeoutMilliseconds;
     for (let polls = 0; polls === 0 || left > 0; polls += 1) {
       const request = { ...first, now: Date.now() };
@@ -140,11 +145,11 @@ export class SharedLimit {
         : undefined;
       const refusal = known ?? memory.localRefusal(request);
       if (refusal !== undefined) return refusal;
-      if (this.#isQueuedInOrder(options)) return this.#send(request, memory, options);
+      if (this.#isQueuedInOrder(options)) return this.#send(request, memory, options, lifetime);
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
       if (hasTime && this.#maySend(request, memory, timeoutMilliseconds)) {
         const bounded = polls === 0 ? options : { ...options, timeoutMilliseconds: left };
-        return this.#send(request, memory, bounded);
+        return this.#send(request, memory, bounded, lifetime);
       }
       await pause(Math.min(left, doubledDelay(polls, POLL_MILLISECONDS)), signal, realTimer);
       throwIfAborted(signal);
@@ -171,13 +176,9 @@ export class SharedLimit {
     request: Request,
     memory: CallerMemory,
     options: CallOptions,
+    reservedMilliseconds: number,
   ): Promise<RateLimitResult> {
-    // The call may be lost, or its Worker's request may end, and the next take still needs time for its own call.
-    const lifetime = this.#timeoutOf(options) / 2;
-    const reservation = memory.reserve(
-      request,
-      Math.min(lifetime, this.#algorithm.windowMilliseconds),
-    );
+    const reservation = memory.reserve(request, reservedMilliseconds);
     try {
       if (memory.isUnwritten && memory.knownRefusal(request) !== undefined) {
         const { state, revision } = await this.#commit(request, options);

@@ -175,6 +175,33 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
     },
   );
 
+  test.each(["allow", "local", "throw"] as const)(
+    "the limit holds if a round trip takes over half of the timeout (%s)",
+    async (onOutage) => {
+      const store = cases.connect();
+      delay(store, 700);
+      const options = { windowMilliseconds: 1000, timeoutMilliseconds: 1000, onOutage };
+      expect(await burst(store, 600, options)).toBe(10);
+    },
+  );
+
+  test("a stream of requests keeps at most twice the limit in flight at a stalled store", async () => {
+    const store = cases.connect();
+    const inFlight = { now: 0, most: 0 };
+    vi.spyOn(store.scope.client, "call").mockImplementation(async (_request, options) => {
+      inFlight.now += 1;
+      inFlight.most = Math.max(inFlight.most, inFlight.now);
+      await sleep((options?.timeoutMilliseconds ?? 10_000) - 1);
+      inFlight.now -= 1;
+      throw new RpcError("deadlineExceeded", "silence");
+    });
+    const takes = Array.from({ length: 300 }, (_, at) =>
+      sleep(10 * at).then(() => burst(store, 1, { onOutage: "allow" })),
+    );
+    await Promise.all(takes);
+    expect(inFlight.most).toBeLessThanOrEqual(2 * 10);
+  });
+
   test("a caller within its limit passes if a round trip outlasts the window", async () => {
     const store = cases.connect();
     throttle(store, 500);
