@@ -5,7 +5,7 @@ import { untyped } from "../../../../support/untyped.ts";
 
 afterEach(() => void vi.restoreAllMocks());
 
-function server() {
+function server(timeoutMilliseconds = 5000) {
   const queue = new GrpcQueue();
   const immediates: (() => void)[] = [];
   const seen = { now: 0, started: [] as object[], refusedLate: 0 };
@@ -22,7 +22,7 @@ function server() {
     const call = {
       flow,
       queuedAt: seen.now,
-      expiresAt: seen.now + 5000,
+      expiresAt: seen.now + timeoutMilliseconds,
       requestBytes,
       start,
       refuse,
@@ -68,6 +68,14 @@ test("one pause of the process costs no call of a burst that still fits its time
   const { queue, seen, arrive, iterate } = server();
   for (let call = 0; call < 500; call += 1) arrive(BUSY);
   seen.now += 2700;
+  while (queue.size > 0) iterate();
+  expect([seen.started.length, seen.refusedLate]).toEqual([500, 0]);
+});
+
+test("one short pause costs no call of a burst that still fits a short timeout", () => {
+  const { queue, seen, arrive, iterate } = server(2000);
+  for (let call = 0; call < 500; call += 1) arrive(BUSY);
+  seen.now += 900;
   while (queue.size > 0) iterate();
   expect([seen.started.length, seen.refusedLate]).toEqual([500, 0]);
 });
