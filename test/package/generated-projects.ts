@@ -1,7 +1,8 @@
 /** Runs `quorate init` in projects that their own generators make, with pnpm, and follows its advice. */
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import runtime from "../../node-runner/runtime/package.json" with { type: "json" };
 import { freePorts } from "../support/processes/ports.ts";
 import { UserProject } from "./user-project.ts";
 
@@ -33,6 +34,7 @@ export function describeGeneratedProjects(folder: string, tarball: string, timeo
     afterAll(() => void vi.unstubAllEnvs());
 
     test("Vite serves the pages, the Worker's routes and the console", async () => {
+      rmSync(parent.path("pages"), { recursive: true, force: true });
       await parent.run("create-vite pages --template vanilla-ts --no-interactive");
       const project = new UserProject(parent.path("pages"));
       expect(await init(project)).toContain("\n  pnpm run dev\n  pnpm run deploy\n");
@@ -48,10 +50,13 @@ export function describeGeneratedProjects(folder: string, tarball: string, timeo
 
     test("SvelteKit's dev server reaches the store, and both Workers deploy", async () => {
       const adapter = "sveltekit-adapter=adapter:cloudflare+cfTarget:workers";
+      rmSync(parent.path("shop"), { recursive: true, force: true });
       await parent.run(
         `sv create shop --template minimal --types ts --add ${adapter} --no-install`,
       );
       const project = new UserProject(parent.path("shop"));
+      // The generator writes a range, whose newest version could change the result from one day to the next.
+      await project.run(`npm pkg set devDependencies.wrangler=${runtime.devDependencies.wrangler}`);
       expect(await init(project)).toContain("pnpm run store:dev");
       const [, route = ""] = /```ts\n([^]*?)```/.exec(readFileSync(MANUAL, "utf8")) ?? [];
       mkdirSync(project.path("src", "routes", "visits"));

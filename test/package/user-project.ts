@@ -62,6 +62,8 @@ export class UserProject {
   /** Runs a shell command and returns its standard output. Rejects with all its output if it fails. */
   async run(command: string): Promise<string> {
     const done = promisify(execFile)("sh", ["-c", command], { cwd: this.folder });
+    // A command that prompts would otherwise wait until the test's timeout.
+    done.child.stdin?.end();
     const { stdout } = await done.catch((error: { stdout?: string; stderr?: string }) => {
       throw new Error(`${command}: ${error.stdout}\n${error.stderr}`);
     });
