@@ -101,6 +101,11 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size + this.#inFlight.size;
   }
 
+  /** Whether its work has arrived together, and nothing shows a lasting overload. */
+  get holdsBurst(): boolean {
+    return !!this.#burst && this.load <= this.#burst.startLoad * STEADY_GROWTH_MAX;
+  }
+
   has(work: Work): boolean {
     return !!work.next;
   }
@@ -207,8 +212,7 @@ export class AdmissionQueue<Work extends Queued> {
     const margin = marginOf(timeout);
     const left = expiresAt - now;
     // A pause raises the reserve and lowers the rate so far, so neither predicts the rest of a burst.
-    const hasGrown = this.load > burst.startLoad * STEADY_GROWTH_MAX;
-    if (!hasGrown && left > margin * BURST_MARGINS) return true;
+    if (this.holdsBurst && left > margin * BURST_MARGINS) return true;
     const spare = left - margin * TAIL_SHARE;
     const canFinish = spare > 0 && left > (this.finishMilliseconds || margin);
     const loadFits = (now - queuedAt) * growth < timeout;
