@@ -18,6 +18,7 @@ import {
   BURST_START_MILLISECONDS,
   EXCESS_MILLISECONDS,
   EXCESS_SHARE,
+  FINISH_FACTOR,
   FINISH_MILLISECONDS,
   REST_MILLISECONDS,
   SETBACK_TIMEOUTS,
@@ -212,7 +213,8 @@ export class AdmissionQueue<Work extends Queued> {
     const margin = marginOf(timeout);
     const left = expiresAt - now;
     // A pause raises the reserve and lowers the rate so far, so neither predicts the rest of a burst.
-    if (this.holdsBurst && left > margin * BURST_MARGINS) return true;
+    const needed = Math.max(margin * BURST_MARGINS, this.finishMilliseconds * FINISH_FACTOR);
+    if (this.holdsBurst && left > needed) return true;
     const spare = left - margin * TAIL_SHARE;
     const canFinish = spare > 0 && left > (this.finishMilliseconds || margin);
     const loadFits = (now - queuedAt) * growth < timeout;

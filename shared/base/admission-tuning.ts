@@ -8,7 +8,7 @@ export const FINISH_FACTOR = 1.5;
 export const TAIL_SHARE = 0.25;
 /** The work of this time after a rest counts as arriving together. */
 export const BURST_START_MILLISECONDS = 1000;
-/** While the load stays near that work's, none is refused with over so many margins left, whatever the reserve. */
+/** While the load stays near that work's, so many margins stand in for a longer reserve. */
 export const BURST_MARGINS = 2;
 /** Callers in a loop keep the load within these factors. */
 export const STEADY_GROWTH_MIN = 0.95;
