@@ -71,9 +71,6 @@ export class SharedLimit {
       return await this.#admit(request, memory, this.#timed(options));
     } catch (error) {
       if (!isUnserved(error)) throw error;
-      // Other takes may have had responses meanwhile. If those leave no room at its arrival, a new window adds none.
-      const refusal = memory.hasNews ? memory.knownRefusal(request) : undefined;
-      if (refusal !== undefined) return { ...refusal, error: error as RpcError };
       return this.#withoutStore({ ...request, now: Date.now() }, memory, error as RpcError);
     }
   }
@@ -148,8 +145,14 @@ export class SharedLimit {
       if (this.#isQueuedInOrder(options)) return this.#send(request, memory, options, lifetime);
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
       if (hasTime && this.#maySend(request, memory, timeoutMilliseconds)) {
-        const bounded = polls === 0 ? options : { ...options, timeoutMilliseconds: left };
-        return this.#send(request, memory, bounded, lifetime);
+        if (polls === 0) return this.#send(request, memory, options, lifetime);
+        const bounded = { ...options, timeoutMilliseconds: left };
+        return this.#send(request, memory, bounded, lifetime).catch((error: RpcError) => {
+          // The takes that it has waited for may have been slow, and not lost. Their responses then still decide.
+          const late = isUnserved(error) && memory.hasNews ? memory.knownRefusal(first) : undefined;
+          if (late === undefined) throw error;
+          return { ...late, error };
+        });
       }
       await pause(Math.min(left, doubledDelay(polls, POLL_MILLISECONDS)), signal, realTimer);
       throwIfAborted(signal);

@@ -185,6 +185,19 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
     },
   );
 
+  test("a lost take of a caller far below its limit passes, although a later one has had a response", async () => {
+    const store = cases.connect();
+    vi.spyOn(store.scope.client, "call").mockImplementationOnce(async () => {
+      await sleep(3000);
+      throw new RpcError("deadlineExceeded", "silence");
+    });
+    const options = { limit: 2, windowMilliseconds: 1000, timeoutMilliseconds: 3000 };
+    const lost = burst(store, 1, { ...options, onOutage: "allow" });
+    await sleep(1500);
+    expect(await burst(store, 2, options)).toBe(2);
+    expect(await lost).toBe(1);
+  });
+
   test("a stream of requests keeps at most twice the limit in flight at a stalled store", async () => {
     const store = cases.connect();
     const inFlight = { now: 0, most: 0 };
