@@ -102,11 +102,6 @@ export class AdmissionQueue<Work extends Queued> {
     return this.#size + this.#inFlight.size;
   }
 
-  /** Whether its work has arrived together, and nothing shows a lasting overload. */
-  get holdsBurst(): boolean {
-    return !!this.#burst && this.load <= this.#burst.startLoad * STEADY_GROWTH_MAX;
-  }
-
   has(work: Work): boolean {
     return !!work.next;
   }
@@ -214,7 +209,8 @@ export class AdmissionQueue<Work extends Queued> {
     const left = expiresAt - now;
     // A pause raises the reserve and lowers the rate so far, so neither predicts the rest of a burst.
     const needed = Math.max(margin * BURST_MARGINS, this.finishMilliseconds * FINISH_FACTOR);
-    if (this.holdsBurst && left > needed) return true;
+    const hasGrown = this.load > burst.startLoad * STEADY_GROWTH_MAX;
+    if (!hasGrown && left > needed) return true;
     const spare = left - margin * TAIL_SHARE;
     const canFinish = spare > 0 && left > (this.finishMilliseconds || margin);
     const loadFits = (now - queuedAt) * growth < timeout;

@@ -42,7 +42,7 @@ export class GrpcQueue {
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
-  #period = { since: 0, last: 0, iterations: 0, longest: 0 };
+  #period = { since: 0, last: 0, iterations: 0, longest: 0, previousLongest: 0 };
 
   get size(): number {
     return this.#queue.size;
@@ -107,16 +107,16 @@ export class GrpcQueue {
     period.longest = Math.max(period.longest, now - period.last);
     period.last = now;
     if (milliseconds < PERIOD_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
-    // One pause must not cost a burst its calls. In a peak pauses recur, and calls that start too late time out.
-    const iterationMilliseconds = this.#queue.holdsBurst
-      ? (milliseconds - period.longest) / (period.iterations - 1)
-      : milliseconds / period.iterations;
+    // One pause says nothing about the next iterations. So the longest counts only as far as it recurs.
+    const others = (milliseconds - period.longest) / (period.iterations - 1);
+    const pause = Math.max(0, period.longest - Math.max(others, period.previousLongest));
+    const iterationMilliseconds = (milliseconds - pause) / period.iterations;
     this.#queue.finishMilliseconds = ITERATIONS_PER_CALL * iterationMilliseconds;
-    this.#beginPeriod(now);
+    this.#beginPeriod(now, period.longest);
   }
 
-  #beginPeriod(now: number): void {
-    this.#period = { since: now, last: now, iterations: 0, longest: 0 };
+  #beginPeriod(now: number, previousLongest = 0): void {
+    this.#period = { since: now, last: now, iterations: 0, longest: 0, previousLongest };
   }
 
   /** Starts the next call that can still finish, and refuses those before it. */

@@ -80,11 +80,11 @@ test("one short pause costs no call of a burst that still fits a short timeout",
   expect([seen.started.length, seen.refusedLate]).toEqual([500, 0]);
 });
 
-test("under a growing load, a pause counts toward the time that a call needs", () => {
+test("one pause costs a burst no call, although others arrive during it", () => {
   const { queue, seen, arrive, iterate } = server();
-  for (let call = 0; call < 100; call += 1) arrive(BUSY);
+  for (let call = 0; call < 500; call += 1) arrive(BUSY);
   seen.now += 2700;
-  for (let call = 0; call < 1000; call += 1) arrive(OTHER);
+  for (let call = 0; call < 200; call += 1) arrive(OTHER);
   while (queue.size > 0) iterate();
-  expect(seen.refusedLate).toBeGreaterThan(0);
+  expect([seen.started.length, seen.refusedLate]).toEqual([700, 0]);
 });
