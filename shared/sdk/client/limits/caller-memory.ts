@@ -56,6 +56,7 @@ export class CallerMemory {
   /** The clock of deadlines and reservations. */
   readonly now: () => number;
   readonly #beganTick = nextTick();
+  #sentTick = 0;
   readonly #algorithm: Algorithm;
   readonly #record: CallerRecord;
   readonly #limiter: { respondedTick: number; resetTick: number };
@@ -98,9 +99,11 @@ export class CallerMemory {
     return this.#unwritten().value === true;
   }
 
-  /** Whether the known state has arrived since this take began. */
+  /** Whether the known state has arrived since this take began, from a take that was sent before it. */
   get hasNews(): boolean {
-    return (this.#record.known?.readTick ?? 0) > this.#beganTick;
+    const { known } = this.#record;
+    if (known === undefined) return false;
+    return known.readTick > this.#beganTick && known.sentTick < this.#sentTick;
   }
 
   get isSkewed(): boolean | undefined {
@@ -157,6 +160,7 @@ export class CallerMemory {
       expiresAt: sentAt + milliseconds,
       responsesBefore: this.#record.responses,
     };
+    this.#sentTick = reservation.sentTick;
     this.#record.reservations.add(reservation);
     this.#record.reserved += cost;
     return reservation;

@@ -198,6 +198,19 @@ describe.each(["fixedWindow", "tokenBucket"] as const)("%s", (algorithm) => {
     expect(await lost).toBe(1);
   });
 
+  test("a take that has waited and is then lost isn't refused by a later take's response", async () => {
+    const store = cases.connect();
+    const outage = delay(store, HOUR);
+    const options = { windowMilliseconds: 1000, timeoutMilliseconds: 3000 };
+    const first = burst(store, 10, { ...options, onOutage: "deny" });
+    await sleep(900);
+    const waited = burst(store, 1, { ...options, onOutage: "allow" });
+    await sleep(1600);
+    outage.mockRestore();
+    expect(await burst(store, 10, options)).toBe(10);
+    expect([await first, await waited]).toEqual([0, 1]);
+  });
+
   test("a stream of requests keeps at most twice the limit in flight at a stalled store", async () => {
     const store = cases.connect();
     const inFlight = { now: 0, most: 0 };
