@@ -22,14 +22,22 @@ import { notReadyError, type StoreEntry } from "../../cluster/store-entry.ts";
 
 /** The routes that an isolate caches. A miss costs a call to the store's controller. */
 const CACHED_STORES_MAX = 4096;
+const UNCONFIRMED_STORES_MAX = 256;
 
 interface Cached {
   readonly store: NamedStore;
   readonly hedges: Hedges | undefined;
 }
 
-/** Each Worker configuration's stores, least recently used first. */
-const caches = new WeakMap<EdgeConfig, Map<string, Cached>>();
+/** A Worker configuration's routes by their stores' names, least recently used first. */
+interface Routes {
+  /** The stores that a lookup has found. Requests for arbitrary names evict none of these. */
+  readonly confirmed: Map<string, Cached>;
+  /** The others. The requests that wait for a store's first lookup must share its window and its cache too. */
+  readonly unconfirmed: Map<string, Cached>;
+}
+
+const routesByConfig = new WeakMap<EdgeConfig, Routes>();
 
 /** One caller's use of a named store. */
 class CallerAccess implements StoreAccess, StoreCaller {
@@ -178,19 +186,23 @@ export function checkStoreName(name: unknown): void {
     throw new RpcError("invalidArgument", fault, { code: "invalidArgument" });
 }
 
-/** Only stores that exist are cached, so requests for arbitrary names evict nothing. */
 function cachedStore(base: EdgeConfig, env: EdgeEnv, name: string): Cached {
-  const cache = caches.get(base) ?? new Map<string, Cached>();
-  caches.set(base, cache);
-  const keep = (entry: Cached): Cached => {
-    setNewest(cache, name, entry, CACHED_STORES_MAX);
-    return entry;
+  const routes = routesByConfig.get(base) ?? { confirmed: new Map(), unconfirmed: new Map() };
+  routesByConfig.set(base, routes);
+  const { confirmed, unconfirmed }: Routes = routes;
+  const confirm = (route: Cached): Cached => {
+    unconfirmed.delete(name);
+    setNewest(confirmed, name, route, CACHED_STORES_MAX);
+    return route;
   };
-  const cached = cache.get(name);
-  if (cached !== undefined) return keep(cached);
+  const known = confirmed.get(name);
+  if (known !== undefined) return confirm(known);
   checkStoreName(name);
   demandNamedStores(base);
-  const hedges = createHedges(base.settings, base.platform);
-  const store: NamedStore = new NamedStore(env, name, () => keep({ store, hedges }));
-  return { store, hedges };
+  const route: Cached = unconfirmed.get(name) ?? {
+    store: new NamedStore(env, name, () => confirm(route)),
+    hedges: createHedges(base.settings, base.platform),
+  };
+  setNewest(unconfirmed, name, route, UNCONFIRMED_STORES_MAX);
+  return route;
 }
