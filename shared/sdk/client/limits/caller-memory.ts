@@ -56,7 +56,6 @@ export class CallerMemory {
   /** The clock of deadlines and reservations. */
   readonly now: () => number;
   readonly #beganTick = nextTick();
-  #sentTick = 0;
   readonly #algorithm: Algorithm;
   readonly #record: CallerRecord;
   readonly #limiter: { respondedTick: number; resetTick: number };
@@ -99,13 +98,6 @@ export class CallerMemory {
     return this.#unwritten().value === true;
   }
 
-  /** Whether the known state has arrived since this take began, from a take that was sent before it. */
-  get hasNews(): boolean {
-    const { known } = this.#record;
-    if (known === undefined) return false;
-    return known.readTick > this.#beganTick && known.sentTick < this.#sentTick;
-  }
-
   get isSkewed(): boolean | undefined {
     return this.#record.known?.isSkewed;
   }
@@ -121,6 +113,13 @@ export class CallerMemory {
     if (!this.isShared) return undefined;
     const { result } = this.#evaluate(request, this.#record.known?.state);
     return result.allowed ? undefined : result;
+  }
+
+  /** Like `knownRefusal`, if the state has arrived since this take began, from a take that was sent before it. */
+  refusalByEarlierTake(request: Request, { sentTick }: Reservation): RateLimitResult | undefined {
+    const { known } = this.#record;
+    const isEarlier = known && known.readTick > this.#beganTick && known.sentTick < sentTick;
+    return isEarlier ? this.knownRefusal(request) : undefined;
   }
 
   localRefusal(request: Request): RateLimitResult | undefined {
@@ -160,7 +159,6 @@ export class CallerMemory {
       expiresAt: sentAt + milliseconds,
       responsesBefore: this.#record.responses,
     };
-    this.#sentTick = reservation.sentTick;
     this.#record.reservations.add(reservation);
     this.#record.reserved += cost;
     return reservation;

@@ -21,7 +21,7 @@ import type { CallOptions } from "../../../transport/caller.ts";
 import { isFull, isUnserved, throwIfAborted } from "../../../transport/signals.ts";
 import type { Algorithm, RateLimitResult, Request } from "./algorithm.ts";
 import { stateAfter } from "./algorithm.ts";
-import { CallerMemory, type Observed } from "./caller-memory.ts";
+import { CallerMemory, type Observed, type Reservation } from "./caller-memory.ts";
 import { isClockSkew } from "./clock-skew.ts";
 
 /** What a limiter does with a request while the store is unreachable, overloaded or full. */
@@ -142,15 +142,15 @@ export class SharedLimit {
         : undefined;
       const refusal = known ?? memory.localRefusal(request);
       if (refusal !== undefined) return refusal;
-      if (this.#isQueuedInOrder(options)) return this.#send(request, memory, options, lifetime);
       const hasTime = left >= TIME_LEFT_SHARE_MIN * timeoutMilliseconds;
-      if (hasTime && this.#maySend(request, memory, timeoutMilliseconds)) {
-        if (polls === 0) return this.#send(request, memory, options, lifetime);
+      if (hasTime && this.#maySend(request, memory, options)) {
+        const reservation = memory.reserve(request, lifetime);
+        if (polls === 0) return this.#send(request, memory, options, reservation);
         const bounded = { ...options, timeoutMilliseconds: left };
-        return this.#send(request, memory, bounded, lifetime).catch((error: RpcError) => {
+        return this.#send(request, memory, bounded, reservation).catch((error: RpcError) => {
           // The takes that it has waited for may have been slow, and not lost. Their responses then still decide.
-          const late = isUnserved(error) && memory.hasNews ? memory.knownRefusal(first) : undefined;
-          if (late === undefined) throw error;
+          const late = isUnserved(error) && memory.refusalByEarlierTake(first, reservation);
+          if (!late) throw error;
           return { ...late, error };
         });
       }
@@ -167,21 +167,20 @@ export class SharedLimit {
     return timeoutMilliseconds === undefined && this.#store.scope.client.inTurn !== undefined;
   }
 
-  #maySend(request: Request, memory: CallerMemory, timeoutMilliseconds: number): boolean {
-    if (memory.hasRoom(request)) return true;
+  #maySend(request: Request, memory: CallerMemory, options: CallOptions): boolean {
+    if (this.#isQueuedInOrder(options) || memory.hasRoom(request)) return true;
     if (memory.isShared) return false;
     // These policies allow nothing in an outage, so waiting would protect no limit, and could make a take time out.
     if (this.#onOutage === "throw" || this.#onOutage === "deny") return true;
-    return memory.canDrainWithin(DRAIN_SHARE_MAX * timeoutMilliseconds);
+    return memory.canDrainWithin(DRAIN_SHARE_MAX * this.#timeoutOf(options));
   }
 
   async #send(
     request: Request,
     memory: CallerMemory,
     options: CallOptions,
-    reservedMilliseconds: number,
+    reservation: Reservation,
   ): Promise<RateLimitResult> {
-    const reservation = memory.reserve(request, reservedMilliseconds);
     try {
       if (memory.isUnwritten && memory.knownRefusal(request) !== undefined) {
         const { state, revision } = await this.#commit(request, options);
