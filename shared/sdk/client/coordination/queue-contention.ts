@@ -1,39 +1,38 @@
 /**
  * How a queue's consumer adapts to its rivals. Each lost race is a log entry, so a consumer that has lost one
- * names more candidates in its next transaction, which helps with a backlog. It also backs off, which helps when
- * many consumers wait for one item. Wins undo both, so a sole consumer never waits.
+ * names more candidates in its next transaction, which helps with a backlog. One that keeps losing also leaves each
+ * new item to its rivals for a moment, which helps when many consumers wait for one item.
+ *
+ * That backoff lasts only a few round trips, because the rivals may be gone and the caller's signal may abort at any
+ * time. So that few consumers still go first, the probability of a delay rises exponentially with its length, as in
+ * Sift (Jamieson, Balakrishnan and Tay, 2003). A win ends the backoff.
  */
-import type { WaitOptions } from "../../../transport/signals.ts";
+import { realTimer } from "../../../base/time/real-time.ts";
+import { pause } from "../../../base/time/timers.ts";
 import type { Entry } from "../data/values.ts";
 import { HEAD_BYTES_MAX } from "./queue-head.ts";
 
 /** The conditions of a transaction grow with the square of its candidates. */
 const CANDIDATES_MAX = 16;
-/** The backoff counts round trips, the length of a race. It rises steeply, because all rivals but one lose. */
-const BACKOFF = { growth: 16, tripsMax: 256, tripMillisecondsMin: 2, millisecondsMax: 2000 };
+/** A single loss is common with any rival, and the next transaction's candidates usually make up for it. */
+const LOSSES_MIN = 2;
+/** The backoff counts round trips, the length of a race. */
+const BACKOFF = { trips: 4, tripMillisecondsMin: 2, millisecondsMax: 2000 };
+/** One of so many consumers draws no delay. With more of them, a growing share races at once. */
+const RIVALS_MAX = 200;
 
 /** After this long without an item, the rivals may be gone, and a race that rare burdens no store. */
 const QUIET_MILLISECONDS = 10_000;
-
-/** A signal may be a timeout that it doesn't show. The longer a wait has lasted, the more time it is taken to have. */
-const SIGNAL = { millisecondsMin: 1000, waitedFactor: 2 };
-
-/** Returns a function that tells how much time a wait that starts now has left. */
-export function timeLeftOf({ signal, timeoutMilliseconds }: WaitOptions): () => number {
-  const startedAt = performance.now();
-  return () => {
-    const waited = performance.now() - startedAt;
-    const assumed = Math.max(SIGNAL.millisecondsMin, SIGNAL.waitedFactor * waited);
-    return Math.min((timeoutMilliseconds ?? Infinity) - waited, signal ? assumed : Infinity);
-  };
-}
 
 export class Contention {
   /** It is false once the store has refused a transaction of many keys, as with a low `--max-txn-ops`. */
   mayBatch = true;
   #candidates = 1;
   #itemBytes = 1;
-  #backoffMilliseconds = 0;
+  /** The items that were lost or left to rivals since the last win. */
+  #losses = 0;
+  /** The durations of the last two races. The shorter one counts, so that one stall doesn't lengthen the backoff. */
+  #trips: readonly [number, number] = [0, 0];
   #activeAt = 0;
 
   /** How many of the oldest items the next transaction should name. */
@@ -42,12 +41,21 @@ export class Contention {
     return this.mayBatch ? Math.min(this.#candidates, fitting) : 1;
   }
 
-  /** Returns a random delay that lets rivals go first, and leaves most of the time that the caller has left. */
-  delay(millisecondsLeft: number): number {
+  /** Lets rivals go first if this consumer keeps losing, and has the time. Returns whether it has waited. */
+  async backOff(millisecondsLeft: number, signal: AbortSignal | undefined): Promise<boolean> {
     const now = Date.now();
-    if (now - this.#activeAt > QUIET_MILLISECONDS) this.#backoffMilliseconds = 0;
+    if (now - this.#activeAt > QUIET_MILLISECONDS) this.#losses = 0;
     this.#activeAt = now;
-    return Math.floor(Math.random() * Math.min(this.#backoffMilliseconds, millisecondsLeft / 4));
+    const trip = Math.max(Math.min(...this.#trips), BACKOFF.tripMillisecondsMin);
+    const longest = Math.min(BACKOFF.trips * trip, BACKOFF.millisecondsMax);
+    // Taking the item after the backoff needs up to as long again.
+    if (this.#losses < LOSSES_MIN || millisecondsLeft < 2 * longest) return false;
+    const share = 1 + Math.log(Math.random()) / Math.log(RIVALS_MAX);
+    if (share <= 0) return false;
+    await pause(share * longest, signal, realTimer);
+    // A client's concurrent dequeues share this state. The win of one must not make all others race for the next item.
+    this.#losses += 1;
+    return true;
   }
 
   /** Records a race. `position` is that of the candidate that was taken, or -1. */
@@ -55,12 +63,7 @@ export class Contention {
     this.#activeAt = Date.now();
     this.#itemBytes = Math.max(1, ...candidates.map(({ bytes }) => bytes.length));
     this.#candidates = position === 0 ? Math.max(1, this.#candidates - 1) : CANDIDATES_MAX;
-    if (position >= 0) {
-      this.#backoffMilliseconds /= 2;
-      return;
-    }
-    const trip = Math.max(tripMilliseconds, BACKOFF.tripMillisecondsMin);
-    const grown = BACKOFF.growth * Math.max(this.#backoffMilliseconds, trip);
-    this.#backoffMilliseconds = Math.min(grown, BACKOFF.tripsMax * trip, BACKOFF.millisecondsMax);
+    this.#losses = position < 0 ? this.#losses + 1 : 0;
+    this.#trips = [this.#trips[1], tripMilliseconds];
   }
 }

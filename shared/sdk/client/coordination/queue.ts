@@ -8,13 +8,11 @@
 import { checkOptions, refuse, textFrom } from "../../../api/arguments.ts";
 import type { RpcError } from "../../../api/errors.ts";
 import { toBinaryString } from "../../../base/bytes.ts";
-import { realTimer } from "../../../base/time/real-time.ts";
-import { pause } from "../../../base/time/timers.ts";
 import { key as keyIs, nested, remove } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { Entry } from "../data/values.ts";
 import { throwIfAborted, uniqueName, boundedWait } from "../../../transport/signals.ts";
-import { Contention, timeLeftOf } from "./queue-contention.ts";
+import { Contention } from "./queue-contention.ts";
 import { headOf, type Head, type HeadRead } from "./queue-head.ts";
 import { firstMatching, untilChanged } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
@@ -25,6 +23,9 @@ export interface QueueItem<Value> {
   readonly key: string;
   readonly revision: number;
 }
+
+/** A consumer that keeps finding a new item at the head races after so many backoffs, so that it can't starve. */
+const BACKOFFS_MAX = 32;
 
 /** The base of both queues. A subclass decides which item is next. */
 abstract class Items<Value> {
@@ -44,22 +45,19 @@ abstract class Items<Value> {
    *   its own `timeoutMilliseconds`.
    */
   dequeue(options: WaitOptions = {}): Promise<QueueItem<Value>> {
-    return boundedWait(options, (signal) =>
-      this.#untilItem({ ...options, signal }, timeLeftOf(options)),
-    );
+    return boundedWait(options, (signal) => this.#untilItem({ ...options, signal }));
   }
 
   #traced({ traceparent }: WaitOptions): Store<Value> {
     return this.store.withDefaults({ traceparent });
   }
 
-  async #untilItem(options: WaitOptions, timeLeft: () => number): Promise<QueueItem<Value>> {
+  async #untilItem(options: WaitOptions): Promise<QueueItem<Value>> {
     const { signal, timeoutMilliseconds } = options;
     const store = this.#traced(options);
-    const backOff = async (): Promise<void> => {
-      const delay = this.#contention().delay(timeLeft());
-      if (delay > 0) await pause(delay, signal, realTimer);
-    };
+    const deadline = performance.now() + (timeoutMilliseconds ?? Infinity);
+    const backOff = (): Promise<boolean> =>
+      this.#contention().backOff(deadline - performance.now(), signal ?? store.defaults.signal);
     for (;;) {
       const { item, revision } = await this.#take(store, signal, backOff);
       if (item !== undefined) return item;
@@ -69,7 +67,6 @@ abstract class Items<Value> {
         { prefix },
         { from: revision + 1, only: "put", signal, isUnbounded: timeoutMilliseconds === undefined },
       );
-      await backOff();
     }
   }
 
@@ -95,17 +92,24 @@ abstract class Items<Value> {
   async #take(
     store: Store<Value>,
     signal: AbortSignal | undefined,
-    backOff?: () => Promise<void>,
+    backOff?: () => Promise<boolean>,
   ): Promise<{ readonly item: QueueItem<Value> | undefined; readonly revision: number }> {
     const contention = this.#contention();
-    for (let losses = 0; ; losses += 1) {
-      // The first retry names more candidates, which is usually enough.
-      if (losses > 1) await backOff?.();
+    // The rivals have had their turn at all items up to this revision.
+    let offeredRevision = 0;
+    let backoffs = 0;
+    for (;;) {
       throwIfAborted(signal);
       const { candidates: limit, mayBatch } = contention;
       try {
         const { entry, head, revision } = await this.next(store, signal, { limit, mayBatch });
         if (entry === undefined) return { item: undefined, revision };
+        const isNew = entry.createRevision > offeredRevision;
+        if (isNew && backoffs < BACKOFFS_MAX && (await backOff?.())) {
+          offeredRevision = revision;
+          backoffs += 1;
+          continue;
+        }
         const candidates = head?.entries ?? [entry];
         const sentAt = performance.now();
         const position = await removeFirst(store, candidates, signal);

@@ -4,8 +4,7 @@
  * @module-tag slow
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
-import { Contention } from "../../../../shared/sdk/client/coordination/queue-contention.ts";
+import { expect, test } from "vitest";
 import {
   PriorityQueue,
   Queue,
@@ -56,51 +55,118 @@ async function fill(store: Store<string>, count: number, gapMilliseconds = 0): P
 }
 
 test.each([
-  ["a backlog", 200, 0],
-  ["a stream", 100, 5],
-  ["a trickle", 40, 300],
-])("with 100 consumers and %s, an item takes at most 10 log entries", async (_, count, gap) => {
-  const meter = new Meter();
-  const filled = fill(meter.connect(), count, gap);
-  if (gap === 0) await filled;
-  const done = new AbortController();
-  const taken: number[] = [];
-  const consumers = numbers(100).map(async () => {
-    const store = meter.connect({ tripMilliseconds: 10 });
-    const signal = AbortSignal.any([done.signal]);
-    while (taken.length < count)
-      taken.push(Number((await new Queue(store, "q").dequeue({ signal })).value));
-    done.abort();
-  });
-  await Promise.allSettled([filled, ...consumers]);
-  expect(taken.toSorted((a, b) => a - b)).toEqual(numbers(count));
-  expect(meter.writes / count).toBeGreaterThanOrEqual(2);
-  expect(meter.writes / count).toBeLessThanOrEqual(10);
+  ["a backlog", 200, 0, 100],
+  ["a stream", 100, 5, 100],
+  ["a stream of about one item for each race", 60, 15, 100],
+  ["a trickle", 40, 300, 100],
+  ["a trickle to one client", 40, 300, 1],
+])(
+  "with 100 consumers and %s, an item takes at most 10 log entries",
+  async (_, count, gap, clients) => {
+    const meter = new Meter();
+    const stores = numbers(clients).map(() => meter.connect({ tripMilliseconds: 10 }));
+    const filled = fill(meter.connect(), count, gap);
+    if (gap === 0) await filled;
+    const done = new AbortController();
+    const taken: number[] = [];
+    const consumers = numbers(100).map(async (at) => {
+      const store = stores[at % clients] as Store<string>;
+      const signal = AbortSignal.any([done.signal]);
+      while (taken.length < count)
+        taken.push(Number((await new Queue(store, "q").dequeue({ signal })).value));
+      done.abort();
+    });
+    await Promise.allSettled([filled, ...consumers]);
+    expect(taken.toSorted((a, b) => a - b)).toEqual(numbers(count));
+    expect(meter.writes / count).toBeGreaterThanOrEqual(2);
+    expect(meter.writes / count).toBeLessThanOrEqual(10);
+  },
+);
+
+const TRIP_MILLISECONDS = 20;
+
+/** Returns a client whose dequeue has lost so many races in a row to a rival, which is now gone. */
+async function loserOf(races: number): Promise<Store<string>> {
+  const rival = new Queue(cases.connect(), "q");
+  const store = new Meter().connect({ tripMilliseconds: TRIP_MILLISECONDS });
+  for (let race = 0; race < races; race += 1) {
+    await rival.enqueue("lost");
+    const lost = new Queue(store, "q").tryDequeue();
+    await sleep(1.5 * TRIP_MILLISECONDS);
+    await rival.dequeue();
+    expect(await lost).toBeUndefined();
+  }
+  return store;
+}
+
+/** Returns how many round trips it takes to dequeue an item that is already there. */
+async function tripsToDequeue(store: Store<string>): Promise<number> {
+  await fill(cases.connect(), 1);
+  const startedAt = performance.now();
+  await new Queue(store, "q").dequeue();
+  return (performance.now() - startedAt) / TRIP_MILLISECONDS;
+}
+
+/** Returns a signal that aborts after this much virtual time. */
+function abortAfter(milliseconds: number): AbortSignal {
+  const timeout = new AbortController();
+  void sleep(milliseconds).then(() => timeout.abort());
+  return timeout.signal;
+}
+
+test("a consumer doesn't back off after a single loss", async () => {
+  expect(await tripsToDequeue(await loserOf(1))).toBeCloseTo(2, 0);
+});
+
+test("a consumer that has lost races backs off only until it wins", async () => {
+  const store = await loserOf(3);
+  expect(await tripsToDequeue(store)).toBeGreaterThan(3);
+  expect(await tripsToDequeue(store)).toBeCloseTo(2, 0);
 });
 
 test("a consumer that has lost races doesn't back off after a quiet time", async () => {
-  const contention = new Contention();
-  const longestDelay = () => Math.max(...numbers(50).map(() => contention.delay(Infinity)));
-  for (let race = 0; race < 3; race += 1) contention.raced([], -1, 20);
-  expect(longestDelay()).toBeGreaterThan(500);
+  const store = await loserOf(3);
   await sleep(11_000);
-  expect(longestDelay()).toBe(0);
+  expect(await tripsToDequeue(store)).toBeCloseTo(2, 0);
 });
 
-test("a consumer that has lost races takes an item before its signal's timeout", async () => {
-  const store = cases.connect();
-  const loser = new Contention();
-  for (let race = 0; race < 3; race += 1) loser.raced([], -1, 20);
-  const delay = loser.delay.bind(loser);
-  using _ = vi.spyOn(Contention.prototype, "delay").mockImplementation(delay);
-  for (const item of numbers(10)) {
-    const timeout = new AbortController();
-    void sleep(600).then(() => timeout.abort());
-    const taken = new Queue(store, "q").dequeue({ signal: timeout.signal });
-    await sleep(150);
-    await new Queue(store, "q").enqueue(`${item}`);
-    expect((await taken).value).toBe(`${item}`);
-  }
+test.for([
+  ["its signal", 7.5, (store) => new Queue(store, "q").dequeue({ signal: abortAfter(3000) })],
+  [
+    "its store's signal",
+    7.5,
+    (store) => new Queue(store.withDefaults({ signal: abortAfter(3000) }), "q").dequeue(),
+  ],
+  ["its timeout", 2.5, (store) => new Queue(store, "q").dequeue({ timeoutMilliseconds: 3000 })],
+] satisfies [string, number, (store: Store<string>) => Promise<unknown>][])(
+  "a consumer that has lost races takes an item for which %s leaves %d round trips",
+  async ([, trips, dequeue]) => {
+    for (let round = 0; round < 10; round += 1) {
+      const taken = dequeue(await loserOf(3));
+      await sleep(3000 - trips * TRIP_MILLISECONDS);
+      await fill(cases.connect(), 1);
+      expect((await taken).value).toBe("0");
+    }
+  },
+);
+
+test("its store's signal ends a consumer's backoff", async () => {
+  const store = await loserOf(3);
+  await fill(cases.connect(), 1);
+  const startedAt = performance.now();
+  const signal = abortAfter(1.1 * TRIP_MILLISECONDS);
+  const taken = new Queue(store.withDefaults({ signal }), "q").dequeue();
+  await expect(taken).rejects.toMatchObject({ code: "canceled" });
+  expect(performance.now() - startedAt).toBeLessThan(2.5 * TRIP_MILLISECONDS);
+});
+
+test("a consumer that has lost races takes an item although more urgent ones keep arriving", async () => {
+  const store = await loserOf(3);
+  const producer = new PriorityQueue(cases.connect(), "q");
+  let priority = 1000;
+  using _ = setInterval(() => void producer.enqueue("urgent", (priority -= 1)), TRIP_MILLISECONDS);
+  const taken = await new PriorityQueue(store, "q").dequeue({ signal: abortAfter(2000) });
+  expect(taken.value).toBe("urgent");
 });
 
 test("a backlog of 1100 items is drained in order with three scans", async () => {
