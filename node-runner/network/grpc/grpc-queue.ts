@@ -19,9 +19,10 @@ const CALLS_PER_CHECK = 32;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** What a waiting call holds beside its request. */
 const CALL_BYTES = 512;
-const PERIOD_MILLISECONDS = 1000;
 /** A write takes about this many iterations from its start to its response. Under a CPU limit, those can be long. */
 const ITERATIONS_PER_CALL = 4;
+/** One or two pauses say nothing about the next iterations. A duration recurs if three of the last eight reach it. */
+const RECURRENCE = { times: 3, iterations: 8 };
 
 /**
  * A waiting call must hold no object or array literal of its own. If most objects of a literal survive a scavenge, V8
@@ -42,7 +43,9 @@ export class GrpcQueue {
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
   #windowEnd: number | undefined;
   #waitedMilliseconds = 0;
-  #period = { since: 0, last: 0, iterations: 0, longest: 0, previousLongest: 0 };
+  /** The milliseconds that the last iterations took, oldest first. They are all from after the queue was last empty. */
+  #iterations: number[] = [];
+  #iterationStart = 0;
 
   get size(): number {
     return this.#queue.size;
@@ -62,7 +65,8 @@ export class GrpcQueue {
 
   add(call: QueuedCall): void {
     if (this.size === 0) {
-      this.#beginPeriod(call.queuedAt);
+      this.#iterations = [];
+      this.#iterationStart = call.queuedAt;
       this.#queue.finishMilliseconds = 0;
       this.#waitedMilliseconds = 0;
     }
@@ -100,23 +104,16 @@ export class GrpcQueue {
     while (this.size > 0 && this.#hasTime());
   };
 
+  /** Expects a call to take as long as the last iterations did. Each counts only as far as its duration recurs. */
   #measure(now: number): void {
-    const period = this.#period;
-    const milliseconds = now - period.since;
-    period.iterations += 1;
-    period.longest = Math.max(period.longest, now - period.last);
-    period.last = now;
-    if (milliseconds < PERIOD_MILLISECONDS || period.iterations < ITERATIONS_PER_CALL) return;
-    // One pause says nothing about the next iterations. So the longest counts only as far as it recurs.
-    const others = (milliseconds - period.longest) / (period.iterations - 1);
-    const pause = Math.max(0, period.longest - Math.max(others, period.previousLongest));
-    const iterationMilliseconds = (milliseconds - pause) / period.iterations;
-    this.#queue.finishMilliseconds = ITERATIONS_PER_CALL * iterationMilliseconds;
-    this.#beginPeriod(now, period.longest);
-  }
-
-  #beginPeriod(now: number, previousLongest = 0): void {
-    this.#period = { since: now, last: now, iterations: 0, longest: 0, previousLongest };
+    const iterations = this.#iterations;
+    iterations.push(now - this.#iterationStart);
+    if (iterations.length > RECURRENCE.iterations) iterations.shift();
+    this.#iterationStart = now;
+    const recurring = iterations.toSorted((a, b) => a - b).at(-RECURRENCE.times) ?? 0;
+    this.#queue.finishMilliseconds = iterations
+      .slice(-ITERATIONS_PER_CALL)
+      .reduce((sum, milliseconds) => sum + Math.min(milliseconds, recurring), 0);
   }
 
   /** Starts the next call that can still finish, and refuses those before it. */

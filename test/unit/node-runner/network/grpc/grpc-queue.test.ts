@@ -88,3 +88,16 @@ test("one pause costs a burst no call, although others arrive during it", () => 
   while (queue.size > 0) iterate();
   expect([seen.started.length, seen.refusedLate]).toEqual([700, 0]);
 });
+
+test.for([1, 2, 4])(
+  "two pauses that are %i iterations apart cost no call of a burst that still fits its timeout",
+  (distance) => {
+    const { queue, seen, arrive, iterate } = server();
+    for (let call = 0; call < 1500; call += 1) arrive(BUSY);
+    for (let iteration = 0; queue.size > 0; iteration += 1) {
+      if (iteration === 28 || iteration === 28 + distance) seen.now += 1400;
+      iterate();
+    }
+    expect([seen.started.length, seen.refusedLate]).toEqual([1500, 0]);
+  },
+);
