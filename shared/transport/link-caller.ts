@@ -413,9 +413,6 @@ export class LinkCaller implements Caller {
   #report(connection: LinkConnection, kind: FailureKind, error?: unknown): void {
     if (this.#open !== connection) return;
     const { endpoints } = this.#options;
-    // The next socket would join the same queue, and a second wave of handshakes would delay the election further.
-    const isLeaderless = error instanceof RpcError && error.code === "noLeader";
-    if (isLeaderless && connection.isInCrowd && endpoints.ring.count === 1) return;
     // A relay has no member ID. Its end says nothing about the endpoint.
     const isRelay = connection.welcome?.server === "intermediary";
     const ring = isRelay ? { leave: () => endpoints.become("disconnected") } : endpoints;

@@ -52,7 +52,6 @@ import {
   BATCH_HEAD_BYTES_MAX,
   BULK_REQUEST_BYTES,
   BUSY_FACTOR,
-  CROWD_MILLISECONDS,
   HELD_TIMEOUT_MILLISECONDS_MIN,
   WATCH_TICK_MILLISECONDS,
 } from "./link-tuning.ts";
@@ -93,7 +92,6 @@ export class LinkConnection {
   /** @internal The handshake's age when the socket opened, or when an edge last reported it as queued. */
   progressMilliseconds: number | undefined;
   #hasQueueReport = false;
-  #welcomedAt = -Infinity;
   readonly #socket: SocketLike;
   readonly #calls = new Map<number, Pending>();
   readonly #streams = new Map<number, WatchListener>();
@@ -170,11 +168,6 @@ export class LinkConnection {
   /** @internal Whether the member completes writes. If it also reports a timeout, it is busy and not stuck. */
   get isServingQueue(): boolean {
     return this.#health.isServingQueue;
-  }
-
-  /** @internal Whether it has just passed an edge's queue, whose other handshakes may hold up an election. */
-  get isInCrowd(): boolean {
-    return this.#hasQueueReport && this.#now() < this.#welcomedAt + CROWD_MILLISECONDS;
   }
 
   /** Whether the socket is closed. A retired connection may still be draining. */
@@ -405,8 +398,7 @@ export class LinkConnection {
     const wasQueued = (this.progressMilliseconds ?? 0) >= LIMITS.handshakeProgressMilliseconds;
     const waited = wasQueued ? this.#now() - this.dialedAt : 0;
     this.#outbox.handshakeMilliseconds = this.#now() - this.dialedAt;
-    this.#welcomedAt = this.#now();
-    const busyUntil = this.#welcomedAt + BUSY_FACTOR * waited;
+    const busyUntil = this.#now() + BUSY_FACTOR * waited;
     const detector = new FailureDetector({
       endpoint,
       socket: this.#socket,

@@ -36,8 +36,6 @@ export const HELD_TIMEOUT_MILLISECONDS_MIN = 4000;
 export const BULK_REQUEST_BYTES = 16_384;
 /** After a handshake that has queued, the rest of its crowd may keep the server busy for this multiple of its time. */
 export const BUSY_FACTOR = 4;
-/** A crowd explains a missing leader for this long, which leaves a call time to move on if the member is cut off. */
-export const CROWD_MILLISECONDS = 5000;
 
 /** The dials of a watch that fit into a default timeout. */
 export const WATCH_DIALS_MAX = 5;

@@ -168,15 +168,13 @@ test("a new client whose socket has opened doesn't ask whether its edge serves s
   expect(fetch).not.toHaveBeenCalled();
 });
 
-test("after the queue, a client waits five seconds for a leader before it dials again", async () => {
+test("after the queue, a client leaves a member without a leader at once, because it may be partitioned", async () => {
   const { edge, store } = clientOfEdge();
   Object.assign(edge, { isQueueing: true, isLeaderless: true });
   setInterval(() => void store.get("k").catch(() => undefined), 500);
   await vi.advanceTimersByTimeAsync(3000);
   welcome(edge.sockets[0]);
-  await vi.advanceTimersByTimeAsync(4900);
-  expect(edge.sockets).toHaveLength(1);
-  await vi.advanceTimersByTimeAsync(1500);
+  await vi.advanceTimersByTimeAsync(500);
   expect(edge.sockets).toHaveLength(2);
 });
 
