@@ -1,4 +1,4 @@
-/** New clients each make one call at once, and the dials of their edge are slow, lost, or reach a partitioned voter. */
+/** New clients each make one call at once, through an edge whose dials to a voter are slow or lost. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { runScenario, type Run } from "../serverless/run.ts";
@@ -48,48 +48,6 @@ test.for([
       figures.dials = voter.dials() - writers;
       clearInterval(writing);
       for (const store of [...stores, ...busy]) store.close();
-      await sleep(LOST.milliseconds);
-    };
-    const { failure } = await runScenario({ faultMilliseconds: 0, play }, { seed: 1 });
-    expect(failure).toBeUndefined();
-    expect(figures).toEqual({ succeeded: clients, dials: clients });
-  },
-);
-
-/** Cuts the voter that the edge tries first off from the others, and delays all dials. Returns the end of both. */
-function partitionFirstVoter({ faults, platform }: Run, dial: number, loss: number): () => void {
-  const [first] = [...platform.objects.keys()].sort();
-  const fateOf = faults.fateOf.bind(faults);
-  faults.fateOf = (call) => {
-    const { from, to, method } = call;
-    const fate = fateOf(call);
-    if (!platform.objects.has(from.name))
-      return method === "fetch" ? { ...fate, request: { milliseconds: dial } } : fate;
-    const isCut = from.name === first || to.name === first;
-    return isCut ? { ...fate, request: { milliseconds: loss, isLost: true } } : fate;
-  };
-  return () => void (faults.fateOf = fateOf);
-}
-
-test.for([
-  { dial: 200, loss: 5 },
-  { dial: 1800, loss: 5 },
-  // The other voters notice only after an election timeout, so the first hedges wait too.
-  { dial: 1800, loss: 20_000 },
-])(
-  "a crowd's gets leave a partitioned voter, if a dial takes $dial ms and its messages fail after $loss ms",
-  async ({ dial, loss }) => {
-    const clients = 300;
-    const figures = { succeeded: 0, dials: 0 };
-    const play = async (run: Run): Promise<void> => {
-      const voters = await startVoters(run, 3, { call: 1, entry: 1, handshake: 0 });
-      const heal = partitionFirstVoter(run, dial, loss);
-      const stores = Array.from({ length: clients }, () => voters.connect("socket"));
-      const outcomes = await Promise.allSettled(stores.map((store) => store.get("k")));
-      figures.succeeded = outcomes.filter(({ status }) => status === "fulfilled").length;
-      figures.dials = voters.dials();
-      for (const store of stores) store.close();
-      heal();
       await sleep(LOST.milliseconds);
     };
     const { failure } = await runScenario({ faultMilliseconds: 0, play }, { seed: 1 });

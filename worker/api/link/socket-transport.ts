@@ -61,7 +61,6 @@ export interface ClientEnd {
 export class SocketTransport implements Transport {
   readonly #timer = new SharedTimer(() => this.#route.config.platform.now());
   readonly after: Schedule = this.#timer.after;
-  readonly isBoundToMember: boolean = true;
   readonly #route: CallRoute;
   readonly #client: ClientEnd;
   readonly #socket: UpstreamSocket;

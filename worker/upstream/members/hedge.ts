@@ -7,9 +7,6 @@
  * hedging backs off when all members slow down. Each read also adds a tenth of a token to a bucket,
  * and a hedge costs one token. So hedging adds at most a tenth to the load of an overloaded
  * cluster.
- *
- * A read that gets no token normally fails over when its first attempt times out. A read on a socket
- * can't do that, so it is hedged without a token instead, but only if its member serves no reads.
  */
 import { assert } from "../../../shared/base/assert.ts";
 import { timer } from "../../../shared/base/time/timers.ts";
@@ -25,8 +22,6 @@ export const HEDGE_BURST = 10;
 export const HEDGE_SAMPLES = 64;
 const QUANTILE = 0.95;
 const LEARN_EVERY = 16;
-/** Other requests' hedges show that a member is stuck, and they may be unable to wake a read. So the read polls. */
-const STUCK_POLL_MILLISECONDS = 500;
 
 export interface HedgeOptions {
   /** The minimum delay before a hedge. */
@@ -47,8 +42,6 @@ export interface Asks<Reply> {
   readonly delayMax?: number;
   /** Sent once if the first attempt is slow. If it fails, the first attempt's result counts. */
   readonly second: Ask<Reply>;
-  /** Once this holds after `delayMax`, the second attempt is sent without a token. */
-  readonly isStuck?: (() => boolean) | undefined;
   /** The caller's signal. */
   readonly signal: AbortSignal | undefined;
   /** The caller's timers, if it has cheaper ones than the runtime's. */
@@ -95,8 +88,7 @@ export class Hedges {
       ? after(milliseconds - late, () => firstAborter.abort())
       : (): void => undefined;
     try {
-      const isHedged = isLate && (this.#take() || (await getsStuck(asked, asks, late, after)));
-      return isHedged
+      return isLate && this.#take()
         ? await race(asked, { second, signal, firstAborter })
         : { response: await asked, by: "first" };
     } finally {
@@ -140,23 +132,6 @@ function isLateAfter(asked: Promise<unknown>, late: number, after: Schedule): Pr
     };
     asked.then(settled, settled);
   });
-}
-
-/** Resolves to whether the first attempt, which has taken `waited` ms, is found stuck before it ends or times out. */
-async function getsStuck<Reply>(
-  asked: Promise<Reply>,
-  { isStuck, milliseconds, delayMax = milliseconds }: Asks<Reply>,
-  waited: number,
-  after: Schedule,
-): Promise<boolean> {
-  if (isStuck === undefined) return false;
-  let delay = delayMax - waited;
-  for (let checkAt = delayMax; checkAt < milliseconds; checkAt += delay) {
-    if (!(await isLateAfter(asked, delay, after))) return false;
-    if (isStuck()) return true;
-    delay = STUCK_POLL_MILLISECONDS;
-  }
-  return false;
 }
 
 /** Resolves with the first response of the two, and aborts the other attempt. */

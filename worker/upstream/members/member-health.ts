@@ -57,11 +57,6 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
     return isRecent(this.#busyAt, BUSY_MILLISECONDS, Date.now());
   }
 
-  /** Whether other members have served its latest reads. A member that is only busy serves those without a hedge. */
-  get losesAllReads(): boolean {
-    return this.#hedgeLosses >= HEDGE_LOSSES_MAX;
-  }
-
   /** Reports a sign of a queue of writes. */
   queued(): void {
     this.#busyAt = Date.now();
@@ -87,8 +82,8 @@ export class HealthRecord extends EndpointHealth implements QueueHealth {
 
   /** Reports the end of a read that went to this member first. Returns whether it has lost too many hedges. */
   readEnded(hasLostHedge: boolean): boolean {
-    this.#hedgeLosses = hasLostHedge ? this.#hedgeLosses + 1 : 0;
-    return hasLostHedge && this.#hedgeLosses % HEDGE_LOSSES_MAX === 0;
+    this.#hedgeLosses = hasLostHedge ? (this.#hedgeLosses + 1) % HEDGE_LOSSES_MAX : 0;
+    return hasLostHedge && this.#hedgeLosses === 0;
   }
 
   /** Returns whether the caller is the one to test the member now. */

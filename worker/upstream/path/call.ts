@@ -54,8 +54,6 @@ export type Stage = (call: Call) => Declined | Promise<Outcome | Declined>;
 export interface Transport {
   /** The timers of a transport that carries many calls in one request. */
   readonly after?: Schedule;
-  /** Whether its reads stay at one member, so that only a hedge can take them to another. */
-  readonly isBoundToMember?: boolean;
   /** Makes one attempt at a member. If the member has failed, the next call goes to another. */
   callMember(call: Call): Forwarded | Promise<Outcome>;
   /** Returns the member that gets a hedged read first, or undefined if this read can't be hedged. */

@@ -66,16 +66,14 @@ async function race(
 ): Promise<Outcome> {
   const left = timeLeft(call);
   const share = left / call.route.members.count;
-  const { client, config } = call.route;
-  const { isBoundToMember = false } = call.transport;
+  const { client } = call.route;
   try {
     const hedged = await hedges.read<Reply | Forwarded>({
       signal: call.signal,
       after: call.transport.after,
-      // A member that hangs must leave time for the others, if the read can fail over to them.
-      milliseconds: isBoundToMember ? left : turnMilliseconds(left, share),
+      // A member that hangs must leave time for the others.
+      milliseconds: turnMilliseconds(left, share),
       delayMax: share,
-      isStuck: isBoundToMember ? () => config.health.of(first).losesAllReads : undefined,
       first: ask,
       second: (aborter) => readSecond(first, call, aborter),
     });

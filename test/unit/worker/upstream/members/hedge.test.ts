@@ -188,38 +188,6 @@ describe("a hedged read", () => {
   });
 });
 
-describe("a read that gets no token", () => {
-  const DELAY_MAX = TIME / 4;
-
-  async function readWithoutToken(isStuck: () => boolean) {
-    const { clock, hedges, near, far, read } = start();
-    for (let each = 0; each < HEDGE_BURST; each += 1) read().catch(() => undefined);
-    const other = new Peer();
-    const bounds = { signal: undefined, milliseconds: TIME, delayMax: DELAY_MAX };
-    const reading = hedges.read({ first: near.ask, second: other.ask, isStuck, ...bounds });
-    await clock.advance(LATE);
-    expect([far.asked, other.asked]).toEqual([HEDGE_BURST, 0]);
-    return { clock, near, other, reading };
-  }
-
-  test("is hedged after its longest delay, if its member is stuck", async () => {
-    const { clock, other, reading } = await readWithoutToken(() => true);
-    await clock.advance(DELAY_MAX - LATE - 1);
-    expect(other.asked).toBe(0);
-    await clock.advance(1);
-    other.answer("other");
-    expect(await reading).toEqual({ response: "other", by: "second" });
-  });
-
-  test("waits for a member that is only busy", async () => {
-    const { clock, near, other, reading } = await readWithoutToken(() => false);
-    while (clock.now < TIME - LATE) await clock.advance(LATE);
-    near.answer("near");
-    expect(await reading).toEqual({ response: "near", by: "first" });
-    expect(other.asked).toBe(0);
-  });
-});
-
 test("however slow the members, hedges stay within a tenth of the reads plus the burst", async () => {
   await assert(
     property(array(nat(2), { maxLength: 120 }), async (fates) => {
