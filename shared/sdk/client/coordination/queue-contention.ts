@@ -48,8 +48,9 @@ export class Contention {
     this.#activeAt = now;
     const trip = Math.max(Math.min(...this.#trips), BACKOFF.tripMillisecondsMin);
     const longest = Math.min(BACKOFF.trips * trip, BACKOFF.millisecondsMax);
-    // Taking the item after the backoff needs up to as long again.
-    if (this.#losses < LOSSES_MIN || millisecondsLeft < 2 * longest) return false;
+    // Taking the item after the backoff needs up to as many round trips again.
+    const needed = longest + BACKOFF.trips * trip;
+    if (this.#losses < LOSSES_MIN || millisecondsLeft < needed) return false;
     const share = 1 + Math.log(Math.random()) / Math.log(RIVALS_MAX);
     if (share <= 0) return false;
     await pause(share * longest, signal, realTimer);

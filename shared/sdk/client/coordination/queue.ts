@@ -24,7 +24,7 @@ export interface QueueItem<Value> {
   readonly revision: number;
 }
 
-/** A consumer that keeps finding a new item at the head races after so many backoffs, so that it can't starve. */
+/** A consumer that keeps finding a new item at the head races after so many backoffs in a row. */
 const BACKOFFS_MAX = 32;
 
 /** The base of both queues. A subclass decides which item is next. */
@@ -82,6 +82,17 @@ abstract class Items<Value> {
     batch?: Batch,
   ): Promise<Found<Value>>;
 
+  /**
+   * Whether `item` is still there behind `head`, so that no rival has taken it.
+   * @internal
+   */
+  protected isOvertaken?(
+    store: Store<Value>,
+    item: Entry<Value>,
+    head: Entry<Value>,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean>;
+
   protected async put(place: string, value: Value, options: WaitOptions): Promise<void> {
     checkOptions(options, []);
     const key = `${this.prefix}${place}${uniqueName()}`;
@@ -97,6 +108,7 @@ abstract class Items<Value> {
     const contention = this.#contention();
     // The rivals have had their turn at all items up to this revision.
     let offeredRevision = 0;
+    let offered: Entry<Value> | undefined;
     let backoffs = 0;
     for (;;) {
       throwIfAborted(signal);
@@ -104,9 +116,12 @@ abstract class Items<Value> {
       try {
         const { entry, head, revision } = await this.next(store, signal, { limit, mayBatch });
         if (entry === undefined) return { item: undefined, revision };
-        const isNew = entry.createRevision > offeredRevision;
+        const isNew =
+          entry.createRevision > offeredRevision &&
+          !(offered && (await this.isOvertaken?.(store, offered, entry, signal)));
         if (isNew && backoffs < BACKOFFS_MAX && (await backOff?.())) {
           offeredRevision = revision;
+          offered = entry;
           backoffs += 1;
           continue;
         }
@@ -188,6 +203,7 @@ export class Queue<Value> extends Items<Value> {
 }
 
 const PRIORITY_MAX = 99_999;
+const PRIORITY_DIGITS = 5;
 
 /**
  * A queue that returns the lowest priority number first, and equal priorities in FIFO order.
@@ -203,7 +219,7 @@ export class PriorityQueue<Value> extends Items<Value> {
     if (!Number.isInteger(priority) || priority < 0 || priority > PRIORITY_MAX) {
       refuse("a priority", `an integer from 0 to ${PRIORITY_MAX}`, priority);
     }
-    await this.put(`${String(priority).padStart(5, "0")}/`, value, options);
+    await this.put(`${String(priority).padStart(PRIORITY_DIGITS, "0")}/`, value, options);
   }
 
   protected override async next(
@@ -217,10 +233,26 @@ export class PriorityQueue<Value> extends Items<Value> {
       const { entries, revision } = await firstMatching(store, { prefix, form: RANKED }, read);
       const [first] = entries;
       if (first === undefined) return { entry: undefined, revision };
-      const oldest = await oldestIn(store, first.key.slice(0, prefix.length + 6), signal, batch);
+      const oldest = await oldestIn(store, this.#prefixOf(first), signal, batch);
       // Other consumers may have emptied this priority; then try the next one.
       if (oldest.entry !== undefined) return oldest;
     }
+  }
+
+  /** @internal */
+  protected override async isOvertaken(
+    store: Store<Value>,
+    item: Entry<Value>,
+    head: Entry<Value>,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
+    if (this.#prefixOf(head) >= this.#prefixOf(item)) return false;
+    return (await store.get(item.keyBytes, { signal })) !== undefined;
+  }
+
+  /** Returns the prefix of all items with this item's priority. */
+  #prefixOf({ key }: { readonly key: string }): string {
+    return key.slice(0, this.prefix.length + PRIORITY_DIGITS + 1);
   }
 }
 

@@ -86,13 +86,16 @@ test.each([
 const TRIP_MILLISECONDS = 20;
 
 /** Returns a client whose dequeue has lost so many races in a row to a rival, which is now gone. */
-async function loserOf(races: number): Promise<Store<string>> {
+async function loserOf(
+  races: number,
+  tripMilliseconds = TRIP_MILLISECONDS,
+): Promise<Store<string>> {
   const rival = new Queue(cases.connect(), "q");
-  const store = new Meter().connect({ tripMilliseconds: TRIP_MILLISECONDS });
+  const store = new Meter().connect({ tripMilliseconds });
   for (let race = 0; race < races; race += 1) {
     await rival.enqueue("lost");
     const lost = new Queue(store, "q").tryDequeue();
-    await sleep(1.5 * TRIP_MILLISECONDS);
+    await sleep(1.5 * tripMilliseconds);
     await rival.dequeue();
     expect(await lost).toBeUndefined();
   }
@@ -150,6 +153,14 @@ test.for([
   },
 );
 
+test("far from the store, a backoff leaves a dequeue the time to take its item", async () => {
+  for (let round = 0; round < 10; round += 1) {
+    const queue = new PriorityQueue(await loserOf(3, 1000), "q");
+    await new PriorityQueue(cases.connect(), "q").enqueue("late", 1);
+    expect((await queue.dequeue({ timeoutMilliseconds: 6100 })).value).toBe("late");
+  }
+});
+
 test("its store's signal ends a consumer's backoff", async () => {
   const store = await loserOf(3);
   await fill(cases.connect(), 1);
@@ -165,7 +176,9 @@ test("a consumer that has lost races takes an item although more urgent ones kee
   const producer = new PriorityQueue(cases.connect(), "q");
   let priority = 1000;
   using _ = setInterval(() => void producer.enqueue("urgent", (priority -= 1)), TRIP_MILLISECONDS);
-  const taken = await new PriorityQueue(store, "q").dequeue({ signal: abortAfter(2000) });
+  const taken = await new PriorityQueue(store, "q").dequeue({
+    signal: abortAfter(12 * TRIP_MILLISECONDS),
+  });
   expect(taken.value).toBe("urgent");
 });
 
