@@ -20,6 +20,8 @@ const LOSSES_MIN = 2;
 const BACKOFF = { trips: 4, tripMillisecondsMin: 2, millisecondsMax: 2000 };
 /** One of so many consumers draws no delay. With more of them, a growing share races at once. */
 const RIVALS_MAX = 200;
+/** A consumer that keeps finding a new item at the head races after so many backoffs in a row. */
+const BACKOFFS_MAX = 32;
 
 /** After this long without an item, the rivals may be gone, and a race that rare burdens no store. */
 const QUIET_MILLISECONDS = 10_000;
@@ -66,5 +68,44 @@ export class Contention {
     this.#candidates = position === 0 ? Math.max(1, this.#candidates - 1) : CANDIDATES_MAX;
     this.#losses = position < 0 ? this.#losses + 1 : 0;
     this.#trips = [this.#trips[1], tripMilliseconds];
+  }
+}
+
+/** What a `DequeueBackoff` needs from its queue. */
+export interface BackoffHooks<Value> {
+  /** Calls `Contention.backOff` with the dequeue's remaining time and signal. */
+  backOff(): Promise<boolean>;
+  /** Returns whether `item` is still there behind `head`. A FIFO queue, where no item overtakes, returns undefined. */
+  isOvertaken(item: Entry<Value>, head: Entry<Value>): Promise<boolean> | undefined;
+}
+
+/**
+ * The backoffs of one dequeue, until it takes an item or finds the queue empty. The dequeue offers each new item to
+ * its rivals once, and races as soon as they leave one in the queue.
+ */
+export class DequeueBackoff<Value> {
+  readonly #hooks: BackoffHooks<Value>;
+  /** The item that was at the head before the last backoff. */
+  #offered: Entry<Value> | undefined;
+  /** The revision at which `#offered` was read. The rivals have had their turn at all items up to this revision. */
+  #offeredRevision = 0;
+  #backoffs = 0;
+
+  constructor(hooks: BackoffHooks<Value>) {
+    this.#hooks = hooks;
+  }
+
+  /** Lets rivals go first for `head`, which was read at `revision`, if a backoff is due. Returns whether it waited. */
+  async offerToRivals(head: Entry<Value>, revision: number): Promise<boolean> {
+    if (head.createRevision <= this.#offeredRevision) return false;
+    // A new head doesn't prove that a rival took the offered item, because a more urgent item may have overtaken it.
+    if (this.#offered && (await this.#hooks.isOvertaken(this.#offered, head))) return false;
+    if (this.#backoffs >= BACKOFFS_MAX) return false;
+    const hasWaited = await this.#hooks.backOff();
+    if (!hasWaited) return false;
+    this.#offered = head;
+    this.#offeredRevision = revision;
+    this.#backoffs += 1;
+    return true;
   }
 }

@@ -12,7 +12,7 @@ import { key as keyIs, nested, remove } from "../data/operations.ts";
 import type { Store } from "../store/store.ts";
 import type { Entry } from "../data/values.ts";
 import { throwIfAborted, uniqueName, boundedWait } from "../../../transport/signals.ts";
-import { Contention } from "./queue-contention.ts";
+import { Contention, DequeueBackoff, type BackoffHooks } from "./queue-contention.ts";
 import { headOf, type Head, type HeadRead } from "./queue-head.ts";
 import { firstMatching, untilChanged } from "./wait-queue.ts";
 import type { WaitOptions } from "../../../transport/signals.ts";
@@ -23,9 +23,6 @@ export interface QueueItem<Value> {
   readonly key: string;
   readonly revision: number;
 }
-
-/** A consumer that keeps finding a new item at the head races after so many backoffs in a row. */
-const BACKOFFS_MAX = 32;
 
 /** The base of both queues. A subclass decides which item is next. */
 abstract class Items<Value> {
@@ -56,10 +53,13 @@ abstract class Items<Value> {
     const { signal, timeoutMilliseconds } = options;
     const store = this.#traced(options);
     const deadline = performance.now() + (timeoutMilliseconds ?? Infinity);
-    const backOff = (): Promise<boolean> =>
-      this.#contention().backOff(deadline - performance.now(), signal ?? store.defaults.signal);
+    const hooks: BackoffHooks<Value> = {
+      backOff: () =>
+        this.#contention().backOff(deadline - performance.now(), signal ?? store.defaults.signal),
+      isOvertaken: (item, head) => this.isOvertaken?.(store, item, head, signal),
+    };
     for (;;) {
-      const { item, revision } = await this.#take(store, signal, backOff);
+      const { item, revision } = await this.#take(store, signal, new DequeueBackoff(hooks));
       if (item !== undefined) return item;
       const { prefix } = this;
       await untilChanged(
@@ -103,28 +103,17 @@ abstract class Items<Value> {
   async #take(
     store: Store<Value>,
     signal: AbortSignal | undefined,
-    backOff?: () => Promise<boolean>,
+    backoff?: DequeueBackoff<Value>,
   ): Promise<{ readonly item: QueueItem<Value> | undefined; readonly revision: number }> {
     const contention = this.#contention();
-    // The rivals have had their turn at all items up to this revision.
-    let offeredRevision = 0;
-    let offered: Entry<Value> | undefined;
-    let backoffs = 0;
     for (;;) {
       throwIfAborted(signal);
       const { candidates: limit, mayBatch } = contention;
       try {
         const { entry, head, revision } = await this.next(store, signal, { limit, mayBatch });
         if (entry === undefined) return { item: undefined, revision };
-        const isNew =
-          entry.createRevision > offeredRevision &&
-          !(offered && (await this.isOvertaken?.(store, offered, entry, signal)));
-        if (isNew && backoffs < BACKOFFS_MAX && (await backOff?.())) {
-          offeredRevision = revision;
-          offered = entry;
-          backoffs += 1;
-          continue;
-        }
+        const hasWaited = await backoff?.offerToRivals(entry, revision);
+        if (hasWaited) continue;
         const candidates = head?.entries ?? [entry];
         const sentAt = performance.now();
         const position = await removeFirst(store, candidates, signal);
@@ -228,9 +217,11 @@ export class PriorityQueue<Value> extends Items<Value> {
     batch?: Batch,
   ): Promise<Found<Value>> {
     const { prefix } = this;
+    // An item's key starts with its priority. The pattern is local, because esbuild can't tree-shake it as a constant.
+    const form = new RegExp(`^\\d{${PRIORITY_DIGITS}}/[^/]+$`);
     const read = { limit: 1, keysOnly: true, signal };
     for (;;) {
-      const { entries, revision } = await firstMatching(store, { prefix, form: RANKED }, read);
+      const { entries, revision } = await firstMatching(store, { prefix, form }, read);
       const [first] = entries;
       if (first === undefined) return { entry: undefined, revision };
       const oldest = await oldestIn(store, this.#prefixOf(first), signal, batch);
@@ -275,6 +266,3 @@ async function oldestIn<Value>(
   const head = await headOf(store, prefix, { ...batch, signal });
   return { entry: head.entries[0], revision: head.revision, head };
 }
-
-/** An item of a priority queue, which is prefixed by its priority. */
-const RANKED = /^\d{5}\/[^/]+$/;
