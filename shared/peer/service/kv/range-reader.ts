@@ -46,7 +46,7 @@ export class RangeCaller {
 
 /** A step reads at most this many portions, and ends earlier if its time is up. */
 const PORTIONS_MAX = 10;
-const PORTION = {
+export const PORTION = {
   rows: LIMITS.stepRowsMax / PORTIONS_MAX,
   bytes: LIMITS.stepBytesMax / PORTIONS_MAX,
 } as const;

@@ -7,6 +7,9 @@
  * hash, it reports its storage as damaged, and so refills. If no hash can have a majority, the CORRUPT
  * alarm stops all writes, and names member 0, as in etcd.
  *
+ * A member that may sleep makes a cheaper routine check (`routine-check.ts`), and the full one only if
+ * that finds a difference.
+ *
  * etcd's flags add checks. These raise the alarm whenever a difference won't be repaired: also while
  * the deciding voter is down, and for an odd member whose release can't refill.
  */
@@ -24,6 +27,7 @@ import {
   isSamePosition,
   type Question,
 } from "./hash-comparison.ts";
+import { lastRoutineRevision, nextRoutineRevision } from "./routine-check.ts";
 
 type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" }>;
 
@@ -35,12 +39,6 @@ const COPY_HASH_MILLISECONDS = 1500;
 const CONNECT_MILLISECONDS = 2000;
 /** The background check pauses this many times as long as it works, so that it takes 1 % of a core. */
 const PAUSE_FACTOR = 100;
-/**
- * A member that may sleep has no timer and no memory for the check. It checks when its revision
- * passes a multiple of a power of two, which is at least this, and this many for each key.
- */
-const STRIDE_REVISIONS_MIN = 16_384;
-const STRIDE_REVISIONS_PER_KEY = 16;
 
 export class Corruption implements Duty {
   readonly #context: ServiceContext;
@@ -93,15 +91,16 @@ export class Corruption implements Duty {
 
   applied(): void {
     this.#comparison.applied();
-    if (this.#context.state.store.revision >= this.#dueRevision) this.#checkWhileAwake();
+    if (this.#context.state.store.revision >= this.#dueRevision)
+      this.#checkWhileAwake(() => this.#checkRoutinely());
   }
 
-  #checkWhileAwake(): void {
+  #checkWhileAwake(check: () => Promise<unknown>): void {
     this.#checkedAt = this.#context.host.now();
     this.#dueRevision = Infinity;
     // A sole voter would pay for reading all its rows, and has nobody to refill from.
     if (this.#context.state.members.members.length === 1) return this.#planByRevision();
-    void this.#checkInBackground()
+    void check()
       .catch((error: unknown) => this.#failed(error))
       .then(() => this.#planByRevision());
   }
@@ -130,7 +129,8 @@ export class Corruption implements Duty {
   #checkEarly(): void {
     const isPlanned = this.#dueRevision < Infinity;
     const pause = this.#context.host.now() - this.#checkedAt;
-    if (isPlanned && pause >= this.#config.storageCheckMilliseconds) this.#checkWhileAwake();
+    if (isPlanned && pause >= this.#config.storageCheckMilliseconds)
+      this.#checkWhileAwake(() => this.#checkInBackground());
   }
 
   /**
@@ -169,6 +169,19 @@ export class Corruption implements Duty {
       if (damage !== undefined) this.#context.storage.noticeDamage(damage);
       throw error;
     }
+  }
+
+  /** A routine check decides nothing, because a busy member's hash may come too late for it. */
+  async #checkRoutinely(): Promise<unknown> {
+    const { state } = this.#context;
+    const revision = lastRoutineRevision(state.store.revision);
+    if (revision < state.store.compactRevision) return this.#checkInBackground();
+    const question = { revision, patienceMilliseconds: HASH_MILLISECONDS, isRoutine: true };
+    const comparison = await this.#comparison.compare(question);
+    if (comparison === undefined) return undefined;
+    if (comparison.verdict.kind !== "equal") return this.#checkInBackground();
+    this.#count(comparison);
+    return this.#comparison.read(openScrub(state.backend), () => true);
   }
 
   /** Returns the pause that keeps the check within its share of the time. */
@@ -265,10 +278,7 @@ export class Corruption implements Duty {
 
   #planByRevision(): void {
     if (this.#isStopped || this.#config.storageCheckMilliseconds <= 0) return;
-    const { revision, keysAlive } = this.#context.state.store;
-    const least = Math.max(STRIDE_REVISIONS_MIN, STRIDE_REVISIONS_PER_KEY * keysAlive);
-    const stride = 2 ** Math.ceil(Math.log2(least));
-    this.#dueRevision = (Math.floor(revision / stride) + 1) * stride;
+    this.#dueRevision = nextRoutineRevision(this.#context.state.store);
   }
 
   /** Runs a check again and again. It may return a longer pause than `interval`, which is 0 for never. */

@@ -14,9 +14,11 @@ import { PinningReader } from "../../../mvcc/pinned-work.ts";
 import type { Cursor, HashResult } from "../../../mvcc/store.ts";
 import type { PeerCall, PeerReply, StorePosition } from "../../../wire/peer-call.ts";
 import { pauseOn } from "../../host.ts";
+import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
 import { runCursor } from "../kv/range-reader.ts";
 import { type Verdict, verdictOf } from "./hash-verdict.ts";
+import { lastRoutineRevision, readYielding } from "./routine-check.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
@@ -33,6 +35,16 @@ export interface Question {
   readonly connectMilliseconds?: number;
   /** A member that can't have a hash, because it waits for a snapshot. */
   readonly without?: bigint | undefined;
+  /** Whether it belongs to a routine check (`routine-check.ts`). */
+  readonly isRoutine?: boolean;
+}
+
+/** The hash that serves all members' routine checks at one revision. */
+interface RoutineHash {
+  readonly revision: number;
+  /** That of the state at its start. */
+  readonly replacements: number;
+  readonly result: Promise<HashResult | undefined>;
 }
 
 export interface Comparison {
@@ -67,6 +79,7 @@ export class HashComparison {
   readonly #context: ServiceContext;
   /** The readers of the hashes in progress, with the compacted revision at their start. */
   readonly #readers = new Map<PinningReader, number>();
+  #routine: RoutineHash | undefined;
   #isStopped = false;
 
   constructor(context: ServiceContext) {
@@ -90,9 +103,16 @@ export class HashComparison {
 
   /** Serves another member's request for a hash. */
   async respond(revision: number): Promise<HashResult | undefined> {
-    const { store } = this.#context.state;
+    const { host, state } = this.#context;
+    const { store } = state;
     if (revision > store.revision) await this.#catchUp(() => revision <= store.revision);
-    return this.#ownHash(revision);
+    // The call doesn't say which check it serves. But only a routine one asks for such a past revision as a rule.
+    const isPast = revision > 0 && revision < store.revision;
+    const isRoutine =
+      isPast && revision === lastRoutineRevision(revision) && !sleepTraits(host).worksWhenIdle;
+    if (!isRoutine) return this.#ownHash(revision);
+    // A member that stays busy would otherwise get one more slow hash with each of the others' checks.
+    return this.#readers.size > 0 ? this.#keptHash(revision) : this.#routineHash(revision);
   }
 
   /** Serves another member's request for a position. */
@@ -114,7 +134,9 @@ export class HashComparison {
     const { state, host, config } = this.#context;
     const { replacements } = state;
     const began = host.now();
-    const position = question.revision === 0 ? state.trail.at(state.appliedIndex) : undefined;
+    const { isRoutine = false } = question;
+    const hasPosition = question.revision === 0 || isRoutine;
+    const position = hasPosition ? state.trail.at(state.appliedIndex) : undefined;
     // A hash may take minutes, and the others soon forget an index, so they are asked for positions first.
     const others = state.members.members
       .filter(({ id }) => id !== config.memberId && id !== question.without)
@@ -122,7 +144,9 @@ export class HashComparison {
         id,
         told: position && this.#call(id, { kind: "position", position }, question),
       }));
-    const own = await this.#ownHash(question.revision);
+    const own = await (isRoutine
+      ? this.#routineHash(question.revision)
+      : this.#ownHash(question.revision));
     if (own === undefined) return undefined;
     const milliseconds = host.now() - began;
     const revision = own.hashRevision;
@@ -220,8 +244,14 @@ export class HashComparison {
     return own !== undefined && own.hash !== other.hash;
   }
 
-  /** Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state. */
-  async read<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
+  /**
+   * Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state.
+   * With `mayPause`, the read yields to other work (`readYielding`).
+   */
+  async read<Result>(
+    cursor: Cursor<Result>,
+    mayPause?: () => boolean,
+  ): Promise<Result | undefined> {
     const { state, turns } = this.#context;
     const stoppable: Required<Cursor<Result | undefined>> = {
       get heldBytes() {
@@ -234,6 +264,7 @@ export class HashComparison {
       result: () => (this.#isStopped ? undefined : cursor.result()),
       close: () => cursor.close(),
     };
+    if (mayPause) return readYielding(stoppable, this.#context, mayPause);
     try {
       return await runCursor(stoppable, state, turns);
     } catch (error) {
@@ -242,21 +273,38 @@ export class HashComparison {
     }
   }
 
-  async #ownHash(revision: number): Promise<HashResult | undefined> {
+  #keptHash(revision: number): RoutineHash["result"] | undefined {
+    const kept = this.#routine;
+    const { replacements } = this.#context.state;
+    return kept?.revision === revision && kept.replacements === replacements
+      ? kept.result
+      : undefined;
+  }
+
+  #routineHash(revision: number): RoutineHash["result"] {
+    const { replacements } = this.#context.state;
+    const result = this.#keptHash(revision) ?? this.#ownHash(revision, { yields: true });
+    this.#routine = { revision, replacements, result };
+    return result;
+  }
+
+  async #ownHash(revision: number, { yields = false } = {}): Promise<HashResult | undefined> {
     const { backend, store } = this.#context.state;
     const at = revision <= 0 ? store.revision : revision;
     if (at > store.revision || at < store.compactRevision) return undefined;
     const reader = new PinningReader(backend);
     const work = new HashWork(reader, at, store.compactRevision);
     this.#readers.set(reader, store.compactRevision);
-    return this.read({
+    const cursor: Cursor<HashResult> = {
       advance: (budget) => work.advance(budget),
       result: () => work.result(),
       close: () => {
         this.#readers.delete(reader);
         reader.release();
       },
-    });
+    };
+    // A pin takes memory and holds up the compaction, so a pinned hash makes no pauses.
+    return this.read(cursor, yields ? () => !reader.isPinned : undefined);
   }
 
   /** Returns undefined unless the member's hash covers exactly these revisions. */

@@ -1,0 +1,67 @@
+/**
+ * The schedule and the pace of the corruption check at members that may sleep. Such a member has no timer and
+ * no memory for the check, so writes start it. It is therefore most likely to begin in a peak, at all members
+ * at once. A *routine check* has three properties that make this harmless:
+ *
+ * - Its cost for each write doesn't grow with the store (`nextRoutineRevision`).
+ * - All members hash the same revision, so each computes one hash for its own check and the others'.
+ * - Its reads yield to other work (`readYielding`).
+ */
+import type { Cursor, MvccStore } from "../../../mvcc/store.ts";
+import { pauseOn } from "../../host.ts";
+import type { ServiceContext } from "../context.ts";
+import { PORTION } from "../kv/range-reader.ts";
+
+/** A routine check hashes at a multiple of this. */
+const STRIDE_REVISIONS_MIN = 16_384;
+const STRIDE_REVISIONS_PER_KEY = 16;
+/** If a turn of the event loop takes so long, other input has queued. A step alone takes a few milliseconds. */
+const BUSY_TURN_MILLISECONDS = 20;
+/** After such a turn, a read pauses for this multiple of its time. */
+const PAUSE_FACTOR = 20;
+const PAUSE_MILLISECONDS_MAX = 5000;
+
+/**
+ * Returns the revision at which the next check is due. A check reads all keys and the whole history, so the
+ * stride grows with both. It is a power of two, so members agree on it although they plan at different times.
+ */
+export function nextRoutineRevision(
+  store: Pick<MvccStore, "revision" | "compactRevision" | "keysAlive">,
+): number {
+  const { revision, compactRevision, keysAlive } = store;
+  const history = revision - Math.max(0, compactRevision);
+  const least = Math.max(STRIDE_REVISIONS_MIN, STRIDE_REVISIONS_PER_KEY * keysAlive, history);
+  const stride = 2 ** Math.ceil(Math.log2(least));
+  return (Math.floor(revision / stride) + 1) * stride;
+}
+
+/** Returns the newest revision up to this one at which a routine check may hash. */
+export function lastRoutineRevision(revision: number): number {
+  return revision - (revision % STRIDE_REVISIONS_MIN);
+}
+
+/**
+ * Runs a cursor to its end and closes it, unless a snapshot replaces the state first. It takes one portion in each
+ * turn, because on Workers no clock could end a longer step. While `mayPause` holds, it leaves a busy member nearly
+ * all of its time. At an idle one it never pauses.
+ */
+export async function readYielding<Result>(
+  cursor: Cursor<Result>,
+  { host, state, turns }: Pick<ServiceContext, "host" | "state" | "turns">,
+  mayPause: () => boolean,
+): Promise<Result | undefined> {
+  const { replacements } = state;
+  try {
+    while (state.replacements === replacements) {
+      if (cursor.advance(PORTION)) return cursor.result();
+      const steppedAt = host.now();
+      await turns.next();
+      const turn = host.now() - steppedAt;
+      if (turn >= BUSY_TURN_MILLISECONDS && mayPause())
+        await pauseOn(host, Math.min(PAUSE_FACTOR * turn, PAUSE_MILLISECONDS_MAX));
+    }
+    return undefined;
+  } finally {
+    cursor.close();
+  }
+}
