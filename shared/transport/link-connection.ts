@@ -47,7 +47,7 @@ import { ClusterGuard } from "./cluster-guard.ts";
 import { EndpointHealth } from "./endpoint-health.ts";
 import { endpointsOf, type Endpoints } from "./endpoints.ts";
 import { FailureDetector } from "./failure-detector.ts";
-import { LinkOutbox } from "./link-outbox.ts";
+import { LinkOutbox, type Hold } from "./link-outbox.ts";
 import {
   BATCH_HEAD_BYTES_MAX,
   BULK_REQUEST_BYTES,
@@ -214,7 +214,7 @@ export class LinkConnection {
       const off = limit({ milliseconds: timeoutMilliseconds, signal, schedule }, (aborted) => {
         this.#isDoubted ||= !aborted;
         // A request that is still queued goes out in the same batch as its cancellation.
-        this.#queue({ kind: "cancel", id }, !aborted);
+        this.#queue({ kind: "cancel", id }, aborted ? "never" : "always");
         const abandoned = { write, cause: signal?.reason };
         this.#settle(id)?.reject(aborted ? cancelledError(abandoned) : deadlineError(abandoned));
       });
@@ -222,10 +222,8 @@ export class LinkConnection {
       const isRead = !write && "op" in request && this.#socket.receivedBytes === undefined;
       const bytes = isRead ? Infinity : frame.length;
       this.#calls.set(id, { write, bytes, off, resolve, reject });
-      this.#outbox.add(
-        frame,
-        isKeyWrite(request) && timeoutMilliseconds >= HELD_TIMEOUT_MILLISECONDS_MIN,
-      );
+      const mayWait = isKeyWrite(request) && timeoutMilliseconds >= HELD_TIMEOUT_MILLISECONDS_MIN;
+      this.#outbox.add(frame, mayWait ? "inSilence" : "never");
       this.#detector?.sent();
     });
   }
@@ -446,8 +444,8 @@ export class LinkConnection {
     });
   }
 
-  #queue(frame: LinkCallFrame, mayWait?: boolean): void {
-    this.#outbox.add(encodeCallFrame(frame), mayWait);
+  #queue(frame: LinkCallFrame, hold?: Hold): void {
+    this.#outbox.add(encodeCallFrame(frame), hold);
   }
 
   #send(frames: readonly Bytes[]): void {

@@ -6,6 +6,9 @@
  * its server pauses, the server would need a multiple of that pause to read them, and renewals would wait behind them.
  * No window prevents that, because a window closes only once responses have got slower.
  *
+ * The cancel of a call that has timed out is held even if the server is not silent. Each comes from its own timer, so
+ * hundreds of them would otherwise leave as hundreds of messages, behind which the next calls would time out too.
+ *
  * A page that is closing runs no more timers, and neither does a Worker's request that has ended. So they hold nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
@@ -20,6 +23,9 @@ import {
   SILENT_MILLISECONDS_MIN,
   UNANSWERED_MESSAGES_MIN,
 } from "./link-tuning.ts";
+
+/** When a frame may be held: never, while the server is silent, or always. */
+export type Hold = "never" | "inSilence" | "always";
 
 export class LinkOutbox {
   /** A handshake takes at least a round trip. That much silence is due to the distance. */
@@ -42,13 +48,17 @@ export class LinkOutbox {
   }
 
   /** A frame that may not wait takes the held ones with it. */
-  add(frame: Bytes, mayWait?: boolean): void {
+  add(frame: Bytes, hold: Hold = "never"): void {
     // A message has the same size limit as a frame.
     if (this.#bytes + frame.length + BATCH_HEAD_BYTES_MAX > frameBytesMax) this.#flush();
     this.#bytes += frame.length;
-    if (this.#frames.push(frame) > 1) {
-      if (!mayWait) this.release();
-    } else if (mayWait && this.#countUnanswered() && !isBrowser() && !isWorkerd()) {
+    const isFirst = this.#frames.push(frame) === 1;
+    // Earlier frames that are not held leave in this microtask, and take this one with them.
+    if (!isFirst && !this.#cancelHold) return;
+    const mayWait = hold === "always" || (hold === "inSilence" && this.#countUnanswered());
+    if (!isFirst) {
+      if (!mayWait) this.#flush();
+    } else if (mayWait && !isBrowser() && !isWorkerd()) {
       this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.#flush());
     } else {
       queueMicrotask(() => this.#flush());

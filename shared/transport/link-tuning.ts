@@ -28,7 +28,7 @@ export const UNANSWERED_MESSAGES_MIN = 4;
 /** The bounds of the time without a response after which writes are held. */
 export const SILENT_MILLISECONDS_MIN = 200;
 export const SILENT_MILLISECONDS_MAX = 1000;
-/** A write is held for at most this time, and only if this much of its timeout is left. */
+/** A frame is held for at most this time, and a write only if this much of its timeout is left. */
 export const HOLD_MILLISECONDS = 300;
 export const HELD_TIMEOUT_MILLISECONDS_MIN = 4000;
 

@@ -1,4 +1,4 @@
-/** Which of a link's calls share a message while its server is silent. */
+/** Which of a link's frames share a message: writes while its server is silent, and the cancels of timeouts. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { EMPTY, utf8 } from "../../../shared/base/bytes.ts";
 import { LinkConnection } from "../../../shared/transport/link-connection.ts";
@@ -113,4 +113,49 @@ test("held writes had no effect if their socket breaks, and leave no timer", asy
   socket.dispatchEvent(new Event("close"));
   expect(await Promise.all(outcomes.slice(20))).toEqual(["unknown", "refused", "refused"]);
   expect([messages.length, vi.getTimerCount()]).toEqual([21, 0]);
+});
+
+/** Returns a link whose calls have just timed out, each from its own timer. */
+async function afterTimeouts(count: number) {
+  const opened = await open();
+  await opened.call(count, { timeoutMilliseconds: 100, gap: 0 });
+  opened.messages.length = 0;
+  await vi.advanceTimersByTimeAsync(100);
+  return opened;
+}
+
+test("the cancels of calls that time out together share a message", async () => {
+  const { messages } = await afterTimeouts(240);
+  await vi.advanceTimersByTimeAsync(300);
+  expect(messages).toHaveLength(1);
+});
+
+test("a write doesn't wait for held cancels, but takes them with it", async () => {
+  const { messages, call } = await afterTimeouts(3);
+  await call(1, { gap: 0 });
+  expect(messages).toEqual([4]);
+});
+
+test("a cancel by the caller's signal leaves at once", async () => {
+  const { link, messages } = await open();
+  const aborter = new AbortController();
+  const options = { timeoutMilliseconds: 10_000, requireLeader: true, signal: aborter.signal };
+  void outcomeOf(link.call(DELETE, options));
+  await vi.advanceTimersByTimeAsync(0);
+  aborter.abort();
+  await vi.advanceTimersByTimeAsync(0);
+  expect(messages).toEqual([1, 1]);
+});
+
+test("closing a link sends its held cancels, and leaves no timer", async () => {
+  const { link, messages } = await afterTimeouts(3);
+  link.close();
+  expect([messages, vi.getTimerCount()]).toEqual([[3], 0]);
+});
+
+test("no cancel waits in a page", async () => {
+  const { messages, call } = await open();
+  vi.stubGlobal("document", {});
+  await call(1, { timeoutMilliseconds: 100, gap: 100 });
+  expect(messages).toEqual([1, 1]);
 });
