@@ -228,11 +228,27 @@ export class Attempts {
 
   /** Gives the key the floor of a write that starts now. Returns undefined if there is none yet. */
   #addFloor(floorless: WriteIdentity): WriteIdentity | undefined {
-    const lane = this.#lanes.begin();
-    if (!lane) return undefined;
-    this.#lanes.end(lane);
-    this.#identity = { ...floorless, floor: lane.floor, isFloorless: false };
+    const floor = this.#currentFloor();
+    if (floor === undefined) return undefined;
+    this.#identity = { ...floorless, floor, isFloorless: false };
     return this.#identity;
+  }
+
+  /** Returns the key with the floor of a write that starts now, unless its own is higher. */
+  withCurrentFloor(key: WriteIdentity): WriteIdentity {
+    return { ...key, floor: Math.max(key.floor, this.#currentFloor() ?? 0) };
+  }
+
+  /** Raises the key's floor if no attempt has had an effect, because the write is then as good as new. */
+  raiseFloor(): void {
+    if (this.#identity && this.#usesLane && !this.#uncertain)
+      this.#identity = this.withCurrentFloor(this.#identity);
+  }
+
+  #currentFloor(): number | undefined {
+    const lane = this.#lanes.begin();
+    if (lane) this.#lanes.end(lane);
+    return lane?.floor;
   }
 
   /** Hands the idempotency key over if an attempt may still be applied. */

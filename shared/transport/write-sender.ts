@@ -91,12 +91,17 @@ export class WriteSender {
   }
 
   async #send(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
-    const { line, isOrdered } = attempt;
-    const key = attempt.attempts.identity(attempt.signal);
+    const { line, attempts, isOrdered } = attempt;
+    // If the store has forgotten a write's floor, it also refuses all writes behind that one. With their old floors,
+    // they would then fail one by one, each taking the rest with it. So resent writes and fences get the current floor.
+    if (line.keepsOrder) attempts.raiseFloor();
+    const key = attempts.identity(attempt.signal);
     const { fences, after } = this.#order.send(write, line, key);
-    const fencing = fences.map((fence) =>
-      this.#fence(fence.write, attempt.sendEmpty({ ...fence.identity, isOrdered })),
-    );
+    const fencing = fences.map((fence) => {
+      // A floor only prevents that a write is applied twice, which is harmless for a fence.
+      const identity = attempts.withCurrentFloor(fence.identity);
+      return this.#fence(fence.write, attempt.sendEmpty({ ...identity, isOrdered }));
+    });
     // A fence's failure matters only if the write is refused because of it.
     for (const each of fencing) each.catch(() => undefined);
     const response = attempt.send(key && line.keepsOrder ? { ...key, after, isOrdered } : key);
