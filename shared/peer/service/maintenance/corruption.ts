@@ -15,6 +15,7 @@
  */
 import { findDamage, StorageDamage } from "../../../base/storage-damage.ts";
 import { openScrub } from "../../../mvcc/scrub.ts";
+import type { StepBudget } from "../../../mvcc/store.ts";
 import type { PeerCall, PeerReply } from "../../../wire/peer-call.ts";
 import { SINCE } from "../../../wire/versions.ts";
 import type { Duty } from "../../duty.ts";
@@ -30,6 +31,11 @@ import {
 import { lastRoutineRevision, nextRoutineRevision } from "./routine-check.ts";
 
 type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" }>;
+
+interface Pace {
+  /** Whether the scrub yields to calls. It doesn't once damage is suspected. */
+  readonly yields: boolean;
+}
 
 /** The least time for another member's hash, as in etcd. */
 const HASH_MILLISECONDS = 30_000;
@@ -78,7 +84,7 @@ export class Corruption implements Duty {
   start(): void {
     const config = this.#config;
     if (this.#checksByRevision) this.#planByRevision();
-    else this.#repeat(config.storageCheckMilliseconds, () => this.#checkInBackground());
+    else this.#repeat(config.storageCheckMilliseconds, () => this.#checkFully({ yields: true }));
     this.#repeat(config.corruptCheckMilliseconds, async () => {
       await this.#checkAsAsked(0);
     });
@@ -130,7 +136,7 @@ export class Corruption implements Duty {
     const isPlanned = this.#dueRevision < Infinity;
     const pause = this.#context.host.now() - this.#checkedAt;
     if (isPlanned && pause >= this.#config.storageCheckMilliseconds)
-      this.#checkWhileAwake(() => this.#checkInBackground());
+      this.#checkWhileAwake(() => this.#checkFully({ yields: false }));
   }
 
   /**
@@ -175,21 +181,19 @@ export class Corruption implements Duty {
   async #checkRoutinely(): Promise<unknown> {
     const { state } = this.#context;
     const revision = lastRoutineRevision(state.store.revision);
-    if (revision < state.store.compactRevision) return this.#checkInBackground();
+    if (revision < state.store.compactRevision) return this.#checkFully({ yields: false });
     const question = { revision, patienceMilliseconds: HASH_MILLISECONDS, isRoutine: true };
     const comparison = await this.#comparison.compare(question);
     if (comparison === undefined) return undefined;
-    if (comparison.verdict.kind !== "equal") return this.#checkInBackground();
+    if (comparison.verdict.kind !== "equal") return this.#checkFully({ yields: false });
     this.#count(comparison);
-    return this.#comparison.read(openScrub(state.backend), () => true);
+    return this.#scrub({ yields: true });
   }
 
   /** Returns the pause that keeps the check within its share of the time. */
-  async #checkInBackground(): Promise<number> {
-    const { host, state } = this.#context;
-    const began = host.now();
-    await this.#comparison.read(openScrub(state.backend));
-    const scrubMilliseconds = host.now() - began;
+  async #checkFully(pace: Pace): Promise<number> {
+    const { state } = this.#context;
+    const scrubMilliseconds = await this.#scrub(pace);
     const members = state.members.members.length;
     const question = { revision: 0, patienceMilliseconds: HASH_MILLISECONDS };
     const comparison = members > 1 ? await this.#comparison.compare(question) : undefined;
@@ -199,6 +203,21 @@ export class Corruption implements Duty {
     }
     // This member also computes a hash for the check of each other one.
     return PAUSE_FACTOR * (scrubMilliseconds + members * (comparison?.milliseconds ?? 0));
+  }
+
+  /** Returns the time of its steps, without the pauses between them. */
+  async #scrub({ yields }: Pace): Promise<number> {
+    const { host, state } = this.#context;
+    const scrub = openScrub(state.backend);
+    let milliseconds = 0;
+    const advance = (budget: StepBudget): boolean => {
+      const began = host.now();
+      const isDone = scrub.advance(budget);
+      milliseconds += host.now() - began;
+      return isDone;
+    };
+    await this.#comparison.read({ ...scrub, advance }, yields ? () => true : undefined);
+    return milliseconds;
   }
 
   /** A check of etcd's flags. Returns true if every member could be compared. */

@@ -18,7 +18,8 @@ import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
 import { runCursor } from "../kv/range-reader.ts";
 import { type Verdict, verdictOf } from "./hash-verdict.ts";
-import { lastRoutineRevision, readYielding } from "./routine-check.ts";
+import { lastRoutineRevision } from "./routine-check.ts";
+import { readYielding } from "./yielding-read.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;

@@ -168,6 +168,25 @@ test("the background check reads the tables that no hash covers", async () => {
   expect(doubters()).toEqual([odd.id]);
 });
 
+test("a busy member's scrub pauses, and those pauses don't count as its work", async () => {
+  const { clock, cluster, settled } = await startDriven({ members: 1 });
+  const member = cluster.member(0);
+  await settled(Promise.all(Array.from({ length: 3000 }, () => put(member, "z", "v"))));
+  const scan = member.backend.scan.bind(member.backend);
+  const reached: Record<string, number[]> = { meta: [], auth: [] };
+  vi.spyOn(member.backend, "scan").mockImplementation((table, options, visit) => {
+    reached[table]?.push(clock.now());
+    scan(table, options, visit);
+  });
+  vi.spyOn(clock, "defer").mockImplementation((callback) => void clock.schedule(50, callback));
+  await clock.advance(2 * CHECKED_MILLISECONDS + 10_000);
+  const [began = NaN, beganAgain = NaN] = reached["meta"] ?? [];
+  const [ended = NaN] = reached["auth"] ?? [];
+  // Six steps read the 6000 rows, and each turn of 50 ms is followed by a pause of a second.
+  expect(ended - began).toBe(6 * 1050);
+  expect(beganAgain - ended).toBe(DEFAULT_UPKEEP.storageCheckMilliseconds);
+});
+
 test("members that may sleep check after many writes, and never while they are idle", async () => {
   const { clock, odd, write, doubters } = await start({}, { sleeps: true });
   damage(odd);

@@ -11,7 +11,7 @@ import { Corruption } from "../../../../../shared/peer/service/maintenance/corru
 import { HashComparison } from "../../../../../shared/peer/service/maintenance/hash-comparison.ts";
 import { RevisionTrail } from "../../../../../shared/peer/state/revision-trail.ts";
 
-/** A member of two, on which each step of a long read takes ten seconds. */
+/** A member of two, on which each scan takes ten seconds. */
 function slowMember() {
   const backend = new MemoryBackend();
   const store = createStore(backend);
@@ -23,12 +23,14 @@ function slowMember() {
     }
   });
   let now = 0;
+  const scan = backend.scan.bind(backend);
+  vi.spyOn(backend, "scan").mockImplementation((table, options, visit) => {
+    now += 10_000;
+    scan(table, options, visit);
+  });
   const host = {
     now: () => now,
-    defer(step: () => void) {
-      now += 10_000;
-      queueMicrotask(step);
-    },
+    defer: (step: () => void) => queueMicrotask(step),
     schedule: vi.fn((_milliseconds: number, _callback: () => void) => () => {}),
     transport: { call: vi.fn(async () => ({ kind: "hashKv" })) },
   };
