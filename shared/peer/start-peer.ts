@@ -464,7 +464,8 @@ class RunningPeer implements Peer {
     if (call.kind === "diskReport") {
       return guardCalls(this.#storage, "none")(async () => this.#stall.respond())();
     }
-    if (call.kind !== "hashKv" && call.kind !== "position") return this.#leases.respond(call);
+    if (call.kind !== "hashKv" && call.kind !== "position" && call.kind !== "outvoted")
+      return this.#leases.respond(call);
     return guardCalls(this.#storage, "none")(() => this.#corruption.respond(call))();
   }
 

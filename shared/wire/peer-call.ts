@@ -96,6 +96,8 @@ export type PeerCall =
   | { readonly kind: "hashKv"; readonly revision: number }
   /** Gives the sender's position, and asks for the receiver's at the same index. */
   | { readonly kind: "position"; readonly position: StorePosition }
+  /** Says that a majority has another hash, so that the receiver checks itself. The reply is an empty `position`. */
+  | { readonly kind: "outvoted" }
   /** A member whose disk is slow asks whether the receiver's is better. */
   | { readonly kind: "diskReport" }
   /**

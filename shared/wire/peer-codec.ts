@@ -54,9 +54,10 @@ import { packEntries, unpackEntries } from "./raft-codec.ts";
 const ACQUAINTANCES: readonly ("not" | Acquaintance)[] = ["not", "met", "early", "took"];
 
 /**
- * Members of 0.5.0 close the link at an unknown call, so two later calls travel as ones that they know.
- * `position` is `learnersReady` that names member 1 twice, which they refuse. `diskReport` is `hashKv`
- * for a revision that no store reaches: they respond without a hash, or refuse if they refuse clients too.
+ * Members of 0.5.0 close the link at an unknown call, so three later calls travel as ones that they know.
+ * `position` is `learnersReady` that names member 1 twice, which they refuse. `outvoted` is the same, without a
+ * position after that. `diskReport` is `hashKv` for a revision that no store reaches: they respond without a hash,
+ * or refuse if they refuse clients too.
  */
 const POSITION_PREFIX: readonly bigint[] = [1n, 1n];
 const DISK_REPORT_REVISION = Number.MAX_SAFE_INTEGER;
@@ -238,6 +239,8 @@ function callToCbor(call: PeerCall): unknown {
       return [3, call.revision];
     case "position":
       return [6, [...POSITION_PREFIX, ...positionToIds(call.position)]];
+    case "outvoted":
+      return [6, POSITION_PREFIX];
     case "diskReport":
       return [3, DISK_REPORT_REVISION];
     case "members":
@@ -338,7 +341,10 @@ function readCallOf(tag: number, fields: FieldReader): PeerCall {
     case 6: {
       const members = fields.list((id) => uint64Of(id, "member"));
       if (POSITION_PREFIX.every((id, place) => members[place] === id)) {
-        return { kind: "position", position: positionOfIds(members.slice(POSITION_PREFIX.length)) };
+        const ids = members.slice(POSITION_PREFIX.length);
+        return ids.length === 0
+          ? { kind: "outvoted" }
+          : { kind: "position", position: positionOfIds(ids) };
       }
       return members[0] === 0n ? deadlinesOfIds(members) : { kind: "learnersReady", members };
     }

@@ -144,6 +144,7 @@ const frames: readonly PeerFrame[] = [
   },
   { kind: "call", id: 5, call: { kind: "purge", index: 9, texts: [Uint8Array.of(1, 2, 3, 4)] } },
   { kind: "reply", id: 5, reply: { kind: "purge", status: "failed", detail: "catches up" } },
+  { kind: "call", id: 5, call: { kind: "outvoted" } },
   { kind: "call", id: 5, call: { kind: "diskReport" } },
   { kind: "reply", id: 5, reply: { kind: "diskReport", keepsUp: true, volunteers: false } },
   {

@@ -8,7 +8,7 @@
  * alarm stops all writes, and names member 0, as in etcd.
  *
  * A member that may sleep makes a cheaper routine check (`routine-check.ts`), and the full one only if
- * that finds a difference.
+ * that finds a difference, or if another member tells it of one.
  *
  * etcd's flags add checks. These raise the alarm whenever a difference won't be repaired: also while
  * the deciding voter is down, and for an odd member whose release can't refill.
@@ -30,7 +30,7 @@ import {
 } from "./hash-comparison.ts";
 import { lastRoutineRevision, nextRoutineRevision } from "./routine-check.ts";
 
-type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" }>;
+type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" | "outvoted" }>;
 
 interface Pace {
   /** Whether the scrub yields to calls. It doesn't once damage is suspected. */
@@ -56,7 +56,7 @@ export class Corruption implements Duty {
   #compared = -1;
   /** The revision at which a member that may sleep checks next. */
   #dueRevision = Infinity;
-  /** When a member that may sleep began its last check. */
+  /** When a member that may sleep ended its last full check. It is infinite during one. */
   #checkedAt = -Infinity;
   #completeCount = 0;
   #incompleteInRow = 0;
@@ -97,16 +97,11 @@ export class Corruption implements Duty {
 
   applied(): void {
     this.#comparison.applied();
-    if (this.#context.state.store.revision >= this.#dueRevision)
-      this.#checkWhileAwake(() => this.#checkRoutinely());
-  }
-
-  #checkWhileAwake(check: () => Promise<unknown>): void {
-    this.#checkedAt = this.#context.host.now();
+    if (this.#context.state.store.revision < this.#dueRevision) return;
     this.#dueRevision = Infinity;
     // A sole voter would pay for reading all its rows, and has nobody to refill from.
     if (this.#context.state.members.members.length === 1) return this.#planByRevision();
-    void check()
+    void this.#checkRoutinely()
       .catch((error: unknown) => this.#failed(error))
       .then(() => this.#planByRevision());
   }
@@ -118,25 +113,34 @@ export class Corruption implements Duty {
     this.#timers.clear();
   }
 
-  /** Serves another member's request for a hash or a position. */
+  /** Serves another member's part of a comparison. */
   async respond(call: ComparisonCall): Promise<PeerReply> {
     if (call.kind === "hashKv") {
       return { kind: "hashKv", result: await this.#comparison.respond(call.revision) };
     }
+    if (call.kind === "outvoted") {
+      this.#suspect();
+      return { kind: "position", position: undefined };
+    }
     const position = await this.#comparison.positionAt(call.position.index);
-    if (position !== undefined && !isSamePosition(position, call.position)) this.#checkEarly();
+    // A member whose revision has fallen behind may never reach the one at which its check is due.
+    if (position !== undefined && !isSamePosition(position, call.position)) this.#suspect();
     return { kind: "position", position };
   }
 
   /**
-   * A member whose revision has fallen behind may never reach the one at which its check is due. The pause
-   * keeps two members that differ from starting each other's checks without end.
+   * Starts a full check at a member that may sleep, and so has no timer for one. The pause keeps two members that
+   * differ from starting each other's checks without end.
    */
-  #checkEarly(): void {
-    const isPlanned = this.#dueRevision < Infinity;
-    const pause = this.#context.host.now() - this.#checkedAt;
-    if (isPlanned && pause >= this.#config.storageCheckMilliseconds)
-      this.#checkWhileAwake(() => this.#checkFully({ yields: false }));
+  #suspect(): void {
+    const { host } = this.#context;
+    const interval = this.#config.storageCheckMilliseconds;
+    if (!this.#checksByRevision || this.#isStopped || interval <= 0) return;
+    if (host.now() - this.#checkedAt < interval) return;
+    this.#checkedAt = Infinity;
+    void this.#checkFully({ yields: false })
+      .catch((error: unknown) => this.#failed(error))
+      .then(() => (this.#checkedAt = host.now()));
   }
 
   /**
@@ -178,16 +182,20 @@ export class Corruption implements Duty {
   }
 
   /** A routine check decides nothing, because a busy member's hash may come too late for it. */
-  async #checkRoutinely(): Promise<unknown> {
+  async #checkRoutinely(): Promise<void> {
     const { state } = this.#context;
+    const { compactRevision } = state.store;
     const revision = lastRoutineRevision(state.store.revision);
-    if (revision < state.store.compactRevision) return this.#checkFully({ yields: false });
+    if (revision < compactRevision) return this.#suspect();
     const question = { revision, patienceMilliseconds: HASH_MILLISECONDS, isRoutine: true };
     const comparison = await this.#comparison.compare(question);
-    if (comparison === undefined) return undefined;
-    if (comparison.verdict.kind !== "equal") return this.#checkFully({ yields: false });
+    if (comparison === undefined) return;
+    // Members with another stride begin their hashes only when asked. After a compaction, those can't be compared.
+    const isSpoiled =
+      comparison.fingerprints.size === 1 && state.store.compactRevision !== compactRevision;
+    if (isSpoiled || comparison.verdict.kind !== "equal") return this.#suspect();
     this.#count(comparison);
-    return this.#scrub({ yields: true });
+    await this.#scrub({ yields: true });
   }
 
   /** Returns the pause that keeps the check within its share of the time. */
@@ -216,7 +224,8 @@ export class Corruption implements Duty {
       milliseconds += host.now() - began;
       return isDone;
     };
-    await this.#comparison.read({ ...scrub, advance }, yields ? () => true : undefined);
+    const timed = { ...scrub, advance };
+    await (yields ? this.#comparison.yielding.run(timed) : this.#comparison.read(timed));
     return milliseconds;
   }
 
@@ -267,6 +276,8 @@ export class Corruption implements Duty {
         members,
         revision,
       });
+      // The odd member's own comparison may have gone without the others' hashes, or been lost in a restart.
+      if (this.#checksByRevision) for (const id of verdict.odd) this.#comparison.tellOutvoted(id);
       return true;
     }
     if (verdict.kind === "split") this.#alarm(0n, comparison);

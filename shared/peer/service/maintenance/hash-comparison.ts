@@ -19,10 +19,12 @@ import type { ServiceContext } from "../context.ts";
 import { runCursor } from "../kv/range-reader.ts";
 import { type Verdict, verdictOf } from "./hash-verdict.ts";
 import { lastRoutineRevision } from "./routine-check.ts";
-import { readYielding } from "./yielding-read.ts";
+import { YieldingReads } from "./yielding-reads.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
+/** A routine hash's time includes its pauses, and a call to a hung member keeps this one from sleeping. */
+const ROUTINE_PATIENCE_MILLISECONDS_MAX = 900_000;
 /** How long a lagging member waits to reach the requested revision or index. */
 const BEHIND_MILLISECONDS = 1000;
 const POLL_MILLISECONDS = 50;
@@ -46,6 +48,7 @@ interface RoutineHash {
   /** That of the state at its start. */
   readonly replacements: number;
   readonly result: Promise<HashResult | undefined>;
+  isRunning: boolean;
 }
 
 export interface Comparison {
@@ -77,6 +80,7 @@ function fingerprintOf({ hashRevision, compactRevision, hash }: HashResult): str
 }
 
 export class HashComparison {
+  readonly yielding: YieldingReads;
   readonly #context: ServiceContext;
   /** The readers of the hashes in progress, with the compacted revision at their start. */
   readonly #readers = new Map<PinningReader, number>();
@@ -85,6 +89,7 @@ export class HashComparison {
 
   constructor(context: ServiceContext) {
     this.#context = context;
+    this.yielding = new YieldingReads(context);
   }
 
   /**
@@ -100,20 +105,27 @@ export class HashComparison {
 
   stop(): void {
     this.#isStopped = true;
+    this.yielding.stop();
   }
 
   /** Serves another member's request for a hash. */
   async respond(revision: number): Promise<HashResult | undefined> {
-    const { host, state } = this.#context;
-    const { store } = state;
+    const { store } = this.#context.state;
     if (revision > store.revision) await this.#catchUp(() => revision <= store.revision);
-    // The call doesn't say which check it serves. But only a routine one asks for such a past revision as a rule.
-    const isPast = revision > 0 && revision < store.revision;
-    const isRoutine =
-      isPast && revision === lastRoutineRevision(revision) && !sleepTraits(host).worksWhenIdle;
-    if (!isRoutine) return this.#ownHash(revision);
+    if (!this.#isRoutineRequest(revision)) return this.#ownHash(revision);
     // A member that stays busy would otherwise get one more slow hash with each of the others' checks.
-    return this.#readers.size > 0 ? this.#keptHash(revision) : this.#routineHash(revision);
+    return this.#routine?.isRunning ? this.#keptHash(revision) : this.#routineHash(revision);
+  }
+
+  /**
+   * A request doesn't say which check it serves, so its revision must tell. Other checks ask for their sender's current
+   * revision. If that happens to be a routine one at a busy member, the response may be too late for them.
+   */
+  #isRoutineRequest(revision: number): boolean {
+    const { host, state } = this.#context;
+    if (sleepTraits(host).worksWhenIdle) return false;
+    const isPast = revision > 0 && revision < state.store.revision;
+    return isPast && revision === lastRoutineRevision(revision);
   }
 
   /** Serves another member's request for a position. */
@@ -121,6 +133,11 @@ export class HashComparison {
     const { state } = this.#context;
     await this.#catchUp(() => index <= state.appliedIndex);
     return state.trail.at(index);
+  }
+
+  /** Tells a member that a majority has another hash. If that is lost, the next check tells it again. */
+  tellOutvoted(member: bigint): void {
+    void this.#call(member, { kind: "outvoted" }, { patienceMilliseconds: BEHIND_MILLISECONDS });
   }
 
   async #catchUp(isReached: () => boolean): Promise<void> {
@@ -153,10 +170,13 @@ export class HashComparison {
     const revision = own.hashRevision;
     const patienceMilliseconds = Math.max(
       question.patienceMilliseconds,
-      HASH_PATIENCE * milliseconds,
+      Math.min(
+        HASH_PATIENCE * milliseconds,
+        isRoutine ? ROUTINE_PATIENCE_MILLISECONDS_MAX : Infinity,
+      ),
     );
     const patient = { ...question, patienceMilliseconds };
-    const asked = others.map(async ({ id, told }): Promise<Testimony> => {
+    const ask = async ({ id, told }: (typeof others)[number]): Promise<Testimony> => {
       const hash = await this.#hashAt(
         id,
         { revision, compactRevision: own.compactRevision },
@@ -167,8 +187,12 @@ export class HashComparison {
       const isOlder =
         reply?.kind === "refused" ? reply.reason === "notLeader" : reply !== undefined;
       return { id, hash, position: undefined, isOlder };
-    });
-    const result = await this.#weigh({ hash: own, position }, await Promise.all(asked), patient);
+    };
+    // A routine hash may take long, and an object has few connections. So those calls leave one at a time.
+    const testimonies: Testimony[] = [];
+    if (isRoutine) for (const other of others) testimonies.push(await ask(other));
+    else testimonies.push(...(await Promise.all(others.map(ask))));
+    const result = await this.#weigh({ hash: own, position }, testimonies, patient);
     if (this.#isStopped || state.replacements !== replacements) return undefined;
     return { ...result, revision, milliseconds };
   }
@@ -245,14 +269,8 @@ export class HashComparison {
     return own !== undefined && own.hash !== other.hash;
   }
 
-  /**
-   * Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state.
-   * With `mayPause`, the read yields to other work (`readYielding`).
-   */
-  async read<Result>(
-    cursor: Cursor<Result>,
-    mayPause?: () => boolean,
-  ): Promise<Result | undefined> {
+  /** Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state. */
+  async read<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
     const { state, turns } = this.#context;
     const stoppable: Required<Cursor<Result | undefined>> = {
       get heldBytes() {
@@ -265,7 +283,6 @@ export class HashComparison {
       result: () => (this.#isStopped ? undefined : cursor.result()),
       close: () => cursor.close(),
     };
-    if (mayPause) return readYielding(stoppable, this.#context, mayPause);
     try {
       return await runCursor(stoppable, state, turns);
     } catch (error) {
@@ -283,9 +300,14 @@ export class HashComparison {
   }
 
   #routineHash(revision: number): RoutineHash["result"] {
+    const kept = this.#keptHash(revision);
+    if (kept) return kept;
     const { replacements } = this.#context.state;
-    const result = this.#keptHash(revision) ?? this.#ownHash(revision, { yields: true });
-    this.#routine = { revision, replacements, result };
+    const result = this.#ownHash(revision, { yields: true }).finally(() => {
+      routine.isRunning = false;
+    });
+    const routine: RoutineHash = { revision, replacements, result, isRunning: true };
+    this.#routine = routine;
     return result;
   }
 
@@ -305,7 +327,7 @@ export class HashComparison {
       },
     };
     // A pin takes memory and holds up the compaction, so a pinned hash makes no pauses.
-    return this.read(cursor, yields ? () => !reader.isPinned : undefined);
+    return yields ? this.yielding.run(cursor, () => !reader.isPinned) : this.read(cursor);
   }
 
   /** Returns undefined unless the member's hash covers exactly these revisions. */
@@ -330,7 +352,11 @@ export class HashComparison {
   }
 
   /** Resolves to undefined without a response. */
-  async #call(member: bigint, call: PeerCall, question: Question): Promise<PeerReply | undefined> {
+  async #call(
+    member: bigint,
+    call: PeerCall,
+    question: Omit<Question, "revision">,
+  ): Promise<PeerReply | undefined> {
     const { host } = this.#context;
     const { patienceMilliseconds, connectMilliseconds = 0 } = question;
     const connectUntil = host.now() + connectMilliseconds;

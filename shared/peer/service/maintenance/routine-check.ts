@@ -5,7 +5,7 @@
  *
  * - Its cost for each write doesn't grow with the store (`nextRoutineRevision`).
  * - All members hash the same revision, so each computes one hash for its own check and the others'.
- * - Its reads yield to other work (`yielding-read.ts`).
+ * - Its reads yield to other work (`yielding-reads.ts`).
  */
 import type { MvccStore } from "../../../mvcc/store.ts";
 
@@ -15,7 +15,7 @@ const STRIDE_REVISIONS_PER_KEY = 16;
 
 /**
  * Returns the revision at which the next check is due. A check reads all keys and the whole history, so the
- * stride grows with both. It is a power of two, so members agree on it although they plan at different times.
+ * stride grows with both. It is a power of two, so members mostly agree on it although they plan at different times.
  */
 export function nextRoutineRevision(
   store: Pick<MvccStore, "revision" | "compactRevision" | "keysAlive">,

@@ -5,8 +5,10 @@
  */
 import { describe, expect, test, vi } from "vitest";
 import { DiskRecord } from "../../../../../shared/peer/admission/disk-record.ts";
+import type { Host } from "../../../../../shared/peer/host.ts";
 import { nextRoutineRevision } from "../../../../../shared/peer/service/maintenance/routine-check.ts";
 import { OWN_CALL } from "../../../../../shared/peer/services.ts";
+import { startPeer } from "../../../../../shared/peer/start-peer.ts";
 import type { InProcessMember } from "../../../../support/peers/in-process-cluster.ts";
 import { releasedPeer } from "../../../../support/peers/released-peer.ts";
 import { hasLastRelease } from "../../../../workerd-cluster/scripts.ts";
@@ -15,17 +17,39 @@ import { put, startDriven } from "../../driven-cluster.ts";
 const STRIDE = 16_384;
 const released = hasLastRelease() ? await releasedPeer() : undefined;
 
+/** The network in memory lets a call wait for ever. */
+function timeCallsOut(host: Host): void {
+  const call = host.transport.call.bind(host.transport);
+  host.transport.call = (to, asked, milliseconds) =>
+    new Promise((resolve, reject) => {
+      const cancel = host.schedule(milliseconds, () => reject(new Error("timed out")));
+      call(to, asked, milliseconds).finally(cancel).then(resolve, reject);
+    });
+}
+
 /** Returns a cluster whose next 100 writes start a check. Its last `older` members run the last release. */
 async function justBeforeCheck({ older = 0 } = {}) {
+  /** How long a turn of the event loop takes at each member. */
+  const turns = new Map<bigint, number>();
   const driven = await startDriven({
     members: 3,
     sleeps: true,
-    startPeerOf: (id) => (id > 3 - older ? released : undefined),
+    startPeerOf: (id) => (host, config) => {
+      const defer = host.defer.bind(host);
+      host.defer = (run) => {
+        const turn = turns.get(id);
+        return turn === undefined ? defer(run) : void host.schedule(turn, run);
+      };
+      timeCallsOut(host);
+      return ((id > 3 - older && released) || startPeer)(host, config);
+    },
   });
   const { cluster, settled } = driven;
-  const [first] = cluster.members as [InProcessMember];
+  const [first, ...others] = cluster.members as [InProcessMember, InProcessMember];
   const write = (count: number) =>
-    settled(Promise.all(Array.from({ length: count }, (_, key) => put(first, `k${key % 9}`, "v"))));
+    settled(
+      Promise.all(Array.from({ length: count }, (_, key) => put(others[0], `k${key % 9}`, "v"))),
+    );
   for (let round = 0; round < 16; round += 1) await write(1020);
   const historyRows = cluster.members.map(() => 0);
   for (const [place, { backend }] of cluster.members.entries()) {
@@ -37,17 +61,17 @@ async function justBeforeCheck({ older = 0 } = {}) {
       }),
     );
   }
-  /** Makes each turn of the event loop take this long, and returns the function that ends that. */
-  const load = (milliseconds: number) => {
-    const { clock } = driven;
-    const spy = vi.spyOn(clock, "defer");
-    spy.mockImplementation((callback) => void clock.schedule(milliseconds, callback));
-    return () => spy.mockRestore();
+  /** Makes the members' turns take this long, and returns the function that ends that. */
+  const load = (milliseconds: number, members: readonly InProcessMember[] = cluster.members) => {
+    for (const { id } of members) turns.set(id, milliseconds);
+    return () => turns.clear();
   };
   const complete = () => cluster.members.map(({ peer }) => peer.counts().comparisons.complete);
   const doubters = () =>
     cluster.members.filter(({ record }) => DiskRecord.stored(record)?.history.count === 1);
-  return { ...driven, first, write, historyRows, load, complete, doubters };
+  const compact = (revision: number) =>
+    settled(others[0].peer.services.kv.compact({ revision, physical: false }, OWN_CALL));
+  return { ...driven, first, others, compact, write, historyRows, load, complete, doubters };
 }
 
 /** Changes a value behind the member's back, in a way that no checksum shows. */
@@ -88,12 +112,93 @@ test("damage is found at members that stay busy", async () => {
   expect(doubters()).toEqual([first]);
 });
 
-test("a hash that a compaction has pinned makes no more pauses", async () => {
-  const { clock, settled, first, write, load, complete } = await justBeforeCheck();
+test("a damaged member that got no hash from its busy peers learns of it from them", async () => {
+  const { clock, first, others, write, load, doubters } = await justBeforeCheck();
+  damage(first);
+  const calm = load(50, others);
+  await write(100);
+  await clock.advance(70_000);
+  expect(first.peer.counts().comparisons).toMatchObject({ complete: 0, incompleteInRow: 1 });
+  calm();
+  await clock.advance(5000);
+  expect(doubters()).toEqual([first]);
+});
+
+test("so does one whose own check has ended with a restart", async () => {
+  const { clock, first, write, load, doubters } = await justBeforeCheck();
+  damage(first);
+  const calm = load(50);
+  await write(100);
+  await clock.advance(20_000);
+  first.crash();
+  first.start();
+  calm();
+  await write(1);
+  await clock.advance(5000);
+  expect(doubters()).toEqual([first]);
+});
+
+test("a member with another stride is checked although a compaction spoils its routine hash", async () => {
+  const { clock, settled, first, write, compact, load, doubters } = await justBeforeCheck();
+  for (let round = 0; round < 2; round += 1) {
+    await write(round === 0 ? 100 : STRIDE);
+    await clock.advance(2000);
+  }
+  // The others have planned a stride of four. After a compaction and a restart, this member plans one.
+  await compact(2 * STRIDE - 4000);
+  await clock.advance(2000);
+  first.crash();
+  first.start();
+  await settled(first.peer.ready());
+  await write(STRIDE - 100);
+  damage(first);
+  const calm = load(50);
+  await write(100);
+  await clock.advance(20_000);
+  await compact(2 * STRIDE);
+  calm();
+  await clock.advance(10_000);
+  expect(doubters()).toEqual([first]);
+});
+
+test("three different hashes raise the alarm", async () => {
+  const { clock, settled, first, others, write } = await justBeforeCheck();
+  damage(first);
+  damage(others[0]);
+  damage(others[0]);
+  await write(100);
+  await clock.advance(5000);
+  const { alarms } = await settled(first.peer.services.maintenance.status(OWN_CALL));
+  expect(alarms).toEqual([{ member: 0n, alarm: "corrupt" }]);
+});
+
+test("another check's hash doesn't yield, so the check before a copy gets it in time", async () => {
+  const { clock, cluster, settled, write, load } = await justBeforeCheck();
+  load(25);
+  await write(100);
+  const askedAt = clock.now();
+  const call = { kind: "hashKv", revision: STRIDE + 1 } as const;
+  const reply = cluster.network.attach("9").call("1", call, 1500);
+  expect(await settled(reply)).toMatchObject({ result: { hashRevision: STRIDE + 1 } });
+  expect(clock.now() - askedAt).toBeLessThan(1500);
+});
+
+test("the scrub after the hash yields too", async () => {
+  const { clock, write, historyRows, load, complete } = await justBeforeCheck();
   load(50);
   await write(100);
-  const compaction = { revision: STRIDE + 10, physical: false };
-  await settled(first.peer.services.kv.compact(compaction, OWN_CALL));
+  await clock.until(() => complete().every((count) => count === 1), 200_000);
+  await clock.advance(10_000);
+  expect(Math.max(...historyRows)).toBeLessThan(1.1 * STRIDE);
+  await clock.advance(30_000);
+  expect(Math.min(...historyRows)).toBeGreaterThan(2 * STRIDE);
+});
+
+test("a hash that a compaction has pinned makes no more pauses", async () => {
+  const { clock, compact, write, load, complete } = await justBeforeCheck();
+  load(50);
+  await write(100);
+  await compact(STRIDE + 10);
   await clock.advance(20_000);
   expect(complete()).toEqual([1, 1, 1]);
 });

@@ -1,0 +1,56 @@
+/** A yielding read pauses after slow turns only, and always closes its cursor. */
+import { expect, test, vi } from "vitest";
+import type { ServiceContext } from "../../../../../shared/peer/service/context.ts";
+import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
+import { YieldingReads } from "../../../../../shared/peer/service/maintenance/yielding-reads.ts";
+import { ManualClock } from "../../../../support/peers/clocks.ts";
+
+/** Starts a read of three steps, at a member whose turns take this long. */
+function startRead(turnMilliseconds: number) {
+  const clock = new ManualClock();
+  const host = {
+    now: () => clock.now(),
+    schedule: (milliseconds: number, run: () => void) => clock.schedule(milliseconds, run),
+    defer: (run: () => void) => void clock.schedule(turnMilliseconds, run),
+  };
+  const state = { replacements: 0 };
+  const context = { host, state, turns: new ReadScheduler(host) };
+  const reads = new YieldingReads(context as unknown as ServiceContext);
+  const began = clock.now();
+  const steps: number[] = [];
+  const close = vi.fn();
+  const advance = () => steps.push(clock.now() - began) === 3;
+  const result = reads.run({ advance, result: () => "read", close });
+  return { clock, state, reads, steps, close, result };
+}
+
+test.for([
+  { turn: 19, expected: [0, 19, 38] },
+  { turn: 20, expected: [0, 420, 840] },
+  { turn: 1000, expected: [0, 6000, 12_000] },
+])("with turns of $turn ms, it steps at $expected", async ({ turn, expected }) => {
+  const { clock, steps, close, result } = startRead(turn);
+  await clock.advance(20_000);
+  expect(steps).toEqual(expected);
+  expect(await result).toBe("read");
+  expect(close).toHaveBeenCalledOnce();
+});
+
+test("it takes no step after a snapshot has replaced the state", async () => {
+  const { clock, state, steps, close, result } = startRead(50);
+  await clock.advance(100);
+  state.replacements += 1;
+  await clock.advance(5000);
+  expect(await result).toBeUndefined();
+  expect(steps).toEqual([0]);
+  expect(close).toHaveBeenCalledOnce();
+});
+
+test.for([10, 100])("a stop after %i ms ends it with the turn, not with the pause", async (at) => {
+  const { clock, reads, steps, close } = startRead(50);
+  await clock.advance(at);
+  reads.stop();
+  await clock.advance(50);
+  expect(steps).toEqual([0]);
+  expect(close).toHaveBeenCalledOnce();
+});
