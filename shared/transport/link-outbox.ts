@@ -56,10 +56,8 @@ export class LinkOutbox {
     // Earlier frames that are not held leave in this microtask, and take this one with them.
     if (!isFirst && !this.#cancelHold) return;
     const mayWait = hold === "always" || (hold === "inSilence" && this.#countUnanswered());
-    if (!isFirst) {
-      if (!mayWait) this.#flush();
-    } else if (mayWait && !isBrowser() && !isWorkerd()) {
-      this.#cancelHold = this.#schedule(HOLD_MILLISECONDS, () => this.#flush());
+    if (mayWait && !isBrowser() && !isWorkerd()) {
+      this.#cancelHold ??= this.#schedule(HOLD_MILLISECONDS, () => this.#flush());
     } else {
       queueMicrotask(() => this.#flush());
     }

@@ -136,6 +136,14 @@ test("a write doesn't wait for held cancels, but takes them with it", async () =
   expect(messages).toEqual([4]);
 });
 
+test("a burst behind held cancels shares one message with them", async () => {
+  const { link, messages } = await afterTimeouts(3);
+  const options = { timeoutMilliseconds: 10_000, requireLeader: true };
+  for (let sent = 0; sent < 10; sent += 1) void outcomeOf(link.call(DELETE, options));
+  await vi.advanceTimersByTimeAsync(0);
+  expect(messages).toEqual([13]);
+});
+
 test("a cancel by the caller's signal leaves at once", async () => {
   const { link, messages } = await open();
   const aborter = new AbortController();
