@@ -55,9 +55,9 @@ const ACQUAINTANCES: readonly ("not" | Acquaintance)[] = ["not", "met", "early",
 
 /**
  * Members of 0.5.0 close the link at an unknown call, so three later calls travel as ones that they know.
- * `position` is `learnersReady` that names member 1 twice, which they refuse. `outvoted` is the same, without a
- * position after that. `diskReport` is `hashKv` for a revision that no store reaches: they respond without a hash,
- * or refuse if they refuse clients too.
+ * `position` is `learnersReady` that names member 1 twice, which changes nothing there. `outvoted` is the same,
+ * without a position after that. `diskReport` is `hashKv` for a revision that no store reaches: they respond without
+ * a hash, or refuse if they refuse clients too.
  */
 const POSITION_PREFIX: readonly bigint[] = [1n, 1n];
 const DISK_REPORT_REVISION = Number.MAX_SAFE_INTEGER;

@@ -129,14 +129,13 @@ export class Corruption implements Duty {
   }
 
   /**
-   * Starts a full check at a member that may sleep, and so has no timer for one. The pause keeps two members that
-   * differ from starting each other's checks without end.
+   * Starts a full check at a member that may sleep, and so has no timer for one. The least pause since the last one
+   * keeps two members that differ from starting each other's checks without end. A routine check needs none.
    */
-  #suspect(): void {
+  #suspect(pauseMilliseconds = this.#config.storageCheckMilliseconds): void {
     const { host } = this.#context;
-    const interval = this.#config.storageCheckMilliseconds;
-    if (!this.#checksByRevision || this.#isStopped || interval <= 0) return;
-    if (host.now() - this.#checkedAt < interval) return;
+    const isEnabled = this.#checksByRevision && this.#config.storageCheckMilliseconds > 0;
+    if (!isEnabled || this.#isStopped || host.now() - this.#checkedAt < pauseMilliseconds) return;
     this.#checkedAt = Infinity;
     void this.#checkFully({ yields: false })
       .catch((error: unknown) => this.#failed(error))
@@ -186,14 +185,14 @@ export class Corruption implements Duty {
     const { state } = this.#context;
     const { compactRevision } = state.store;
     const revision = lastRoutineRevision(state.store.revision);
-    if (revision < compactRevision) return this.#suspect();
+    if (revision < compactRevision) return this.#suspect(0);
     const question = { revision, patienceMilliseconds: HASH_MILLISECONDS, isRoutine: true };
     const comparison = await this.#comparison.compare(question);
     if (comparison === undefined) return;
     // Members with another stride begin their hashes only when asked. After a compaction, those can't be compared.
     const isSpoiled =
       comparison.fingerprints.size === 1 && state.store.compactRevision !== compactRevision;
-    if (isSpoiled || comparison.verdict.kind !== "equal") return this.#suspect();
+    if (isSpoiled || comparison.verdict.kind !== "equal") return this.#suspect(0);
     this.#count(comparison);
     await this.#scrub({ yields: true });
   }

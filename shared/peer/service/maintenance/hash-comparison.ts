@@ -23,8 +23,6 @@ import { YieldingReads } from "./yielding-reads.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
-/** A routine hash's time includes its pauses, and a call to a hung member keeps this one from sleeping. */
-const ROUTINE_PATIENCE_MILLISECONDS_MAX = 900_000;
 /** How long a lagging member waits to reach the requested revision or index. */
 const BEHIND_MILLISECONDS = 1000;
 const POLL_MILLISECONDS = 50;
@@ -170,10 +168,7 @@ export class HashComparison {
     const revision = own.hashRevision;
     const patienceMilliseconds = Math.max(
       question.patienceMilliseconds,
-      Math.min(
-        HASH_PATIENCE * milliseconds,
-        isRoutine ? ROUTINE_PATIENCE_MILLISECONDS_MAX : Infinity,
-      ),
+      HASH_PATIENCE * milliseconds,
     );
     const patient = { ...question, patienceMilliseconds };
     const ask = async ({ id, told }: (typeof others)[number]): Promise<Testimony> => {

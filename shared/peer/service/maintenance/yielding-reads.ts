@@ -11,6 +11,8 @@ const BUSY_TURN_MILLISECONDS = 20;
 /** The pause after such a turn lasts for this many of them, up to the maximum. */
 const PAUSED_TURNS = 20;
 const PAUSE_MILLISECONDS_MAX = 5000;
+/** A lasting load may add rows faster than a pausing read takes them. So a read pauses only in its first minutes. */
+const YIELDING_MILLISECONDS = 600_000;
 
 type Context = Pick<ServiceContext, "host" | "state" | "turns">;
 
@@ -34,13 +36,15 @@ export class YieldingReads {
   ): Promise<Result | undefined> {
     const { host, state, turns } = this.#context;
     const { replacements } = state;
+    const yieldsUntil = host.now() + YIELDING_MILLISECONDS;
     try {
       while (!this.#isStopped && state.replacements === replacements) {
         if (cursor.advance(PORTION)) return cursor.result();
         const steppedAt = host.now();
         await turns.next();
         const turn = host.now() - steppedAt;
-        if (turn >= BUSY_TURN_MILLISECONDS && mayPause() && !this.#isStopped)
+        const yields = steppedAt < yieldsUntil && mayPause() && !this.#isStopped;
+        if (yields && turn >= BUSY_TURN_MILLISECONDS)
           await this.#pause(Math.min(PAUSED_TURNS * turn, PAUSE_MILLISECONDS_MAX));
       }
       return undefined;

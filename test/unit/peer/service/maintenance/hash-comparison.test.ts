@@ -11,8 +11,8 @@ import { Corruption } from "../../../../../shared/peer/service/maintenance/corru
 import { HashComparison } from "../../../../../shared/peer/service/maintenance/hash-comparison.ts";
 import { RevisionTrail } from "../../../../../shared/peer/state/revision-trail.ts";
 
-/** A member of two, on which each scan takes ten seconds. */
-function slowMember() {
+/** A member on which each scan takes ten seconds. */
+function slowMember(ids = [1n, 2n]) {
   const backend = new MemoryBackend();
   const store = createStore(backend);
   backend.apply(1, (writer) => {
@@ -39,7 +39,7 @@ function slowMember() {
     store,
     appliedIndex: 1,
     trail: new RevisionTrail(store, 1),
-    members: { members: [{ id: 1n }, { id: 2n }] },
+    members: { members: ids.map((id) => ({ id })) },
   };
   const context = { config: { memberId: 1n }, host, state, turns: new ReadScheduler(host) };
   return { backend, store, host, context: context as unknown as ServiceContext };
@@ -51,14 +51,17 @@ test("where a hash takes long, the others get more time for theirs", async () =>
   expect(host.transport.call).toHaveBeenCalledWith("2", expect.anything(), 4 * host.now());
 });
 
-test("the background check pauses a hundred times as long as it has worked", async () => {
-  const { host, context } = slowMember();
-  new Corruption(context, DEFAULT_UPKEEP).start();
-  host.schedule.mock.lastCall?.[1]();
-  await expect.poll(() => host.schedule.mock.calls).toHaveLength(2);
-  expect(host.now()).toBeGreaterThan(0);
-  expect(host.schedule.mock.lastCall?.[0]).toBeGreaterThanOrEqual(100 * host.now());
-});
+test.for([1, 2])(
+  "the check of one of %i members pauses a hundred times as long as it has worked",
+  async (count) => {
+    const { host, context } = slowMember([1n, 2n].slice(0, count));
+    new Corruption(context, DEFAULT_UPKEEP).start();
+    host.schedule.mock.lastCall?.[1]();
+    await expect.poll(() => host.schedule.mock.calls).toHaveLength(2);
+    expect(host.now()).toBeGreaterThan(0);
+    expect(host.schedule.mock.lastCall?.[0]).toBeGreaterThanOrEqual(100 * host.now());
+  },
+);
 
 test("a hash pins the rows only when a compaction would remove them", async () => {
   const { backend, store, context } = slowMember();

@@ -161,6 +161,31 @@ test("a member with another stride is checked although a compaction spoils its r
   expect(doubters()).toEqual([first]);
 });
 
+test("other members start at most one full check a minute, and none beside another", async () => {
+  const { clock, cluster, first, load } = await justBeforeCheck();
+  const transport = cluster.network.attach("9");
+  const checksAfter = async (milliseconds: number) => {
+    await clock.advance(milliseconds);
+    for (let told = 0; told < 2; told += 1) void transport.call("1", { kind: "outvoted" }, 1000);
+    await clock.advance(10_000);
+    return first.peer.counts().comparisons.complete;
+  };
+  load(25);
+  expect([await checksAfter(0), await checksAfter(30_000), await checksAfter(30_000)]).toEqual([
+    1, 1, 2,
+  ]);
+});
+
+test("a routine check that finds a difference needn't wait for that minute", async () => {
+  const { clock, cluster, first, write, doubters } = await justBeforeCheck();
+  void cluster.network.attach("9").call("1", { kind: "outvoted" }, 1000);
+  await clock.advance(1000);
+  damage(first);
+  await write(100);
+  await clock.advance(5000);
+  expect(doubters()).toEqual([first]);
+});
+
 test("three different hashes raise the alarm", async () => {
   const { clock, settled, first, others, write } = await justBeforeCheck();
   damage(first);

@@ -5,8 +5,8 @@ import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-schedu
 import { YieldingReads } from "../../../../../shared/peer/service/maintenance/yielding-reads.ts";
 import { ManualClock } from "../../../../support/peers/clocks.ts";
 
-/** Starts a read of three steps, at a member whose turns take this long. */
-function startRead(turnMilliseconds: number) {
+/** Starts a read at a member whose turns take this long. */
+function startRead(turnMilliseconds: number, stepCount = 3) {
   const clock = new ManualClock();
   const host = {
     now: () => clock.now(),
@@ -19,7 +19,7 @@ function startRead(turnMilliseconds: number) {
   const began = clock.now();
   const steps: number[] = [];
   const close = vi.fn();
-  const advance = () => steps.push(clock.now() - began) === 3;
+  const advance = () => steps.push(clock.now() - began) === stepCount;
   const result = reads.run({ advance, result: () => "read", close });
   return { clock, state, reads, steps, close, result };
 }
@@ -34,6 +34,12 @@ test.for([
   expect(steps).toEqual(expected);
   expect(await result).toBe("read");
   expect(close).toHaveBeenCalledOnce();
+});
+
+test("it makes no more pauses after ten minutes", async () => {
+  const { clock, steps } = startRead(1000, 103);
+  await clock.advance(700_000);
+  expect(steps.slice(-4)).toEqual([594_000, 600_000, 601_000, 602_000]);
 });
 
 test("it takes no step after a snapshot has replaced the state", async () => {
