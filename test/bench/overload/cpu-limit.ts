@@ -32,7 +32,8 @@ function throttle(pid: number, share: number): void {
     const total = balance();
     forfeited = Math.max(forfeited, total - CREDIT_SECONDS_MAX);
     const isOverdrawn = total < forfeited;
-    if (isOverdrawn !== isStopped) process.kill(pid, isOverdrawn ? "SIGSTOP" : "SIGCONT");
+    // The stop is repeated, because others can resume a process: Linux does when its process group is orphaned.
+    if (isOverdrawn || isStopped) process.kill(pid, isOverdrawn ? "SIGSTOP" : "SIGCONT");
     isStopped = isOverdrawn;
   }, POLL_MILLISECONDS);
 }
