@@ -14,6 +14,7 @@ import type {
   InProcessOptions,
 } from "../../../../support/peers/in-process-cluster.ts";
 import { put, startDriven } from "../../driven-cluster.ts";
+import { damage } from "./damage.ts";
 import { MemoryBucket } from "../../../../support/backup/memory-bucket.ts";
 
 const CHECKED_MILLISECONDS = DEFAULT_UPKEEP.storageCheckMilliseconds + 1000;
@@ -36,15 +37,6 @@ async function start(upkeep: Partial<UpkeepConfig> = {}, options: InProcessOptio
       .filter(({ record }) => DiskRecord.stored(record)?.history.count === 1)
       .map(({ id }) => id);
   return { ...driven, leader, odd, other, write, alarms, doubters };
-}
-
-/** Changes the value of "key" behind the member's back, in a way that no checksum shows. */
-function damage({ backend }: InProcessMember, added = 1): void {
-  const rows: [Uint8Array, Uint8Array][] = [];
-  backend.scan("key", {}, (row, value) => rows.push([row, value]) < 1);
-  const [[row, value]] = rows as [[Uint8Array, Uint8Array]];
-  const changed = Uint8Array.of(...value, added);
-  backend.apply(backend.visibleIndex, (writer) => writer.put("key", row, changed));
 }
 
 test.each(["odd", "leader"] as const)(

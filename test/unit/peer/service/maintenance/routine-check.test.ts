@@ -13,6 +13,7 @@ import type { InProcessMember } from "../../../../support/peers/in-process-clust
 import { releasedPeer } from "../../../../support/peers/released-peer.ts";
 import { hasLastRelease } from "../../../../workerd-cluster/scripts.ts";
 import { put, startDriven } from "../../driven-cluster.ts";
+import { damage } from "./damage.ts";
 
 const STRIDE = 16_384;
 const released = hasLastRelease() ? await releasedPeer() : undefined;
@@ -72,15 +73,6 @@ async function justBeforeCheck({ older = 0 } = {}) {
   const compact = (revision: number) =>
     settled(others[0].peer.services.kv.compact({ revision, physical: false }, OWN_CALL));
   return { ...driven, first, others, compact, write, historyRows, load, complete, doubters };
-}
-
-/** Changes a value behind the member's back, in a way that no checksum shows. */
-function damage({ backend }: InProcessMember): void {
-  const rows: [Uint8Array, Uint8Array][] = [];
-  backend.scan("key", {}, (row, value) => rows.push([row, value]) < 1);
-  const [[row, value]] = rows as [[Uint8Array, Uint8Array]];
-  const changed = Uint8Array.of(...value, 1);
-  backend.apply(backend.visibleIndex, (writer) => writer.put("key", row, changed));
 }
 
 test("each member reads its history twice: for one hash, and for the scrub", async () => {
@@ -189,8 +181,7 @@ test("a routine check that finds a difference needn't wait for that minute", asy
 test("three different hashes raise the alarm", async () => {
   const { clock, settled, first, others, write } = await justBeforeCheck();
   damage(first);
-  damage(others[0]);
-  damage(others[0]);
+  damage(others[0], 2);
   await write(100);
   await clock.advance(5000);
   const { alarms } = await settled(first.peer.services.maintenance.status(OWN_CALL));
