@@ -14,6 +14,7 @@
  * the deciding voter is down, and for an odd member whose release can't refill.
  */
 import { findDamage, StorageDamage } from "../../../base/storage-damage.ts";
+import { limit, type Schedule } from "../../../base/time/timers.ts";
 import { openScrub } from "../../../mvcc/scrub.ts";
 import type { StepBudget } from "../../../mvcc/store.ts";
 import type { PeerCall, PeerReply } from "../../../wire/peer-call.ts";
@@ -22,6 +23,7 @@ import type { Duty } from "../../duty.ts";
 import type { PeerCounts, UpkeepConfig } from "../../peer.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
+import { BackgroundReads } from "./background-reads.ts";
 import {
   type Comparison,
   HashComparison,
@@ -49,9 +51,10 @@ const PAUSE_FACTOR = 100;
 export class Corruption implements Duty {
   readonly #context: ServiceContext;
   readonly #config: UpkeepConfig;
+  readonly #stop = new AbortController();
+  readonly #reads: BackgroundReads;
   readonly #comparison: HashComparison;
   readonly #checksByRevision: boolean;
-  readonly #timers = new Set<() => void>();
   /** The compacted revision that was compared last. */
   #compared = -1;
   /** The revision at which a member that may sleep checks next. */
@@ -61,12 +64,12 @@ export class Corruption implements Duty {
   #completeCount = 0;
   #incompleteInRow = 0;
   #completeAt: number;
-  #isStopped = false;
 
   constructor(context: ServiceContext, config: UpkeepConfig) {
     this.#context = context;
     this.#config = config;
-    this.#comparison = new HashComparison(context);
+    this.#reads = new BackgroundReads(context, this.#stop.signal);
+    this.#comparison = new HashComparison(context, this.#stop.signal);
     this.#checksByRevision = !sleepTraits(context.host).worksWhenIdle;
     this.#completeAt = context.host.now();
   }
@@ -107,10 +110,7 @@ export class Corruption implements Duty {
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#comparison.stop();
-    for (const cancel of this.#timers) cancel();
-    this.#timers.clear();
+    this.#stop.abort();
   }
 
   /** Serves another member's part of a comparison. */
@@ -135,7 +135,8 @@ export class Corruption implements Duty {
   #suspect(pauseMilliseconds = this.#config.storageCheckMilliseconds): void {
     const { host } = this.#context;
     const isEnabled = this.#checksByRevision && this.#config.storageCheckMilliseconds > 0;
-    if (!isEnabled || this.#isStopped || host.now() - this.#checkedAt < pauseMilliseconds) return;
+    const isDue = host.now() - this.#checkedAt >= pauseMilliseconds;
+    if (!isEnabled || !isDue || this.#stop.signal.aborted) return;
     this.#checkedAt = Infinity;
     void this.#checkFully({ yields: false })
       .catch((error: unknown) => this.#failed(error))
@@ -224,7 +225,7 @@ export class Corruption implements Duty {
       return isDone;
     };
     const timed = { ...scrub, advance };
-    await (yields ? this.#comparison.yielding.run(timed) : this.#comparison.read(timed));
+    await (yields ? this.#reads.runYielding(timed) : this.#reads.run(timed));
     return milliseconds;
   }
 
@@ -306,20 +307,21 @@ export class Corruption implements Duty {
   }
 
   #planByRevision(): void {
-    if (this.#isStopped || this.#config.storageCheckMilliseconds <= 0) return;
+    if (this.#stop.signal.aborted || this.#config.storageCheckMilliseconds <= 0) return;
     this.#dueRevision = nextRoutineRevision(this.#context.state.store);
   }
 
   /** Runs a check again and again. It may return a longer pause than `interval`, which is 0 for never. */
   #repeat(interval: number, check: () => Promise<number | undefined>, pause = interval): void {
-    if (interval <= 0 || this.#isStopped) return;
-    const cancel = this.#context.host.schedule(pause, () => {
-      this.#timers.delete(cancel);
+    const { signal } = this.#stop;
+    if (interval <= 0 || signal.aborted) return;
+    const schedule: Schedule = (delay, run) => this.#context.host.schedule(delay, run);
+    limit({ milliseconds: pause, signal, schedule }, (aborted) => {
+      if (aborted) return;
       void check()
         .catch((error: unknown) => this.#failed(error))
         .then((wanted) => this.#repeat(interval, check, Math.max(interval, wanted ?? 0)));
     });
-    this.#timers.add(cancel);
   }
 
   #failed(error: unknown): undefined {

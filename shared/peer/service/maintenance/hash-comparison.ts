@@ -8,7 +8,6 @@
  * this one only if no lag can explain the difference.** So one that lags, has compacted since or is
  * unreachable has no say.
  */
-import { RpcError } from "../../../api/errors.ts";
 import { HashWork } from "../../../mvcc/hash-work.ts";
 import { PinningReader } from "../../../mvcc/pinned-work.ts";
 import type { Cursor, HashResult } from "../../../mvcc/store.ts";
@@ -16,15 +15,16 @@ import type { PeerCall, PeerReply, StorePosition } from "../../../wire/peer-call
 import { pauseOn } from "../../host.ts";
 import { sleepTraits } from "../../sleep-traits.ts";
 import type { ServiceContext } from "../context.ts";
-import { runCursor } from "../kv/range-reader.ts";
+import { BackgroundReads } from "./background-reads.ts";
 import { type Verdict, verdictOf } from "./hash-verdict.ts";
 import { lastRoutineRevision } from "./routine-check.ts";
-import { YieldingReads } from "./yielding-reads.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
 /** How long a lagging member waits to reach the requested revision or index. */
 const BEHIND_MILLISECONDS = 1000;
+/** Nothing waits for the response to a notice, but the call takes a connection. */
+const NOTICE_MILLISECONDS = 1000;
 const POLL_MILLISECONDS = 50;
 
 export interface Question {
@@ -78,16 +78,18 @@ function fingerprintOf({ hashRevision, compactRevision, hash }: HashResult): str
 }
 
 export class HashComparison {
-  readonly yielding: YieldingReads;
   readonly #context: ServiceContext;
+  /** Aborts when the member stops. */
+  readonly #stopped: AbortSignal;
+  readonly #reads: BackgroundReads;
   /** The readers of the hashes in progress, with the compacted revision at their start. */
   readonly #readers = new Map<PinningReader, number>();
   #routine: RoutineHash | undefined;
-  #isStopped = false;
 
-  constructor(context: ServiceContext) {
+  constructor(context: ServiceContext, stopped: AbortSignal) {
     this.#context = context;
-    this.yielding = new YieldingReads(context);
+    this.#stopped = stopped;
+    this.#reads = new BackgroundReads(context, stopped);
   }
 
   /**
@@ -99,11 +101,6 @@ export class HashComparison {
     for (const [reader, compactRevision] of this.#readers) {
       if (compactRevision !== this.#context.state.store.compactRevision) reader.pin();
     }
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.yielding.stop();
   }
 
   /** Serves another member's request for a hash. */
@@ -135,7 +132,7 @@ export class HashComparison {
 
   /** Tells a member that a majority has another hash. If that is lost, the next check tells it again. */
   tellOutvoted(member: bigint): void {
-    void this.#call(member, { kind: "outvoted" }, { patienceMilliseconds: BEHIND_MILLISECONDS });
+    void this.#call(member, { kind: "outvoted" }, { patienceMilliseconds: NOTICE_MILLISECONDS });
   }
 
   async #catchUp(isReached: () => boolean): Promise<void> {
@@ -188,7 +185,7 @@ export class HashComparison {
     if (isRoutine) for (const other of others) testimonies.push(await ask(other));
     else testimonies.push(...(await Promise.all(others.map(ask))));
     const result = await this.#weigh({ hash: own, position }, testimonies, patient);
-    if (this.#isStopped || state.replacements !== replacements) return undefined;
+    if (this.#stopped.aborted || state.replacements !== replacements) return undefined;
     return { ...result, revision, milliseconds };
   }
 
@@ -264,28 +261,6 @@ export class HashComparison {
     return own !== undefined && own.hash !== other.hash;
   }
 
-  /** Runs a long read in steps. Returns undefined if the member stops, or a snapshot replaces its state. */
-  async read<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
-    const { state, turns } = this.#context;
-    const stoppable: Required<Cursor<Result | undefined>> = {
-      get heldBytes() {
-        return cursor.heldBytes ?? 0;
-      },
-      get gathered() {
-        return cursor.gathered;
-      },
-      advance: (budget) => this.#isStopped || cursor.advance(budget),
-      result: () => (this.#isStopped ? undefined : cursor.result()),
-      close: () => cursor.close(),
-    };
-    try {
-      return await runCursor(stoppable, state, turns);
-    } catch (error) {
-      if (error instanceof RpcError) return undefined;
-      throw error;
-    }
-  }
-
   #keptHash(revision: number): RoutineHash["result"] | undefined {
     const kept = this.#routine;
     const { replacements } = this.#context.state;
@@ -322,7 +297,9 @@ export class HashComparison {
       },
     };
     // A pin takes memory and holds up the compaction, so a pinned hash makes no pauses.
-    return yields ? this.yielding.run(cursor, () => !reader.isPinned) : this.read(cursor);
+    return yields
+      ? this.#reads.runYielding(cursor, () => !reader.isPinned)
+      : this.#reads.run(cursor);
   }
 
   /** Returns undefined unless the member's hash covers exactly these revisions. */

@@ -12,7 +12,7 @@ import { startPeer } from "../../../../../shared/peer/start-peer.ts";
 import type { InProcessMember } from "../../../../support/peers/in-process-cluster.ts";
 import { releasedPeer } from "../../../../support/peers/released-peer.ts";
 import { hasLastRelease } from "../../../../workerd-cluster/scripts.ts";
-import { put, startDriven } from "../../driven-cluster.ts";
+import { deleteOp, put, startDriven } from "../../driven-cluster.ts";
 import { damage } from "./damage.ts";
 
 const STRIDE = 16_384;
@@ -131,24 +131,37 @@ test("so does one whose own check has ended with a restart", async () => {
 });
 
 test("a member with another stride is checked although a compaction spoils its routine hash", async () => {
-  const { clock, settled, first, write, compact, load, doubters } = await justBeforeCheck();
-  for (let round = 0; round < 2; round += 1) {
-    await write(round === 0 ? 100 : STRIDE);
-    await clock.advance(2000);
-  }
-  // The others have planned a stride of four. After a compaction and a restart, this member plans one.
-  await compact(2 * STRIDE - 4000);
+  const { clock, settled, first, others, write, compact, load, doubters } = await justBeforeCheck();
+  const spare = Array.from({ length: 2100 }, (_, key) => `spare/${key}`);
+  await settled(Promise.all(spare.map((key) => put(others[0], key, "v"))));
   await clock.advance(2000);
+  // The others have planned a stride of four. With fewer keys and after a restart, this member plans one.
+  await settled(others[0].peer.services.kv.deleteRange(deleteOp("spare/", "spare0"), OWN_CALL));
   first.crash();
   first.start();
   await settled(first.peer.ready());
-  await write(STRIDE - 100);
+  await write(STRIDE - spare.length);
   damage(first);
   const calm = load(50);
   await write(100);
   await clock.advance(20_000);
-  await compact(2 * STRIDE);
+  await compact(STRIDE);
   calm();
+  await clock.advance(10_000);
+  expect(doubters()).toEqual([first]);
+});
+
+test("a member is checked although the routine revision is compacted when its check is due", async () => {
+  const { clock, settled, first, write, compact, doubters } = await justBeforeCheck();
+  await settled(put(first, "a key that stays", "v"));
+  damage(first);
+  // A follower that catches up applies many entries at once, and only then looks at its revision.
+  first.crash();
+  await write(100);
+  await compact(STRIDE + 10);
+  await clock.advance(5000);
+  first.start();
+  await write(1);
   await clock.advance(10_000);
   expect(doubters()).toEqual([first]);
 });
@@ -251,20 +264,9 @@ describe.skipIf(released === undefined).for([1, 2])("beside %i members of 0.5.0"
 });
 
 describe("the schedule", () => {
-  test("the stride doubles with a history that is never compacted", () => {
-    const checks: number[] = [];
-    for (let revision = 1; revision < 2 ** 20;) {
-      revision = nextRoutineRevision({ revision, compactRevision: -1, keysAlive: 10 });
-      checks.push(revision);
-      // A check takes some time, in which writes go on.
-      revision += 50;
-    }
-    expect(checks).toEqual([14, 15, 16, 17, 18, 19, 20].map((power) => 2 ** power));
-  });
-
   test("a member that restarts again and again keeps its due revision", () => {
     const due = [70_000, 100_000, 131_071].map((revision) =>
-      nextRoutineRevision({ revision, compactRevision: -1, keysAlive: 10 }),
+      nextRoutineRevision({ revision, keysAlive: 5000 }),
     );
     expect(due).toEqual([131_072, 131_072, 131_072]);
   });
@@ -272,9 +274,8 @@ describe("the schedule", () => {
   test.for([
     { keysAlive: 1000, stride: STRIDE },
     { keysAlive: 5000, stride: 131_072 },
-  ])("with a short history and $keysAlive keys, the stride is $stride", ({ keysAlive, stride }) => {
+  ])("with $keysAlive keys, the stride is $stride", ({ keysAlive, stride }) => {
     const revision = 2 ** 30;
-    const store = { revision, compactRevision: revision - 5000, keysAlive };
-    expect(nextRoutineRevision(store) - revision).toBe(stride);
+    expect(nextRoutineRevision({ revision, keysAlive }) - revision).toBe(stride);
   });
 });

@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import type { ServiceContext } from "../../../../../shared/peer/service/context.ts";
 import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
-import { YieldingReads } from "../../../../../shared/peer/service/maintenance/yielding-reads.ts";
+import { BackgroundReads } from "../../../../../shared/peer/service/maintenance/background-reads.ts";
 import { ManualClock } from "../../../../support/peers/clocks.ts";
 
 /** Starts a read at a member whose turns take this long. */
@@ -15,13 +15,14 @@ function startRead(turnMilliseconds: number, stepCount = 3) {
   };
   const state = { replacements: 0 };
   const context = { host, state, turns: new ReadScheduler(host) };
-  const reads = new YieldingReads(context as unknown as ServiceContext);
+  const stop = new AbortController();
+  const reads = new BackgroundReads(context as unknown as ServiceContext, stop.signal);
   const began = clock.now();
   const steps: number[] = [];
   const close = vi.fn();
   const advance = () => steps.push(clock.now() - began) === stepCount;
-  const result = reads.run({ advance, result: () => "read", close });
-  return { clock, state, reads, steps, close, result };
+  const result = reads.runYielding({ advance, result: () => "read", close });
+  return { clock, state, stop, steps, close, result };
 }
 
 test.for([
@@ -53,9 +54,9 @@ test("it takes no step after a snapshot has replaced the state", async () => {
 });
 
 test.for([10, 100])("a stop after %i ms ends it with the turn, not with the pause", async (at) => {
-  const { clock, reads, steps, close } = startRead(50);
+  const { clock, stop, steps, close } = startRead(50);
   await clock.advance(at);
-  reads.stop();
+  stop.abort();
   await clock.advance(50);
   expect(steps).toEqual([0]);
   expect(close).toHaveBeenCalledOnce();
