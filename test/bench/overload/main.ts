@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { offerPeak } from "../../support/open-loop.ts";
+import { findTool } from "../../support/processes/tools.ts";
 import { readOrExit } from "../../support/usage.ts";
 import { folderOf, loadCheckout, ROOT } from "../against/checkout.ts";
 import { loadLine, machineLine } from "../report.ts";
@@ -44,6 +45,10 @@ function readOptions(args: string[]) {
   }
   const cases = Object.entries(CASES).filter(([name]) => new RegExp(values.only ?? "").test(name));
   if (cases.length === 0) throw new Error("--only matches no case");
+  const needsEtcd = values.help !== true && cases.some(([name]) => name.startsWith("etcd"));
+  if (needsEtcd && (values.etcd ?? findTool("etcd")) === undefined) {
+    throw new Error('there is no etcd in PATH: install it, give --etcd, or use --only "^[0-9]"');
+  }
   return { ...values, share, cases };
 }
 
