@@ -3,10 +3,10 @@
  * closes it. It returns undefined if the member stops first, or a snapshot replaces its state.
  */
 import { RpcError } from "../../../api/errors.ts";
-import { pause } from "../../../base/time/timers.ts";
 import type { Cursor } from "../../../mvcc/store.ts";
 import type { ServiceContext } from "../context.ts";
 import { PORTION, runCursor } from "../kv/range-reader.ts";
+import type { StoppablePauses } from "./stoppable-pauses.ts";
 
 /** If a turn takes so long, other input has queued. A step alone takes a few milliseconds. */
 const BUSY_TURN_MILLISECONDS = 20;
@@ -20,20 +20,19 @@ type Context = Pick<ServiceContext, "host" | "state" | "turns">;
 
 export class BackgroundReads {
   readonly #context: Context;
-  /** Aborts when the member stops. */
-  readonly #stopped: AbortSignal;
+  readonly #pauses: StoppablePauses;
 
-  constructor(context: Context, stopped: AbortSignal) {
+  constructor(context: Context, pauses: StoppablePauses) {
     this.#context = context;
-    this.#stopped = stopped;
+    this.#pauses = pauses;
   }
 
   /** Reads as fast as a client's long read would. */
   async run<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
     const { state, turns } = this.#context;
     const stoppable: Cursor<Result | undefined> = {
-      advance: (budget) => this.#stopped.aborted || cursor.advance(budget),
-      result: () => (this.#stopped.aborted ? undefined : cursor.result()),
+      advance: (budget) => this.#pauses.isStopped || cursor.advance(budget),
+      result: () => (this.#pauses.isStopped ? undefined : cursor.result()),
       close: () => cursor.close(),
     };
     try {
@@ -56,14 +55,13 @@ export class BackgroundReads {
     const { replacements } = state;
     const yieldsUntil = host.now() + YIELDING_MILLISECONDS;
     try {
-      while (!this.#stopped.aborted && state.replacements === replacements) {
+      while (!this.#pauses.isStopped && state.replacements === replacements) {
         if (cursor.advance(PORTION)) return cursor.result();
         const steppedAt = host.now();
         await turns.next();
         const turn = host.now() - steppedAt;
         if (turn < BUSY_TURN_MILLISECONDS || steppedAt >= yieldsUntil || !mayPause()) continue;
-        const milliseconds = Math.min(PAUSED_TURNS * turn, PAUSE_MILLISECONDS_MAX);
-        await pause(milliseconds, this.#stopped, (delay, run) => host.schedule(delay, run));
+        await this.#pauses.pause(Math.min(PAUSED_TURNS * turn, PAUSE_MILLISECONDS_MAX));
       }
       return undefined;
     } finally {

@@ -14,7 +14,6 @@
  * the deciding voter is down, and for an odd member whose release can't refill.
  */
 import { findDamage, StorageDamage } from "../../../base/storage-damage.ts";
-import { limit, type Schedule } from "../../../base/time/timers.ts";
 import { openScrub } from "../../../mvcc/scrub.ts";
 import type { StepBudget } from "../../../mvcc/store.ts";
 import type { PeerCall, PeerReply } from "../../../wire/peer-call.ts";
@@ -31,6 +30,7 @@ import {
   type Question,
 } from "./hash-comparison.ts";
 import { lastRoutineRevision, nextRoutineRevision } from "./routine-check.ts";
+import { StoppablePauses } from "./stoppable-pauses.ts";
 
 type ComparisonCall = Extract<PeerCall, { kind: "hashKv" | "position" | "outvoted" }>;
 
@@ -51,7 +51,7 @@ const PAUSE_FACTOR = 100;
 export class Corruption implements Duty {
   readonly #context: ServiceContext;
   readonly #config: UpkeepConfig;
-  readonly #stop = new AbortController();
+  readonly #pauses: StoppablePauses;
   readonly #reads: BackgroundReads;
   readonly #comparison: HashComparison;
   readonly #checksByRevision: boolean;
@@ -68,8 +68,9 @@ export class Corruption implements Duty {
   constructor(context: ServiceContext, config: UpkeepConfig) {
     this.#context = context;
     this.#config = config;
-    this.#reads = new BackgroundReads(context, this.#stop.signal);
-    this.#comparison = new HashComparison(context, this.#stop.signal);
+    this.#pauses = new StoppablePauses(context.host);
+    this.#reads = new BackgroundReads(context, this.#pauses);
+    this.#comparison = new HashComparison(context, this.#pauses);
     this.#checksByRevision = !sleepTraits(context.host).worksWhenIdle;
     this.#completeAt = context.host.now();
   }
@@ -87,11 +88,12 @@ export class Corruption implements Duty {
   start(): void {
     const config = this.#config;
     if (this.#checksByRevision) this.#planByRevision();
-    else this.#repeat(config.storageCheckMilliseconds, () => this.#checkFully({ yields: true }));
-    this.#repeat(config.corruptCheckMilliseconds, async () => {
+    else
+      void this.#repeat(config.storageCheckMilliseconds, () => this.#checkFully({ yields: true }));
+    void this.#repeat(config.corruptCheckMilliseconds, async () => {
       await this.#checkAsAsked(0);
     });
-    this.#repeat(config.compactHashCheckMilliseconds, async () => {
+    void this.#repeat(config.compactHashCheckMilliseconds, async () => {
       const { compactRevision } = this.#context.state.store;
       if (compactRevision <= this.#compared) return;
       if (await this.#checkAsAsked(compactRevision)) this.#compared = compactRevision;
@@ -110,7 +112,7 @@ export class Corruption implements Duty {
   }
 
   stop(): void {
-    this.#stop.abort();
+    this.#pauses.stop();
   }
 
   /** Serves another member's part of a comparison. */
@@ -136,7 +138,7 @@ export class Corruption implements Duty {
     const { host } = this.#context;
     const isEnabled = this.#checksByRevision && this.#config.storageCheckMilliseconds > 0;
     const isDue = host.now() - this.#checkedAt >= pauseMilliseconds;
-    if (!isEnabled || !isDue || this.#stop.signal.aborted) return;
+    if (!isEnabled || !isDue || this.#pauses.isStopped) return;
     this.#checkedAt = Infinity;
     void this.#checkFully({ yields: false })
       .catch((error: unknown) => this.#failed(error))
@@ -307,21 +309,18 @@ export class Corruption implements Duty {
   }
 
   #planByRevision(): void {
-    if (this.#stop.signal.aborted || this.#config.storageCheckMilliseconds <= 0) return;
+    if (this.#pauses.isStopped || this.#config.storageCheckMilliseconds <= 0) return;
     this.#dueRevision = nextRoutineRevision(this.#context.state.store);
   }
 
   /** Runs a check again and again. It may return a longer pause than `interval`, which is 0 for never. */
-  #repeat(interval: number, check: () => Promise<number | undefined>, pause = interval): void {
-    const { signal } = this.#stop;
-    if (interval <= 0 || signal.aborted) return;
-    const schedule: Schedule = (delay, run) => this.#context.host.schedule(delay, run);
-    limit({ milliseconds: pause, signal, schedule }, (aborted) => {
-      if (aborted) return;
-      void check()
-        .catch((error: unknown) => this.#failed(error))
-        .then((wanted) => this.#repeat(interval, check, Math.max(interval, wanted ?? 0)));
-    });
+  async #repeat(interval: number, check: () => Promise<number | undefined>): Promise<void> {
+    if (interval <= 0) return;
+    await this.#pauses.pause(interval);
+    while (!this.#pauses.isStopped) {
+      const wanted = await check().catch((error: unknown) => this.#failed(error));
+      await this.#pauses.pause(Math.max(interval, wanted ?? 0));
+    }
   }
 
   #failed(error: unknown): undefined {

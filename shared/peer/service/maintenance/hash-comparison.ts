@@ -18,6 +18,7 @@ import type { ServiceContext } from "../context.ts";
 import { BackgroundReads } from "./background-reads.ts";
 import { type Verdict, verdictOf } from "./hash-verdict.ts";
 import { lastRoutineRevision } from "./routine-check.ts";
+import type { StoppablePauses } from "./stoppable-pauses.ts";
 
 /** Another member gets a multiple of the time that this member's own hash took, which may be minutes. */
 const HASH_PATIENCE = 4;
@@ -79,17 +80,16 @@ function fingerprintOf({ hashRevision, compactRevision, hash }: HashResult): str
 
 export class HashComparison {
   readonly #context: ServiceContext;
-  /** Aborts when the member stops. */
-  readonly #stopped: AbortSignal;
+  readonly #pauses: StoppablePauses;
   readonly #reads: BackgroundReads;
   /** The readers of the hashes in progress, with the compacted revision at their start. */
   readonly #readers = new Map<PinningReader, number>();
   #routine: RoutineHash | undefined;
 
-  constructor(context: ServiceContext, stopped: AbortSignal) {
+  constructor(context: ServiceContext, pauses: StoppablePauses) {
     this.#context = context;
-    this.#stopped = stopped;
-    this.#reads = new BackgroundReads(context, stopped);
+    this.#pauses = pauses;
+    this.#reads = new BackgroundReads(context, pauses);
   }
 
   /**
@@ -185,7 +185,7 @@ export class HashComparison {
     if (isRoutine) for (const other of others) testimonies.push(await ask(other));
     else testimonies.push(...(await Promise.all(others.map(ask))));
     const result = await this.#weigh({ hash: own, position }, testimonies, patient);
-    if (this.#stopped.aborted || state.replacements !== replacements) return undefined;
+    if (this.#pauses.isStopped || state.replacements !== replacements) return undefined;
     return { ...result, revision, milliseconds };
   }
 

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import type { ServiceContext } from "../../../../../shared/peer/service/context.ts";
 import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
 import { BackgroundReads } from "../../../../../shared/peer/service/maintenance/background-reads.ts";
+import { StoppablePauses } from "../../../../../shared/peer/service/maintenance/stoppable-pauses.ts";
 import { ManualClock } from "../../../../support/peers/clocks.ts";
 
 /** Starts a read at a member whose turns take this long. */
@@ -15,14 +16,14 @@ function startRead(turnMilliseconds: number, stepCount = 3) {
   };
   const state = { replacements: 0 };
   const context = { host, state, turns: new ReadScheduler(host) };
-  const stop = new AbortController();
-  const reads = new BackgroundReads(context as unknown as ServiceContext, stop.signal);
+  const pauses = new StoppablePauses(host);
+  const reads = new BackgroundReads(context as unknown as ServiceContext, pauses);
   const began = clock.now();
   const steps: number[] = [];
   const close = vi.fn();
   const advance = () => steps.push(clock.now() - began) === stepCount;
   const result = reads.runYielding({ advance, result: () => "read", close });
-  return { clock, state, stop, steps, close, result };
+  return { clock, state, pauses, steps, close, result };
 }
 
 test.for([
@@ -54,9 +55,9 @@ test("it takes no step after a snapshot has replaced the state", async () => {
 });
 
 test.for([10, 100])("a stop after %i ms ends it with the turn, not with the pause", async (at) => {
-  const { clock, stop, steps, close } = startRead(50);
+  const { clock, pauses, steps, close } = startRead(50);
   await clock.advance(at);
-  stop.abort();
+  pauses.stop();
   await clock.advance(50);
   expect(steps).toEqual([0]);
   expect(close).toHaveBeenCalledOnce();

@@ -10,9 +10,8 @@ import type { ServiceContext } from "../../../../../shared/peer/service/context.
 import { ReadScheduler } from "../../../../../shared/peer/service/kv/read-scheduler.ts";
 import { Corruption } from "../../../../../shared/peer/service/maintenance/corruption.ts";
 import { HashComparison } from "../../../../../shared/peer/service/maintenance/hash-comparison.ts";
+import { StoppablePauses } from "../../../../../shared/peer/service/maintenance/stoppable-pauses.ts";
 import { RevisionTrail } from "../../../../../shared/peer/state/revision-trail.ts";
-
-const RUNNING = new AbortController().signal;
 
 const STRIDE = 16_384;
 
@@ -54,9 +53,13 @@ function slowMember(ids = [1n, 2n], { revisions = 2000, sleeps = false } = {}) {
   return { backend, store, host, state, context: context as unknown as ServiceContext };
 }
 
+function comparisonOf(context: ServiceContext): HashComparison {
+  return new HashComparison(context, new StoppablePauses(context.host));
+}
+
 test("where a hash takes long, the others get more time for theirs", async () => {
   const { host, context } = slowMember();
-  await new HashComparison(context, RUNNING).compare({ revision: 0, patienceMilliseconds: 30_000 });
+  await comparisonOf(context).compare({ revision: 0, patienceMilliseconds: 30_000 });
   expect(host.transport.call).toHaveBeenCalledWith("2", expect.anything(), 4 * host.now());
 });
 
@@ -75,7 +78,7 @@ test.for([1, 2])(
 test("a hash pins the rows only when a compaction would remove them", async () => {
   const { backend, store, context } = slowMember();
   const pin = vi.spyOn(backend, "pin");
-  const comparison = new HashComparison(context, RUNNING);
+  const comparison = comparisonOf(context);
   const undisturbed = await comparison.respond(0);
   expect(pin).not.toHaveBeenCalled();
   const disturbed = comparison.respond(0);
@@ -87,7 +90,7 @@ test("a hash pins the rows only when a compaction would remove them", async () =
 
 test("a routine hash is computed once, and again after a snapshot has replaced the state", async () => {
   const { host, state, context } = slowMember([1n, 2n], { revisions: STRIDE, sleeps: true });
-  const comparison = new HashComparison(context, RUNNING);
+  const comparison = comparisonOf(context);
   const hash = await comparison.respond(STRIDE);
   const once = host.now();
   expect(await comparison.respond(STRIDE)).toEqual(hash);
@@ -99,7 +102,7 @@ test("a routine hash is computed once, and again after a snapshot has replaced t
 
 test("a member that never sleeps takes no request for a routine one, so it keeps no hash", async () => {
   const { host, context } = slowMember([1n, 2n], { revisions: STRIDE });
-  const comparison = new HashComparison(context, RUNNING);
+  const comparison = comparisonOf(context);
   await comparison.respond(STRIDE);
   const once = host.now();
   await comparison.respond(STRIDE);
@@ -133,7 +136,7 @@ test.for([
     return { kind };
   });
   const question = { revision: 1000, patienceMilliseconds: 30_000, isRoutine: each.isRoutine };
-  await new HashComparison(context, RUNNING).compare(question);
+  await comparisonOf(context).compare(question);
   expect(open).toHaveLength(4);
   expect(Math.max(...open)).toBe(each.expected);
 });
