@@ -18,6 +18,9 @@ const BACKUP_BINDING = "QUORATE_BACKUP";
 /** From this date on, Durable Objects have RPC, and `nodejs_compat` has its current form. */
 const COMPATIBILITY_DATE_MIN = "2024-09-23";
 
+/** From this date on, or with this flag, one request can wake another. The Worker's window of calls needs that. */
+const WINDOW_NEEDS = { date: "2024-10-14", flag: "handle_cross_request_promise_resolution" };
+
 const NEW_STORE_SETTINGS = [
   ["QUORATE_ANONYMOUS", "off", "no calls without credentials"],
   // Without a retention, a small store never compacts, and a deleted value stays readable.
@@ -63,6 +66,10 @@ export class Section {
   /** Names the section in a message. */
   get title(): string {
     return this.file + (this.environment === undefined ? "" : ` (environment ${this.environment})`);
+  }
+
+  note(advice: string): void {
+    this.#draft.notes.push(`${this.title} ${advice}`);
   }
 
   refusal(problem: string): ProjectError {
@@ -113,9 +120,16 @@ export function prepareRuntime(section: Section): void {
 
 function checkDate(section: Section): void {
   const date = section.get("compatibility_date");
-  if (typeof date !== "string" || date >= COMPATIBILITY_DATE_MIN) return;
-  throw section.refusal(
-    `has the compatibility_date ${date}, and the store needs ${COMPATIBILITY_DATE_MIN} or later: raise it first`,
+  if (typeof date !== "string" || date >= WINDOW_NEEDS.date) return;
+  if (date < COMPATIBILITY_DATE_MIN) {
+    throw section.refusal(
+      `has the compatibility_date ${date}, and the store needs ${COMPATIBILITY_DATE_MIN} or later: raise it first`,
+    );
+  }
+  if (section.list("compatibility_flags").includes(WINDOW_NEEDS.flag)) return;
+  section.note(
+    `has the compatibility_date ${date}, so the Worker can't hold calls back from an overloaded store. ` +
+      `Raise it to ${WINDOW_NEEDS.date} or later, or add the flag ${WINDOW_NEEDS.flag}.`,
   );
 }
 

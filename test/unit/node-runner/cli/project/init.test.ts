@@ -276,3 +276,14 @@ test.each([
   expect(await run()).toEqual({ code: 1, text: expect.stringContaining(message) });
   expect(snapshot()).toEqual(before);
 });
+
+test.for([
+  { date: "2024-09-23", flags: [], warns: true },
+  { date: "2024-10-13", flags: [], warns: true },
+  { date: "2024-10-13", flags: ["handle_cross_request_promise_resolution"], warns: false },
+  { date: "2024-10-14", flags: [], warns: false },
+])("with the date $date and the flags $flags, a warning about overload is $warns", async (each) => {
+  const flags = `compatibility_flags = ${JSON.stringify(each.flags)}\n`;
+  write({ "wrangler.toml": TOML.replace("2026-01-01", each.date) + flags });
+  expect((await init()).includes("Raise it to 2024-10-14")).toBe(each.warns);
+});
