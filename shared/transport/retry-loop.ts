@@ -228,7 +228,7 @@ export class Attempts {
 
   /** Gives the key the floor of a write that starts now. Returns undefined if there is none yet. */
   #addFloor(floorless: WriteIdentity): WriteIdentity | undefined {
-    const floor = this.#lanes.floor();
+    const floor = this.#currentFloor();
     if (floor === undefined) return undefined;
     this.#identity = { ...floorless, floor, isFloorless: false };
     return this.#identity;
@@ -236,13 +236,19 @@ export class Attempts {
 
   /** Returns the key with the floor of a write that starts now, unless its own is higher. */
   withCurrentFloor(key: WriteIdentity): WriteIdentity {
-    return { ...key, floor: Math.max(key.floor, this.#lanes.floor() ?? 0) };
+    return { ...key, floor: Math.max(key.floor, this.#currentFloor() ?? 0) };
   }
 
   /** Raises the key's floor if no attempt has had an effect, because the write is then as good as new. */
   raiseFloor(): void {
     if (this.#identity && this.#usesLane && !this.#uncertain)
       this.#identity = this.withCurrentFloor(this.#identity);
+  }
+
+  #currentFloor(): number | undefined {
+    const lane = this.#lanes.begin();
+    if (lane) this.#lanes.end(lane);
+    return lane?.floor;
   }
 
   /** Hands the idempotency key over if an attempt may still be applied. */

@@ -10,7 +10,7 @@ import type { WriteIdentity } from "../wire/command.ts";
 import { defaultPlatform } from "./platform.ts";
 import { LANES_MAX } from "./call-tuning.ts";
 
-export interface Lanes extends Pick<WriteLanes, "heard" | "floor" | "begin" | "end"> {
+export interface Lanes extends Pick<WriteLanes, "heard" | "begin" | "end"> {
   /**
    * Like `begin` before the first handshake, if the store may take a write without a floor.
    * @internal
@@ -38,23 +38,17 @@ export class WriteLanes {
     this.#clusterId = clusterId;
   }
 
-  /** Returns the floor of a write that starts now, or undefined before the first handshake. */
-  floor(): number | undefined {
-    return this.#floor;
-  }
-
   /**
    * Takes a lane for one write, which `end` must release. Returns undefined before the first
    * handshake.
    */
   begin(): WriteIdentity | undefined {
-    const floor = this.floor();
-    if (floor === undefined) return undefined;
+    if (this.#floor === undefined) return undefined;
     const { client, sequence } = this.#free.pop() ?? {
       client: this.#randomBytes(LIMITS.clientIdBytes),
       sequence: 0,
     };
-    return { client, sequence: sequence + 1, floor };
+    return { client, sequence: sequence + 1, floor: this.#floor };
   }
 
   /** Releases the lane. */
@@ -81,8 +75,8 @@ export class LastingLanes extends WriteLanes {
     if (index > 0) this.#latestIndex = index;
   }
 
-  override floor(): number | undefined {
-    const floor = super.floor();
-    return floor === undefined ? undefined : Math.min(floor, this.#latestIndex);
+  override begin(): WriteIdentity | undefined {
+    const identity = super.begin();
+    return identity && { ...identity, floor: Math.min(identity.floor, this.#latestIndex) };
   }
 }

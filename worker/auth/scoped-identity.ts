@@ -29,7 +29,6 @@ export function lanesFor(grant: Grant | undefined, lanes: Lanes): Lanes {
     identity && { ...identity, tenant: shareTag(grant), isPooled: true };
   return {
     heard: (index, clusterId) => lanes.heard(index, clusterId),
-    floor: () => lanes.floor(),
     end: (identity) => lanes.end(identity),
     begin: () => pooled(lanes.begin()),
     beginFloorless: () => pooled(lanes.beginFloorless?.()),
