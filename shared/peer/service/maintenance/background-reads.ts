@@ -30,7 +30,13 @@ export class BackgroundReads {
   /** Reads as fast as a client's long read would. */
   async run<Result>(cursor: Cursor<Result>): Promise<Result | undefined> {
     const { state, turns } = this.#context;
-    const stoppable: Cursor<Result | undefined> = {
+    const stoppable: Required<Cursor<Result | undefined>> = {
+      get heldBytes() {
+        return cursor.heldBytes ?? 0;
+      },
+      get gathered() {
+        return cursor.gathered;
+      },
       advance: (budget) => this.#pauses.isStopped || cursor.advance(budget),
       result: () => (this.#pauses.isStopped ? undefined : cursor.result()),
       close: () => cursor.close(),
