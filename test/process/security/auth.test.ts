@@ -169,7 +169,8 @@ test("member change takes a certificate's name as the user", async () => {
 
 describeWithTools(["etcdctl"], "with etcdctl", () => {
   test("runs every command about users and roles", async () => {
-    const { addresses } = await start({});
+    // Each command signs in within etcdctl's two seconds, which the default cost can exceed on a busy machine.
+    const { addresses } = await start({ flags: ["--bcrypt-cost=4"] });
     const ctl = async (...args: readonly string[]): Promise<string> => {
       const env = { ...process.env, ETCDCTL_API: "3", ETCDCTL_ENDPOINTS: addresses[0] };
       return (await run("etcdctl", [...args], { env })).stdout;
