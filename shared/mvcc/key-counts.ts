@@ -49,7 +49,7 @@ interface Chunk {
   unknown: number;
 }
 
-interface Place {
+interface BlockPosition {
   readonly chunk: number;
   readonly block: number;
 }
@@ -231,7 +231,7 @@ export class KeyCounts {
   }
 
   /** Finds the block that holds the key. */
-  #find(key: Bytes): Place {
+  #find(key: Bytes): BlockPosition {
     const chunk = lastAtMost(
       this.#chunks.length,
       (at) => this.#chunkAt(at).starts[0] as Bytes,
@@ -241,7 +241,7 @@ export class KeyCounts {
     return { chunk, block: lastAtMost(starts.length, (at) => starts[at] as Bytes, key) };
   }
 
-  #endOf({ chunk, block }: Place): Bytes | undefined {
+  #endOf({ chunk, block }: BlockPosition): Bytes | undefined {
     return this.#chunkAt(chunk).starts[block + 1] ?? this.#chunks[chunk + 1]?.starts[0];
   }
 

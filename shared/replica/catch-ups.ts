@@ -27,8 +27,8 @@ const CATCH_UPS_MAX = 64;
 /** The bytes of events that wait for full sinks: four of the source's largest batches. Others are read again. */
 const HELD_BYTES_MAX = 16 * 1024 * 1024;
 
-/** A place in a watcher's events: before the one with this number within its revision. */
-interface Place {
+/** A position in a watcher's events: before the one with this number within its revision. */
+interface EventPosition {
   readonly revision: number;
   readonly number: number;
 }
@@ -37,9 +37,9 @@ interface Place {
 interface CatchUp {
   readonly watchers: Set<WindowWatcher>;
   handle: WatchHandle | undefined;
-  next: Place;
+  next: EventPosition;
   /** Its first place, if the source can resume within a revision. */
-  readonly start: Place;
+  readonly start: EventPosition;
   /** Set while the source repeats the events up to this key, which the watcher's client has already. */
   repeatsUpTo: Bytes | undefined;
 }
@@ -48,7 +48,7 @@ class WindowWatcher implements Watcher {
   readonly options: WatcherOptions;
   readonly cancel: () => void;
   /** The next event to deliver. In the window it is kept only within a revision. */
-  next: Place;
+  next: EventPosition;
   /** The key of the event before `next`, if that is within a revision. */
   lastKey: Bytes | undefined;
   /** The events from `next` on that its sink has had no room for. It then has no `catchUp`. */
@@ -288,7 +288,7 @@ export class CatchUps implements WatchRegistry {
     }
   }
 
-  #serve(watcher: WindowWatcher, batch: WatchBatch, from: Place): void {
+  #serve(watcher: WindowWatcher, batch: WatchBatch, from: EventPosition): void {
     const events = eventsFrom(watcher.next, batch.events, from);
     if (events.length > 0) {
       const own = events === batch.events ? batch : { ...batch, events, encoded: new Map() };
@@ -346,19 +346,26 @@ function nameOfEvents({ key, rangeEnd, filters, previousKv }: WatcherOptions): s
   return `${flags} ${key.length} ${toBinaryString(key)}${toBinaryString(rangeEnd)}`;
 }
 
-function isBefore(one: Place, other: Place): boolean {
+function isBefore(one: EventPosition, other: EventPosition): boolean {
   return (one.revision - other.revision || one.number - other.number) < 0;
 }
 
 /** Returns the place after a batch that began at `from`. A partial batch is within one revision. */
-function placeAfter(from: Place, { events, isPartial, lastRevision }: WatchBatch): Place {
+function placeAfter(
+  from: EventPosition,
+  { events, isPartial, lastRevision }: WatchBatch,
+): EventPosition {
   if (isPartial !== true) return { revision: lastRevision + 1, number: 0 };
   const earlier = from.revision === lastRevision ? from.number : 0;
   return { revision: lastRevision, number: earlier + events.length };
 }
 
 /** Returns those events from `wanted` on. They begin at `from`. */
-function eventsFrom(wanted: Place, events: readonly Event[], from: Place): readonly Event[] {
+function eventsFrom(
+  wanted: EventPosition,
+  events: readonly Event[],
+  from: EventPosition,
+): readonly Event[] {
   const first = events.findIndex(({ kv }) => kv.modRevision >= wanted.revision);
   if (first < 0) return [];
   const delivered = wanted.number - (from.revision === wanted.revision ? from.number : 0);

@@ -36,7 +36,7 @@ import type { Endpoints } from "./endpoints.ts";
 import { Handshakes } from "./handshakes.ts";
 import type { HttpFallback } from "./http-fallback.ts";
 import { LinkConnection } from "./link-connection.ts";
-import type { Line, Write } from "./send-order.ts";
+import type { Channel, Write } from "./send-order.ts";
 import { AGAIN, EMPTY_WRITE, WriteSender, type WriteAttempt } from "./write-sender.ts";
 import { withToken } from "./token.ts";
 import type { Greeting, Token } from "./token.ts";
@@ -103,7 +103,7 @@ interface Placed {
 }
 
 /** POSTs overtake each other, so a write waits for the end of the one before it. */
-const POSTS: Line = { connection: undefined, keepsOrder: false, mayPipeline: false };
+const POSTS: Channel = { connection: undefined, keepsOrder: false, mayPipeline: false };
 
 async function postInOrder(
   { sender, write }: Placed,
@@ -244,7 +244,7 @@ export class LinkCaller implements Caller {
       if (!place) return send();
       return postInOrder(
         place,
-        this.#writeAttempt(attempts, bounds, { line: POSTS, send, sendEmpty: this.#sendEmpty }),
+        this.#writeAttempt(attempts, bounds, { channel: POSTS, send, sendEmpty: this.#sendEmpty }),
       );
     };
     const admission = this.#admissionOf(request, options);
@@ -273,14 +273,14 @@ export class LinkCaller implements Caller {
   #writeAttempt(
     attempts: Attempts,
     bounds: Bounds,
-    { line, send, sendEmpty }: Pick<WriteAttempt, "line" | "send" | "sendEmpty">,
+    { channel, send, sendEmpty }: Pick<WriteAttempt, "channel" | "send" | "sendEmpty">,
   ): WriteAttempt {
     const { signal } = bounds;
     const late = (): Error => (this.#open ? deadlineError({ write: false }) : connectTimeout());
     const inTime: WriteAttempt["inTime"] = (awaited) =>
       within(awaited, { milliseconds: this.#timeLeft(bounds), signal }, late);
     return {
-      line,
+      channel,
       send,
       sendEmpty,
       attempts,
@@ -310,7 +310,7 @@ export class LinkCaller implements Caller {
       if (connection !== this.#open && place.write.previous) continue;
       const keepsOrder = connection.welcome?.keepsOrder === true;
       // Before 0.4.0 the store enforces no order, so an ordered client sends it one call at a time.
-      const line = {
+      const channel = {
         connection,
         keepsOrder,
         mayPipeline: keepsOrder || this.#options.order !== "all",
@@ -324,7 +324,7 @@ export class LinkCaller implements Caller {
       };
       const result = await place.sender.step(
         place.write,
-        this.#writeAttempt(attempts, bounds, { line, send, sendEmpty }),
+        this.#writeAttempt(attempts, bounds, { channel, send, sendEmpty }),
       );
       if (result !== AGAIN) return result;
     }

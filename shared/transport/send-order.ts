@@ -25,7 +25,7 @@ import type { WriteIdentity } from "../wire/command.ts";
 const FENCES_MAX = 256;
 
 /** The way to the store for one attempt. */
-export interface Line {
+export interface Channel {
   /** Undefined for a POST. */
   readonly connection: object | undefined;
   /** Whether the store enforces predecessors, as it does on a socket since 0.4.0. */
@@ -51,7 +51,7 @@ export type Step =
   | { readonly kind: "seal"; readonly seals: readonly EmptyWrite[] }
   /** It fails, because a later write may have been applied. */
   | { readonly kind: "overtaken"; readonly isKeySpent: boolean }
-  /** It fails, because its seal is unanswered and the line can't seal. */
+  /** It fails, because its seal is unanswered and the channel can't seal. */
   | { readonly kind: "unsettled" }
   | { readonly kind: "send"; readonly isKeySpent: boolean };
 
@@ -83,20 +83,20 @@ export type SealResult = "seal" | "write" | "authOldRevision";
 type KeyState = "unused" | "unknown" | "sealing" | "sealed" | "recorded";
 
 interface Sending {
-  readonly line: Line;
+  readonly channel: Channel;
   readonly key: WriteIdentity | undefined;
   /** The number of writes that had been abandoned by then. It follows the fences of the earlier ones among them. */
   readonly abandonments: number;
 }
 
 /** A write's handle. Only `SendOrder` changes it. */
-export type Write = Readonly<Place>;
+export type Write = Readonly<WriteState>;
 
-class Place {
+class WriteState {
   readonly number: number;
   readonly isFunction: boolean;
-  previous: Place | undefined;
-  next: Place | undefined;
+  previous: WriteState | undefined;
+  next: WriteState | undefined;
   /** `idle <-> inFlight`, and then `idle -> ended` or `idle -> abandoned -> ended`. */
   phase: "idle" | "inFlight" | "abandoned" | "ended" = "idle";
   key: WriteIdentity | undefined;
@@ -137,26 +137,26 @@ export function neighbourOf(write: Write, side: "previous" | "next"): Write | un
 }
 
 export class SendOrder {
-  #newest: Place | undefined;
+  #newest: WriteState | undefined;
   /** Exactly the writes in the phase `abandoned`. */
-  readonly #abandoned = new Set<Place>();
+  readonly #abandoned = new Set<WriteState>();
   #writes = 0;
   #abandonments = 0;
 
   add(isFunction: boolean): Write {
     this.#writes += 1;
-    const write = new Place(this.#writes, isFunction);
+    const write = new WriteState(this.#writes, isFunction);
     this.#link(this.#newest, write);
     this.#newest = write;
     return write;
   }
 
-  next(write: Place, line: Line): Step {
+  next(write: WriteState, channel: Channel): Step {
     assertIdle(write);
-    const unfenced = this.#toFenceFirst(write, line);
+    const unfenced = this.#toFenceFirst(write, channel);
     if (unfenced.length > 0) return { kind: "fence", writes: unfenced.slice(0, FENCES_MAX) };
-    if (!this.#mayFollow(write, line)) return { kind: "wait" };
-    const settling = line.keepsOrder && write.mustSettle && this.#settle(write);
+    if (!this.#mayFollow(write, channel)) return { kind: "wait" };
+    const settling = channel.keepsOrder && write.mustSettle && this.#settle(write);
     if (settling) return settling;
     if (write.state === "sealing") return { kind: "unsettled" };
     const isKeySpent = write.state === "sealed";
@@ -165,17 +165,17 @@ export class SendOrder {
   }
 
   /** Must directly follow the step `send`. A POST may not have its key yet. */
-  send(write: Place, line: Line, key: WriteIdentity | undefined): Departure {
+  send(write: WriteState, channel: Channel, key: WriteIdentity | undefined): Departure {
     assertIdle(write);
-    assert(this.#mayFollow(write, line) && !this.#isLate(write), "a write leaves in its turn");
+    assert(this.#mayFollow(write, channel) && !this.#isLate(write), "a write leaves in its turn");
     assert(write.state !== "sealing" && write.state !== "sealed", "a sealed key is not used");
-    const previous: Place | undefined = neighbourOf(write, "previous");
+    const previous: WriteState | undefined = neighbourOf(write, "previous");
     const ahead = previous?.sending;
     write.phase = "inFlight";
     write.key = key;
-    write.sending = { line, key, abandonments: this.#abandonments };
+    write.sending = { channel, key, abandonments: this.#abandonments };
     write.sentBehind = ahead;
-    if (!line.keepsOrder) {
+    if (!channel.keepsOrder) {
       write.maySeal = false;
       return { fences: [], after: undefined };
     }
@@ -194,14 +194,14 @@ export class SendOrder {
     return { fences, after };
   }
 
-  attemptEnded(write: Place, line: Line, result: AttemptResult): void {
+  attemptEnded(write: WriteState, channel: Channel, result: AttemptResult): void {
     assert(write.phase === "inFlight", "only an attempt in flight ends");
     write.phase = "idle";
     if (result !== "succeeded") write.sending = undefined;
     if (result === "outOfOrder") write.refusedBehind = write.sentBehind;
     const isRefusal = result === "leaseExist" || result === "authOldRevision";
     write.wasRefused ||= isRefusal;
-    if (!line.keepsOrder) {
+    if (!channel.keepsOrder) {
       // A store before 0.4.0 applies the next write regardless, so a retry would come behind that.
       const isFollowed = write.next
         ? write.next.phase !== "idle" || !!write.next.sending
@@ -217,7 +217,7 @@ export class SendOrder {
   }
 
   /** The response may be late: the write may have been sealed by another, and may have a new key. */
-  sealed(write: Place, seal: WriteIdentity, result: SealResult): void {
+  sealed(write: WriteState, seal: WriteIdentity, result: SealResult): void {
     const isSameKey = write.key?.client === seal.client && write.key.sequence === seal.sequence;
     if (!isSameKey || write.state !== "sealing") return;
     write.wasRefused ||= result === "authOldRevision";
@@ -225,7 +225,7 @@ export class SendOrder {
   }
 
   /** Returns the key of another fence. Each has its own, since the store may have recorded a refusal of the last. */
-  fenceOf(write: Place): WriteIdentity {
+  fenceOf(write: WriteState): WriteIdentity {
     assert(
       write.phase === "abandoned" && write.key !== undefined,
       "only an abandoned write is fenced",
@@ -235,13 +235,13 @@ export class SendOrder {
   }
 
   /** Several of a write's fences may succeed. */
-  fenced(write: Place): void {
+  fenced(write: WriteState): void {
     assert(write.fences > 0, "a fence was sent");
     if (this.#abandoned.delete(write)) this.#remove(write, false);
   }
 
   /** Ends a write that may still be applied under this key. */
-  abandon(write: Place, key: WriteIdentity): void {
+  abandon(write: WriteState, key: WriteIdentity): void {
     assertIdle(write);
     this.#abandonments += 1;
     write.abandonment = this.#abandonments;
@@ -250,33 +250,33 @@ export class SendOrder {
     this.#abandoned.add(write);
   }
 
-  end(write: Place, hasSucceeded: boolean): void {
+  end(write: WriteState, hasSucceeded: boolean): void {
     assertIdle(write);
     this.#remove(write, hasSucceeded);
   }
 
   /** Returns the abandoned writes whose fences can't travel with this write. */
-  #toFenceFirst(write: Write, line: Line): readonly Write[] {
+  #toFenceFirst(write: Write, channel: Channel): readonly Write[] {
     const all = [...this.#abandoned];
-    if (!line.keepsOrder) return all;
+    if (!channel.keepsOrder) return all;
     const earlier = all.filter(({ number }) => number < write.number);
     if (earlier.length > FENCES_MAX) return earlier;
     return all.filter(({ maySeal }) => !maySeal);
   }
 
   /** To avoid refusals, a write is sent on a connection only after the one before it was sent there. */
-  #mayFollow(write: Write, line: Line): boolean {
+  #mayFollow(write: Write, channel: Channel): boolean {
     const previous = neighbourOf(write, "previous");
     if (previous === undefined) return true;
     const ahead = previous.sending;
     if (ahead === undefined || ahead === write.refusedBehind) return false;
-    return line.mayPipeline && ahead.line.connection === line.connection;
+    return channel.mayPipeline && ahead.channel.connection === channel.connection;
   }
 
   /** Returns the next step in finding out which of this write and the later ones were applied, if one is left. */
-  #settle(first: Place): Step | undefined {
-    const newestFirst: Place[] = [];
-    for (let each: Place | undefined = first; each; each = each.next) newestFirst.push(each);
+  #settle(first: WriteState): Step | undefined {
+    const newestFirst: WriteState[] = [];
+    for (let each: WriteState | undefined = first; each; each = each.next) newestFirst.push(each);
     newestFirst.reverse();
     // No later write leaves from now on, until this one has.
     for (const write of newestFirst) write.sending = undefined;
@@ -308,7 +308,7 @@ export class SendOrder {
     return write.isOvertaken || (write.wasRefused && write.mustSettle);
   }
 
-  #remove(write: Place, hasSucceeded: boolean): void {
+  #remove(write: WriteState, hasSucceeded: boolean): void {
     const { previous, next } = write;
     assert(
       (previous?.next ?? write) === write && (next?.previous ?? write) === write,
@@ -323,7 +323,7 @@ export class SendOrder {
     write.phase = "ended";
   }
 
-  #link(previous: Place | undefined, next: Place | undefined): void {
+  #link(previous: WriteState | undefined, next: WriteState | undefined): void {
     assert((previous?.number ?? 0) < (next?.number ?? Infinity), "the list is in order");
     if (previous) previous.next = next;
     if (next) next.previous = previous;

@@ -6,7 +6,7 @@ import type { LinkRequest, LinkResponse } from "../wire/link.ts";
 import { withOutcome } from "./caller.ts";
 import type { Attempts } from "./retry-loop.ts";
 import { neighbourOf, SendOrder } from "./send-order.ts";
-import type { AttemptResult, EmptyWrite, Line, SealResult, Write } from "./send-order.ts";
+import type { AttemptResult, EmptyWrite, Channel, SealResult, Write } from "./send-order.ts";
 
 const NOTHING: TxnOp = { kind: "txn", compares: [], success: [], failure: [] };
 /** A nested transaction goes through the log even if it is empty, and needs no permission. */
@@ -23,9 +23,9 @@ const UNSETTLED = "the connection was lost before the write's outcome was known"
 
 type SendEmpty = (identity: WriteIdentity) => Promise<LinkResponse>;
 
-/** One write's use of a line. */
+/** One write's use of a channel. */
 export interface WriteAttempt {
-  readonly line: Line;
+  readonly channel: Channel;
   readonly attempts: Attempts;
   readonly signal: AbortSignal | undefined;
   /** Whether the client orders its function calls too. */
@@ -67,7 +67,7 @@ export class WriteSender {
 
   async step(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
     attempt.attempts.check(attempt.signal);
-    const step = this.#order.next(write, attempt.line);
+    const step = this.#order.next(write, attempt.channel);
     if ("isKeySpent" in step && step.isKeySpent) attempt.attempts.dropKey();
     switch (step.kind) {
       case "send":
@@ -91,12 +91,12 @@ export class WriteSender {
   }
 
   async #send(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
-    const { line, attempts, isOrdered } = attempt;
+    const { channel, attempts, isOrdered } = attempt;
     // If the store has forgotten a write's floor, it also refuses all writes behind that one. With their old floors,
     // they would then fail one by one, each taking the rest with it. So resent writes and fences get the current floor.
-    if (line.keepsOrder) attempts.raiseFloor();
+    if (channel.keepsOrder) attempts.raiseFloor();
     const key = attempts.identity(attempt.signal);
-    const { fences, after } = this.#order.send(write, line, key);
+    const { fences, after } = this.#order.send(write, channel, key);
     const fencing = fences.map((fence) => {
       // A floor only prevents that a write is applied twice, which is harmless for a fence.
       const identity = attempts.withCurrentFloor(fence.identity);
@@ -104,16 +104,16 @@ export class WriteSender {
     });
     // A fence's failure matters only if the write is refused because of it.
     for (const each of fencing) each.catch(() => undefined);
-    const response = attempt.send(key && line.keepsOrder ? { ...key, after, isOrdered } : key);
+    const response = attempt.send(key && channel.keepsOrder ? { ...key, after, isOrdered } : key);
     this.#attempts.set(write, response);
     this.#wakeNext(write);
     try {
       const result = await response;
-      this.#order.attemptEnded(write, line, "succeeded");
+      this.#order.attemptEnded(write, channel, "succeeded");
       return result;
     } catch (error) {
       const result = resultOf(error as RpcError);
-      this.#order.attemptEnded(write, line, result);
+      this.#order.attemptEnded(write, channel, result);
       if (result !== "outOfOrder" || after === undefined) throw error;
     } finally {
       this.#attempts.delete(write);

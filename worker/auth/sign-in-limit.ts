@@ -42,7 +42,7 @@ export interface SignInAttempt {
 export class StoreRefusedError extends RpcError {}
 
 /** The password was right, or it counts as wrong until this time. */
-type Outcome = "right" | { readonly wrongUntil: number };
+type PasswordVerdict = "right" | { readonly wrongUntil: number };
 
 /** A check that has paid for all equal attempts that arrive meanwhile. */
 interface Flight {
@@ -54,7 +54,7 @@ interface Flight {
 export class SignInLimit {
   readonly #budget = new GuessBudget(SIGN_IN_RATES);
   /** The outcomes by the digest of their attempt, least recently used first. */
-  readonly #outcomes = new Map<string, Outcome>();
+  readonly #outcomes = new Map<string, PasswordVerdict>();
   readonly #flights = new Map<string, Flight>();
 
   /** Returns the result of `check`, which is undefined for a wrong password. Throws `resourceExhausted`. */

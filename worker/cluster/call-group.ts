@@ -64,9 +64,9 @@ export const RPC_DECLINED: unique symbol = Symbol("declined");
 /** What an RPC makes of a call that it doesn't lose: the batch of replies, or `RPC_DECLINED`. */
 export type RpcResult = Bytes | typeof RPC_DECLINED;
 
-export type Outcome = RpcResult | CallFailure;
+export type CallOutcome = RpcResult | CallFailure;
 
-export type PlacedOutcome = readonly [position: number, outcome: Outcome];
+export type PlacedOutcome = readonly [position: number, outcome: CallOutcome];
 
 /** The numbers of a store's voters, and their regions, each separated by commas. */
 export type VoterList = readonly [voters: string, regions: string];
@@ -117,7 +117,7 @@ export function unpackCalls(packed: Bytes): GroupedCall[] {
 }
 
 export function packOutcomes(outcomes: readonly PlacedOutcome[]): Bytes {
-  const itemOf = (outcome: Outcome): unknown => {
+  const itemOf = (outcome: CallOutcome): unknown => {
     if (outcome === RPC_DECLINED) return null;
     if (outcome instanceof Uint8Array) return outcome;
     return [outcome.at, outcome.message, outcome.isOverloaded];

@@ -15,7 +15,7 @@ import { isJoint } from "../../raft/membership.ts";
 import type { ConfChange, Entry, RaftNode } from "../../raft/types.ts";
 import { CommandError, assertSpoken, commandOf } from "../../wire/command-codec.ts";
 import type { Command, MemberCommand } from "../../wire/command.ts";
-import type { ApplyResult, Outcome, StateMachine } from "../state/state-machine.ts";
+import type { ApplyResult, CommandOutcome, StateMachine } from "../state/state-machine.ts";
 import { LeasesAhead } from "./unapplied-leases.ts";
 import type { ReadIndexRounds } from "./read-index.ts";
 import { raftChangeOf, type MemberChanges } from "./member-changes.ts";
@@ -259,7 +259,7 @@ export class Applier {
     }
     if (count === 0) return this.#parts.applied();
     const last = batch[count - 1] as Entry;
-    const lastResult = results[count - 1] as Outcome;
+    const lastResult = results[count - 1] as CommandOutcome;
     if (last.kind === "membership") {
       this.#tellOfChange(commands[count - 1] as MemberCommand | undefined, lastResult);
     }
@@ -314,7 +314,7 @@ export class Applier {
   }
 
   /** Tells Raft of an applied change or, without a command, of the end of a joint one. */
-  #tellOfChange(command: MemberCommand | undefined, result: Outcome): void {
+  #tellOfChange(command: MemberCommand | undefined, result: CommandOutcome): void {
     const { raft, state } = this.#parts;
     const leaves = command === undefined && isJoint(raft.status().membership);
     const ended = leaves ? LEAVE_JOINT : undefined;

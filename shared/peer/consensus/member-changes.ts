@@ -15,7 +15,7 @@ import type { ConfChange, Entry } from "../../raft/types.ts";
 import { encodeCommand, ownSequence, proposerBytes } from "../../wire/command-codec.ts";
 import type { MemberCommand } from "../../wire/command.ts";
 import { confChangeOf, stepsOf } from "../state/membership-steps.ts";
-import type { Outcome } from "../state/state-machine.ts";
+import type { CommandOutcome } from "../state/state-machine.ts";
 import type { ProposalOptions, ProposalOwner, ProposalTaker } from "./proposals.ts";
 
 interface Change {
@@ -27,7 +27,7 @@ interface Change {
   /** When Raft accepted it; undefined until then. */
   proposedAt: number | undefined;
   /** Its result once applied. It is reported when the joint change that it began has ended. */
-  result: Outcome | undefined;
+  result: CommandOutcome | undefined;
 }
 
 const RETRY_MILLISECONDS = 500;
@@ -67,7 +67,7 @@ export class MemberChanges {
   }
 
   /** A membership entry was applied. */
-  applied(entry: Entry, result: Outcome): void {
+  applied(entry: Entry, result: CommandOutcome): void {
     const sequence = ownSequence(entry.data, this.#proposer);
     const change = this.#changes.find((each) => each.sequence === sequence);
     if (change !== undefined) change.result = result;
@@ -106,7 +106,10 @@ export class MemberChanges {
 }
 
 /** Converts an applied change for Raft; undefined if Raft's membership is unchanged. */
-export function raftChangeOf(command: MemberCommand, result: Outcome): ConfChange | undefined {
+export function raftChangeOf(
+  command: MemberCommand,
+  result: CommandOutcome,
+): ConfChange | undefined {
   const steps = result.kind === "refused" ? [] : stepsOf(command);
   return steps.length === 0 ? undefined : confChangeOf(steps);
 }

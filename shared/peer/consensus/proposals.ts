@@ -42,7 +42,7 @@ import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
 import type { Host } from "../host.ts";
 import type { CallContext } from "../services.ts";
 import type { HeldBack } from "../state/apply-operations.ts";
-import type { ApplyResult, Outcome } from "../state/state-machine.ts";
+import type { ApplyResult, CommandOutcome } from "../state/state-machine.ts";
 import { ProposalWindow } from "./proposal-window.ts";
 import { successionOf, WriteOrder } from "./write-order.ts";
 import type { OrderState, ProposalMessage, Succession } from "./write-order.ts";
@@ -51,7 +51,7 @@ import type { QueuedWrite, WriteQueueCounts } from "./write-queue.ts";
 
 /** Receives a command's result, exactly once. */
 export interface ProposalOwner {
-  applied(outcome: Outcome): void;
+  applied(outcome: CommandOutcome): void;
   failed(error: RpcError): void;
 }
 

@@ -11,7 +11,7 @@ import type { Host } from "../host.ts";
 import type { PeerConfig } from "../peer.ts";
 import type { CallContext, Header, OpResult, ReadLevel } from "../services.ts";
 import { sleepTraits } from "../sleep-traits.ts";
-import type { Outcome, StateMachine } from "../state/state-machine.ts";
+import type { CommandOutcome, StateMachine } from "../state/state-machine.ts";
 import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
 import type { Freshness } from "../../wire/link.ts";
 import type { Access, Need } from "./auth/access.ts";
@@ -316,7 +316,7 @@ class PendingWrite<Reply> implements ProposalOwner {
     this.#startedAt = observer === undefined ? 0 : context.host.now();
   }
 
-  applied(applied: Outcome): void {
+  applied(applied: CommandOutcome): void {
     this.release?.();
     this.#observe(applied.kind === "applied");
     this.note?.(APPLIED);

@@ -31,7 +31,7 @@ export interface Refused {
 }
 
 /** A command's final outcome. `revision` is the store's afterwards. */
-export type Outcome =
+export type CommandOutcome =
   | Refused
   | {
       readonly kind: "applied";
@@ -48,7 +48,7 @@ export interface HeldBack {
   isFree(): boolean;
 }
 
-export type ApplyResult = Outcome | HeldBack;
+export type ApplyResult = CommandOutcome | HeldBack;
 
 export function refused(code: TableCode): Refused {
   return { kind: "refused", code };

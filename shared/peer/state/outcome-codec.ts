@@ -25,7 +25,7 @@ import { LIMITS } from "../../base/limits.ts";
 import { checkStored } from "../../base/storage-damage.ts";
 import type { KeyValue } from "../../mvcc/types.ts";
 import type { OpResult } from "../services.ts";
-import type { Outcome } from "./apply-operations.ts";
+import type { CommandOutcome } from "./apply-operations.ts";
 import { KV_EXTRA_BYTES, RESULT_BYTES } from "./results.ts";
 
 const LAYOUT_VERSION = 1;
@@ -36,7 +36,7 @@ const APPLIED_TOO_LARGE = 2;
 const outcomeWriter = new ByteWriter();
 
 /** If the result exceeds `dedupOutcomeBytesMax`, only the fact that the command was applied is kept. */
-export function encodeOutcome(outcome: Outcome): Bytes {
+export function encodeOutcome(outcome: CommandOutcome): Bytes {
   const writer = outcomeWriter;
   writer.begin();
   writer.byte(LAYOUT_VERSION);
@@ -69,7 +69,7 @@ export function withoutResult(outcome: Bytes): Bytes {
 }
 
 /** Returns the refusal `writeForgotten` if the result was too large to keep. */
-export function decodeOutcome(bytes: Bytes): Outcome {
+export function decodeOutcome(bytes: Bytes): CommandOutcome {
   const reader = new ByteReader(bytes);
   checkStored(reader.byte() === LAYOUT_VERSION, "a stored outcome has an unknown layout");
   const kind = reader.byte();

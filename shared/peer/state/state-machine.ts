@@ -28,7 +28,13 @@ import { receiptResult } from "../../wire/receipt.ts";
 import type { PeerObserver } from "../observer.ts";
 import type { OpResult } from "../services.ts";
 import { applyDeleteRange, applyPut, applyTxn, refused } from "./apply-operations.ts";
-import type { ApplyResult, HeldBack, Outcome, Refused, WriteContext } from "./apply-operations.ts";
+import type {
+  ApplyResult,
+  HeldBack,
+  CommandOutcome,
+  Refused,
+  WriteContext,
+} from "./apply-operations.ts";
 import { BackupRow } from "./backup-row.ts";
 import { applyRevoke } from "./apply-revoke.ts";
 import { MemberTable } from "./member-table.ts";
@@ -50,7 +56,7 @@ import {
   writeUnfinishedEntry,
 } from "./unfinished-entry.ts";
 
-export type { ApplyResult, Outcome } from "./apply-operations.ts";
+export type { ApplyResult, CommandOutcome } from "./apply-operations.ts";
 
 export interface StateParts {
   readonly backend: Backend;
@@ -98,7 +104,7 @@ const STALE_AUTHOR = encodeOutcome({ kind: "refused", code: "authOldRevision" })
 /** A command between two of its steps. */
 interface Running {
   readonly write: SteppedWrite;
-  readonly steps: Steps<Outcome>;
+  readonly steps: Steps<CommandOutcome>;
   /** Whether it began before a restart. */
   readonly isResumed: boolean;
 }
@@ -280,7 +286,7 @@ export class StateMachine {
     return this.#running !== undefined || this.#unfinished !== undefined;
   }
 
-  #done(result?: OpResult): Outcome {
+  #done(result?: OpResult): CommandOutcome {
     return { kind: "applied", revision: this.store.revision, result };
   }
 
@@ -445,7 +451,7 @@ export class StateMachine {
   }
 
   /** Runs a write of one key at the next revision; a refusal must have changed nothing. */
-  #write(batch: BatchContext, run: (context: WriteContext) => OpResult | Refused): Outcome {
+  #write(batch: BatchContext, run: (context: WriteContext) => OpResult | Refused): CommandOutcome {
     const txn = this.store.begin(batch.writer);
     const { counts, lessor, quotas } = this;
     const { putBytes } = counts;
@@ -459,7 +465,7 @@ export class StateMachine {
   }
 
   /** Runs the first or next step of a command that may take several. */
-  #step(command: Command, entry: Entry, batch: BatchContext): Outcome | undefined {
+  #step(command: Command, entry: Entry, batch: BatchContext): CommandOutcome | undefined {
     this.#running?.write.resume(batch);
     const running = this.#running ?? this.#start(command, entry, batch);
     this.#meter.refill(this.#stepBudget);
@@ -491,7 +497,7 @@ export class StateMachine {
     return { write, steps: this.#steps(command, entry.term, write), isResumed };
   }
 
-  *#steps(command: Command, entryTerm: number, write: SteppedWrite): Steps<Outcome> {
+  *#steps(command: Command, entryTerm: number, write: SteppedWrite): Steps<CommandOutcome> {
     if (command.kind === "leaseRevoke") {
       // An expiry that was decided in another term is ignored, since the lease may have been renewed.
       const decidedIn = command.term;
@@ -558,7 +564,7 @@ interface BatchContext {
 }
 
 /** Whether a function's commit has conflicted. Its next run needs the same idempotency key. */
-function isConflictOfRun(command: Command, outcome: Outcome): boolean {
+function isConflictOfRun(command: Command, outcome: CommandOutcome): boolean {
   if (command.kind !== "txn" || command.receipt === undefined) return false;
   return outcome.kind === "applied" && outcome.result?.kind === "txn" && !outcome.result.succeeded;
 }

@@ -8,7 +8,7 @@ import { SendOrder } from "../../../shared/transport/send-order.ts";
 import type {
   AttemptResult,
   Departure,
-  Line,
+  Channel,
   SealResult,
   Write,
 } from "../../../shared/transport/send-order.ts";
@@ -18,8 +18,8 @@ const SOURCE = readFileSync(
   new URL("../../../shared/transport/send-order.ts", import.meta.url),
   "utf8",
 );
-const SOCKET: Line = { connection: {}, keepsOrder: true, mayPipeline: true };
-const OLD: Line = { ...SOCKET, keepsOrder: false };
+const SOCKET: Channel = { connection: {}, keepsOrder: true, mayPipeline: true };
+const OLD: Channel = { ...SOCKET, keepsOrder: false };
 
 function mutant([find, replace]: Rule["mutant"]): SendOrder {
   expect(SOURCE.split(find), find).toHaveLength(2);
@@ -41,7 +41,7 @@ function nameOf(key: WriteName | undefined): string {
 class Client {
   readonly order: SendOrder;
   readonly #writes: Write[];
-  line = SOCKET;
+  channel = SOCKET;
 
   constructor(order: SendOrder, areFunctions = false) {
     this.order = order;
@@ -52,13 +52,13 @@ class Client {
     return this.#writes["abcd".indexOf(name)] as Write;
   }
 
-  on(line: Line): this {
-    this.line = line;
+  on(channel: Channel): this {
+    this.channel = channel;
     return this;
   }
 
   next(name: string): string {
-    const step = this.order.next(this.write(name), this.line);
+    const step = this.order.next(this.write(name), this.channel);
     if (step.kind === "seal")
       return step.seals
         .map(({ identity }) => `seal ${nameOf(identity)} after ${nameOf(identity.after)}`)
@@ -69,7 +69,7 @@ class Client {
   /** Sends a write, and describes what leaves. */
   departure(name: string): string {
     const key = { client: Uint8Array.of(name.charCodeAt(0)), sequence: 1, floor: 0 };
-    const { fences, after }: Departure = this.order.send(this.write(name), this.line, key);
+    const { fences, after }: Departure = this.order.send(this.write(name), this.channel, key);
     const all = [...fences.map(({ identity }) => identity), { ...key, after }];
     return all.map((each) => `${nameOf(each)} after ${nameOf(each.after)}`).join(", ");
   }
@@ -80,12 +80,12 @@ class Client {
   }
 
   fail(names: string, result: AttemptResult = "unknown"): this {
-    for (const name of names) this.order.attemptEnded(this.write(name), this.line, result);
+    for (const name of names) this.order.attemptEnded(this.write(name), this.channel, result);
     return this;
   }
 
   succeed(name: string): this {
-    this.order.attemptEnded(this.write(name), this.line, "succeeded");
+    this.order.attemptEnded(this.write(name), this.channel, "succeeded");
     this.order.end(this.write(name), true);
     return this;
   }
@@ -135,17 +135,17 @@ const RULES: readonly Rule[] = [
         .on({ ...SOCKET, connection: {} })
         .next("b"),
     gives: "wait",
-    mutant: ["ahead.line.connection === line.connection", "true"],
+    mutant: ["ahead.channel.connection === channel.connection", "true"],
   },
   {
-    rule: "a line without pipelining carries one write at a time",
+    rule: "a channel without pipelining carries one write at a time",
     play: (client) =>
       client
         .on({ ...OLD, mayPipeline: false })
         .send("a")
         .next("b"),
     gives: "wait",
-    mutant: ["line.mayPipeline &&", ""],
+    mutant: ["channel.mayPipeline &&", ""],
   },
   {
     rule: "a write doesn't follow an attempt behind which it was refused",
@@ -212,7 +212,7 @@ const RULES: readonly Rule[] = [
     rule: "without the store's help, a write waits for the fence",
     play: (client) => client.send("a").abandon("a").on(OLD).next("b"),
     gives: "fence",
-    mutant: ["if (!line.keepsOrder) return all;", ""],
+    mutant: ["if (!channel.keepsOrder) return all;", ""],
   },
   {
     rule: "an abandoned write that can't be sealed is fenced first",
@@ -307,7 +307,7 @@ const RULES: readonly Rule[] = [
     mutant: ["isRefusal && isFollowed", "false"],
   },
   {
-    rule: "nor is it on a line that can't settle",
+    rule: "nor is it on a channel that can't settle",
     play: (client) => client.send("ab").fail("a", "leaseExist").on(OLD).next("a"),
     gives: "overtaken",
     mutant: ["write.wasRefused && write.mustSettle", "false"],

@@ -11,7 +11,7 @@ import { realTimer } from "../../../shared/base/time/real-time.ts";
 import { decodeReplyBatch, encodeCallFrame, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { LINK_VERSION, type LinkRequest } from "../../../shared/wire/link.ts";
 import { packCalls, packOutcomes, readParts } from "../../../worker/cluster/call-group.ts";
-import type { GroupedCall, Outcome } from "../../../worker/cluster/call-group.ts";
+import type { GroupedCall, CallOutcome } from "../../../worker/cluster/call-group.ts";
 import { objectUrl } from "../../../worker/cluster/object-url.ts";
 import { relayInTier } from "../../../worker/cluster/regional-tiers.ts";
 import app from "../../../worker/index.ts";
@@ -48,7 +48,7 @@ function callOf(request: LinkRequest, identity?: ReturnType<typeof lanes.begin>)
   return { batch: joinFrames([HELLO, encodeCallFrame({ ...call, identity, request })]), tenant: 0 };
 }
 
-function check(outcome: Outcome | undefined): asserts outcome is Bytes {
+function check(outcome: CallOutcome | undefined): asserts outcome is Bytes {
   const [welcome, reply] = outcome instanceof Uint8Array ? decodeReplyBatch(outcome) : [];
   if (welcome?.kind !== "welcome" || reply?.kind !== "result") throw new Error("a call has failed");
   lanes.heard(welcome.appliedIndex);

@@ -116,7 +116,7 @@ export function readStatus(
 }
 
 /** The result of a conditional write. */
-export type Outcome =
+export type ConditionalResult =
   | { readonly done: true; readonly result: OperationResult<Bytes>; readonly revision: number }
   /** `current` is the key's actual state, or undefined if it does not exist. */
   | { readonly done: false; readonly current: Entry<Bytes> | undefined; readonly revision: number };
@@ -133,8 +133,9 @@ export function changeIf(
   conditions: Conditions,
   change: Change,
   named: StoreAccess | undefined,
-): Promise<Outcome> {
-  const run = (id?: string): Promise<Outcome> => transact(store, inStore(conditions, id), change);
+): Promise<ConditionalResult> {
+  const run = (id?: string): Promise<ConditionalResult> =>
+    transact(store, inStore(conditions, id), change);
   return named === undefined ? run() : named.withId(run);
 }
 
@@ -142,8 +143,8 @@ async function transact(
   store: Store<Bytes>,
   { match, noneMatch }: Conditions,
   { key, operation, timeoutMilliseconds }: Change,
-): Promise<Outcome> {
-  const attempt = async (conditions: readonly Condition[]): Promise<Outcome> => {
+): Promise<ConditionalResult> {
+  const attempt = async (conditions: readonly Condition[]): Promise<ConditionalResult> => {
     const transaction = { if: conditions, do: [operation], else: [get(key)] } as const;
     const { succeeded, results, revision } = await store.txn(transaction, { timeoutMilliseconds });
     const [result] = results as readonly OperationResult<Bytes>[];

@@ -27,7 +27,7 @@ import type { Member } from "../../upstream/members/members.ts";
 import { routeCall } from "../../upstream/path/call-path.ts";
 import { CallRoute, type RouteOptions } from "../../upstream/path/call-route.ts";
 import { DECLINED, FORWARDED } from "../../upstream/path/call.ts";
-import type { Call, Forwarded, Outcome, Transport } from "../../upstream/path/call.ts";
+import type { Call, Forwarded, AttemptEnd, Transport } from "../../upstream/path/call.ts";
 import { ENTRY_POINTS } from "../../upstream/path/entry-points.ts";
 import { sendUnary } from "../../upstream/path/unary-transport.ts";
 import type { ClientWindow } from "./client-window.ts";
@@ -190,7 +190,7 @@ export class SocketTransport implements Transport {
    * A renewal must not wait for its socket's turn to dial, so it takes a hub, or else a call to the voter.
    * At a Node member, such a call could cost the TLS handshake that the queue of dials holds back.
    */
-  callMember(call: Call): Forwarded | Promise<Outcome> {
+  callMember(call: Call): Forwarded | Promise<AttemptEnd> {
     const { frame } = call;
     if (!this.#socket.member && this.#voterReads && frame.request.method === "leaseKeepAlive")
       return callVoter(call);
@@ -249,7 +249,7 @@ export class SocketTransport implements Transport {
     return routed.then((outcome) => this.#settle(frame, outcome));
   }
 
-  #settle({ id }: CallFrame, outcome: Outcome): void {
+  #settle({ id }: CallFrame, outcome: AttemptEnd): void {
     if (outcome.kind === "forwarded" || !this.#hedged.supersede(id)) return;
     this.#reply({ kind: "result", id, response: outcome.response });
   }
@@ -308,7 +308,7 @@ export class SocketTransport implements Transport {
   }
 }
 
-async function callVoter(call: Call): Promise<Outcome> {
+async function callVoter(call: Call): Promise<AttemptEnd> {
   const { response } = await sendUnary(call.route.members.current, call);
   return { kind: "responded", response };
 }

@@ -126,11 +126,11 @@ export class UpstreamSocket {
     const queued = new QueuedDial(tenant);
     this.#releaseDial = () => window.leave(queued);
     try {
-      const place = window.enter(queued) ?? (await window.wait(queued, stillQueued));
+      const slot = window.enter(queued) ?? (await window.wait(queued, stillQueued));
       if (this.#isClosed) return;
-      if (place === undefined)
+      if (slot === undefined)
         return this.#listener.end(CLOSE_TRY_AGAIN_LATER, "too many clients connect: try again");
-      const route = { members, health: this.#health, window, place };
+      const route = { members, health: this.#health, window, slot };
       const race = new DialRace(route, {
         isClosed: () => this.#isClosed,
         stillQueued,

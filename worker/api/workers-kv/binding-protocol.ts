@@ -4,10 +4,10 @@
  *
  *     frame      kind (0 bytes, 1 JSON) | length, 4 bytes big-endian | content
  *     message    a frame for each byte string, then JSON in which {"$bytes":n} stands for the nth
- *     chunks     a frame for each chunk, then the message of an `Outcome`
+ *     chunks     a frame for each chunk, then the message of an `BindingOutcome`
  *
- *     POST /calls     a message of `Call`s                 ->  a message of their `Outcome`s
- *     POST /put       a message [key, write], and chunks   ->  a message of the `Outcome`
+ *     POST /calls     a message of `Call`s                 ->  a message of their `BindingOutcome`s
+ *     POST /put       a message [key, write], and chunks   ->  a message of the `BindingOutcome`
  *     POST /chunks    a message [key, large value]         ->  chunks
  *
  * Chunks have an explicit end, so a body that is cut short never passes for a whole value. Apps and
@@ -23,7 +23,7 @@ export const BATCHED_METHODS = ["read", "put", "delete", "list", "finishMove"] a
 
 export type Call = readonly [method: (typeof BATCHED_METHODS)[number], ...values: unknown[]];
 
-export interface Outcome {
+export interface BindingOutcome {
   readonly result?: unknown;
   readonly failure?: { readonly status: number; readonly message: string };
 }
@@ -56,7 +56,7 @@ export async function* encodeChunks(
   first?: unknown,
 ): AsyncGenerator<Bytes> {
   if (first !== undefined) yield encodeMessage(first);
-  let outcome: Outcome = {};
+  let outcome: BindingOutcome = {};
   try {
     for await (const chunk of chunks) yield* frame(0, chunk);
   } catch (error) {
@@ -101,22 +101,22 @@ export async function readMessage(frames: Frames): Promise<unknown> {
 
 export async function* readChunks(frames: Frames): AsyncGenerator<Bytes> {
   for await (const each of frames) {
-    if (typeof each === "string") return void resultOf(JSON.parse(each) as Outcome);
+    if (typeof each === "string") return void resultOf(JSON.parse(each) as BindingOutcome);
     yield each;
   }
   throw cutShort();
 }
 
-export function outcomeOf(call: Promise<unknown>): Promise<Outcome> {
+export function outcomeOf(call: Promise<unknown>): Promise<BindingOutcome> {
   return call.then((result) => ({ result }), failed);
 }
 
-export function resultOf({ result, failure }: Outcome): unknown {
+export function resultOf({ result, failure }: BindingOutcome): unknown {
   if (failure !== undefined) throw new KvFailure(failure.status, failure.message);
   return result;
 }
 
-function failed(error: unknown): Outcome {
+function failed(error: unknown): BindingOutcome {
   const status = error instanceof KvFailure ? error.status : 500;
   return { failure: { status, message: messageOf(error) } };
 }

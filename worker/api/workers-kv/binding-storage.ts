@@ -9,7 +9,7 @@ import { RequestBatcher } from "../../../shared/transport/request-batcher.ts";
 import { withLocalAdvice } from "../../../shared/transport/unreachable.ts";
 import { CONTENT_TYPE, encodeChunks, encodeMessage, framesOf } from "./binding-protocol.ts";
 import { readChunks, readMessage, resultOf } from "./binding-protocol.ts";
-import type { Call, Frames, Outcome } from "./binding-protocol.ts";
+import type { Call, Frames, BindingOutcome } from "./binding-protocol.ts";
 import { KvFailure } from "./kv-storage.ts";
 import type { KeyPage, KvBody, KvStorage, LargeValue, PageQuery } from "./kv-storage.ts";
 import type { Stored, Wanted, Write } from "./kv-storage.ts";
@@ -27,7 +27,7 @@ export interface KvService {
 
 interface WaitingCall {
   readonly call: Call;
-  resolve(outcome: Outcome): void;
+  resolve(outcome: BindingOutcome): void;
   reject(error: unknown): void;
 }
 
@@ -59,7 +59,7 @@ export class BindingStorage implements KvStorage {
       return (await this.#call(["put", key, body, write], { bytes: body.length })) as boolean;
     }
     const outcome = await this.#ask("put", streamOf(encodeChunks(body, [key, write])));
-    return resultOf(outcome as Outcome) as boolean;
+    return resultOf(outcome as BindingOutcome) as boolean;
   }
 
   async delete(key: string, write: Pick<Write, "role">): Promise<void> {
@@ -75,7 +75,7 @@ export class BindingStorage implements KvStorage {
   }
 
   async #call(call: Call, { keys = 1, bytes = 0 } = {}): Promise<unknown> {
-    const outcome = await new Promise<Outcome>((resolve, reject) => {
+    const outcome = await new Promise<BindingOutcome>((resolve, reject) => {
       this.#batcher.add({ call, resolve, reject }, { count: keys, bytes });
     });
     return resultOf(outcome);
@@ -83,8 +83,9 @@ export class BindingStorage implements KvStorage {
 
   async #send(waiting: readonly WaitingCall[]): Promise<void> {
     const calls = waiting.map(({ call }) => call);
-    const outcomes = (await this.#ask("calls", encodeMessage(calls))) as Outcome[];
-    for (const [position, each] of waiting.entries()) each.resolve(outcomes[position] as Outcome);
+    const outcomes = (await this.#ask("calls", encodeMessage(calls))) as BindingOutcome[];
+    for (const [position, each] of waiting.entries())
+      each.resolve(outcomes[position] as BindingOutcome);
   }
 
   /** Reads the response to its end, so that it holds none of the Worker's six connections. */

@@ -5,7 +5,7 @@
  */
 import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { packOutcomes } from "../../cluster/call-group.ts";
-import type { GroupPart, Outcome, PlacedOutcome, VoterNews } from "../../cluster/call-group.ts";
+import type { GroupPart, CallOutcome, PlacedOutcome, VoterNews } from "../../cluster/call-group.ts";
 
 /** A part holds no more, unless it is a single outcome. Small outcomes go first. */
 const PART_BYTES_MAX = 1024 * 1024;
@@ -37,7 +37,7 @@ export class GroupResponse {
   }
 
   /** Must be called once for each position. */
-  settle(position: number, outcome: Outcome): void {
+  settle(position: number, outcome: CallOutcome): void {
     this.#pending -= 1;
     if (this.#isAbandoned) return;
     this.#ready.push([position, outcome]);
@@ -97,6 +97,6 @@ export class GroupResponse {
   }
 }
 
-function sizeOf(outcome: Outcome): number {
+function sizeOf(outcome: CallOutcome): number {
   return outcome instanceof Uint8Array ? outcome.length : 0;
 }

@@ -23,7 +23,7 @@ import type { Connection } from "../../../shared/peer/services.ts";
 import { WireError } from "../../../shared/wire/cbor.ts";
 import { encodeReplyFrame, joinBatches, joinFrames } from "../../../shared/wire/link-codec.ts";
 import { RPC_DECLINED, unpackCalls, type RpcResult } from "../../cluster/call-group.ts";
-import type { CallGroup, GroupPart, Outcome, VoterNews } from "../../cluster/call-group.ts";
+import type { CallGroup, GroupPart, CallOutcome, VoterNews } from "../../cluster/call-group.ts";
 import { readBody } from "../../http/body.ts";
 import { HttpError } from "../../http/problem.ts";
 import { GroupResponse } from "./group-response.ts";
@@ -85,7 +85,7 @@ export function serveGroup(
   // A tenant's large reads wait for its earlier results to leave, as on a socket of its own.
   const connections = new Map<number, Connection>();
   for (const [position, { batch, tenant, http }] of calls.entries()) {
-    const settle = (outcome: Outcome): void => response.settle(position, outcome);
+    const settle = (outcome: CallOutcome): void => response.settle(position, outcome);
     if (http !== undefined) {
       serveHttp(batch).then(settle, (error: unknown) =>
         settle({ at: "voter", message: messageOf(error), isOverloaded: false }),

@@ -11,7 +11,7 @@ import { assert } from "../../../shared/base/assert.ts";
 import { OWN_CALL } from "../../../shared/peer/services.ts";
 import { mergeKeyOf, packOutcomes, unpackCalls } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
-import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
+import type { CallOutcome, VoterNews } from "../../cluster/call-group.ts";
 import type { RelayPlace, RelayRange } from "../../cluster/relay-tree.ts";
 import { GroupResponse } from "../../host/link/group-response.ts";
 import { GroupSender, type SenderHost } from "../../upstream/batching/group-sender.ts";
@@ -22,8 +22,8 @@ import { isLargeResult, ResultPacer } from "./result-pacer.ts";
 /** The parent responds within this time, if only to say that it lives. That frees a connection. */
 const RESPONSE_MILLISECONDS = 150;
 
-const BUSY: Outcome = { at: "queue", message: "a relay's queue is full", isOverloaded: false };
-const DROPPED: Outcome = {
+const BUSY: CallOutcome = { at: "queue", message: "a relay's queue is full", isOverloaded: false };
+const DROPPED: CallOutcome = {
   at: "relay",
   message: "a relay has no room for the result",
   isOverloaded: false,
@@ -34,7 +34,7 @@ export class CallRelay {
   readonly #parent: RelayPlace | undefined;
   readonly #results: ResultPacer;
   readonly #sender: GroupSender;
-  readonly #core: RelayCore<GroupedCall & RelayRequest, Outcome>;
+  readonly #core: RelayCore<GroupedCall & RelayRequest, CallOutcome>;
   /** What the groups since the last batch have reported. */
   #load = { origins: 0, callers: 0, width: 0 };
   #news: VoterNews = {};
@@ -68,7 +68,7 @@ export class CallRelay {
     this.#load.width = Math.max(this.#load.width, group.width);
     for (const [position, call] of calls.entries()) {
       const request = { ...call, key: mergeKeyOf(call), bytes: call.batch.length };
-      const settle = (outcome: Outcome): void => {
+      const settle = (outcome: CallOutcome): void => {
         // A gateway's write has no idempotency key, so its caller can't ask for the result again.
         if (call.http === "write") response.settle(position, outcome);
         else this.#settle(response, position, outcome);
@@ -79,7 +79,7 @@ export class CallRelay {
     return response.first(group.withinMilliseconds);
   }
 
-  #settle(response: GroupResponse, position: number, outcome: Outcome): void {
+  #settle(response: GroupResponse, position: number, outcome: CallOutcome): void {
     if (!isLargeResult(outcome)) return response.settle(position, outcome);
     this.#results.awaitTurn({ ...OWN_CALL, connection: response }, outcome).then(
       () => response.settle(position, outcome),
@@ -94,7 +94,7 @@ export class CallRelay {
 
   #forward(
     calls: readonly GroupedCall[],
-    settle: (position: number, outcome: Outcome) => void,
+    settle: (position: number, outcome: CallOutcome) => void,
   ): Promise<void> {
     assert(calls.length > 0, "a batch has a call");
     const head = { ...this.#load, withinMilliseconds: RESPONSE_MILLISECONDS };

@@ -13,7 +13,7 @@ import { within } from "../../../shared/base/time/timers.ts";
 import type { Schedule } from "../../../shared/base/time/timers.ts";
 import { RPC_DECLINED, packCalls, readParts } from "../../cluster/call-group.ts";
 import type { CallGroup, GroupedCall, GroupPart } from "../../cluster/call-group.ts";
-import type { Outcome, VoterNews } from "../../cluster/call-group.ts";
+import type { CallOutcome, VoterNews } from "../../cluster/call-group.ts";
 import { leafOf, parentOf, type RelayPlace } from "../../cluster/relay-tree.ts";
 import type { ControlStub } from "../../cluster/voter-control.ts";
 
@@ -36,7 +36,7 @@ export interface Sending {
   readonly calls: readonly GroupedCall[];
   readonly head: Omit<CallGroup, "calls">;
   /** Called once for each position. */
-  readonly settle: (position: number, outcome: Outcome) => void;
+  readonly settle: (position: number, outcome: CallOutcome) => void;
 }
 
 export class GroupSender {
@@ -72,7 +72,7 @@ export class GroupSender {
     // A position leaves this set when it is settled, so none is settled twice.
     const open = new Set(calls.keys());
     const sentAt = this.#host.now();
-    const settleOpen = (outcome: Outcome): void => {
+    const settleOpen = (outcome: CallOutcome): void => {
       for (const position of open) settle(position, outcome);
       open.clear();
     };

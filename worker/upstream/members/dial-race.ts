@@ -16,7 +16,7 @@ import { runtimeTimer, within } from "../../../shared/base/time/timers.ts";
 import { endpointsOf } from "../../../shared/transport/endpoints.ts";
 import type { SocketLike } from "../../../shared/transport/platform.ts";
 import { STALL_MILLISECONDS } from "./dial-history.ts";
-import type { DialWindow, Place } from "./dial-window.ts";
+import type { DialWindow, DialSlot } from "./dial-window.ts";
 import { withMember } from "./failover.ts";
 import { DialTimeoutError, MemberDial } from "./member-dial.ts";
 import type { HealthTable } from "./member-health.ts";
@@ -45,7 +45,7 @@ interface Route {
   readonly members: Members;
   readonly health: HealthTable;
   readonly window: DialWindow;
-  readonly place: Place;
+  readonly slot: DialSlot;
 }
 
 interface Winner {
@@ -57,7 +57,7 @@ export class DialRace {
   readonly #members: Members;
   readonly #health: HealthTable;
   readonly #window: DialWindow;
-  readonly #place: Place;
+  readonly #slot: DialSlot;
   readonly #waiter: Waiter;
   /** The dials of this turn and the earlier ones. */
   readonly #dials = new Set<MemberDial>();
@@ -68,11 +68,11 @@ export class DialRace {
   #probeFrom = 0;
   #extraDials = 0;
 
-  constructor({ members, health, window, place }: Route, waiter: Waiter) {
+  constructor({ members, health, window, slot }: Route, waiter: Waiter) {
     this.#members = members;
     this.#health = health;
     this.#window = window;
-    this.#place = place;
+    this.#slot = slot;
     this.#waiter = waiter;
   }
 
@@ -100,7 +100,7 @@ export class DialRace {
     void this.#winner.promise.then(turn.resolve);
     // The socket may have left the edge's queue just before its first report was due.
     this.#reportCrowd();
-    this.#window.renew(this.#place);
+    this.#window.renew(this.#slot);
     const listen = (socket: SocketLike): void => this.#waiter.listen(member, socket);
     const dial = new MemberDial(member, this.#health.of(member).dials, listen);
     this.#dials.add(dial);
@@ -130,8 +130,8 @@ export class DialRace {
 
   /** Makes the reports, retries and probes that are due. */
   #keepDialing(dial: MemberDial, waited: number): void {
-    // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a place.
-    if (dial.history.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#place);
+    // Dials that hang for good must not keep the window shut, so only those that may be progressing keep a slot.
+    if (dial.history.hasAcceptedWithin(STALL_MILLISECONDS)) this.#window.renew(this.#slot);
     if (!this.#isCrowded) return;
     if (waited >= this.#reportFrom) {
       this.#reportFrom = waited + STALL_MILLISECONDS;

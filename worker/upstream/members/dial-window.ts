@@ -12,7 +12,7 @@
  * The other sockets wait in the order of their arrival, and tenants take turns. A client before 0.6.0 adds a spare
  * socket every few seconds and closes it after two, so in a long queue only its first socket is ever dialled.
  *
- * A request may be canceled at any moment, so its place in the window also expires.
+ * A request may be canceled at any moment, so its slot in the window also expires.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -32,27 +32,27 @@ const EXCUSED_MILLISECONDS_MAX = LIMITS.clientConnectMilliseconds / 2;
 const FASTEST_KEPT_MILLISECONDS = 60_000;
 /** The first round at the minimum window may still be behind the larger one, so only the second sets a baseline. */
 const DRAIN_ROUNDS = 1.5;
-/** The place of a canceled request must expire well within the default timeout of the calls that wait. */
-const PLACE_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
+/** The slot of a canceled request must expire well within the default timeout of the calls that wait. */
+const SLOT_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
 /** A socket reports its wait whenever that has grown by this factor, which is less than its client allows. */
 const REPORT_FACTOR = 2.5;
-/** Where one request can't wake another, a socket looks for its place this often. */
+/** Where one request can't wake another, a socket looks for its slot this often. */
 const POLL_MILLISECONDS = 250;
 /** A burst is over when no dial has ended for this long. */
 const BURST_MILLISECONDS = 10_000;
 
-/** A socket keeps its place while it tries one member after another. */
-export interface Place {
+/** A socket keeps its slot while it tries one member after another. */
+export interface DialSlot {
   renewedAt: number;
 }
 
-/** A socket that waits for a place. */
+/** A socket that waits for a slot. */
 export class QueuedDial implements Queued {
   readonly flow: Queued["flow"];
   readonly queuedAt = Date.now();
   readonly expiresAt = this.queuedAt + LIMITS.clientHandshakeMilliseconds;
   /** It is set when the socket leaves the queue for the window. */
-  place: Place | undefined;
+  slot: DialSlot | undefined;
   wake = (): void => undefined;
 
   constructor(flow: Queued["flow"]) {
@@ -70,12 +70,12 @@ export class DialWindow {
   #resizedAt = -Infinity;
   /** When the window was last resized from above its minimum. */
   #wideAt = -Infinity;
-  /** The places are in the order of their last renewals. */
-  readonly #places = new Set<Place>();
+  /** The slots are in the order of their last renewals. */
+  readonly #slots = new Set<DialSlot>();
   readonly #queue = new AdmissionQueue<QueuedDial>();
   readonly #fastest = new Map<string, { readonly milliseconds: number; readonly at: number }>();
 
-  /** Whether sockets wait for a place. */
+  /** Whether sockets wait for a slot. */
   get hasQueue(): boolean {
     this.#admit();
     return this.#queue.size > 0;
@@ -83,21 +83,21 @@ export class DialWindow {
 
   /** Whether so many sockets dial at once that they may be what slows each other. */
   get isCrowded(): boolean {
-    return this.#places.size >= WINDOW.min;
+    return this.#slots.size >= WINDOW.min;
   }
 
-  /** Returns the socket's place, or undefined if it must `wait`. Either way, it must `leave`. */
-  enter(dial: QueuedDial): Place | undefined {
+  /** Returns the socket's slot, or undefined if it must `wait`. Either way, it must `leave`. */
+  enter(dial: QueuedDial): DialSlot | undefined {
     const hasRested = !isRecent(this.#resizedAt, BURST_MILLISECONDS, Date.now());
     const isNewBurst = !this.hasQueue && hasRested;
     if (isNewBurst) this.#size = WINDOW.initial;
     this.#queue.add(dial);
     this.#admit();
-    return dial.place;
+    return dial.slot;
   }
 
   /** Resolves to undefined if the socket leaves first, or once its client must have given up. */
-  async wait(dial: QueuedDial, report: () => void): Promise<Place | undefined> {
+  async wait(dial: QueuedDial, report: () => void): Promise<DialSlot | undefined> {
     const mayWake = mayWakeOtherRequests();
     const waitMax = dial.expiresAt - dial.queuedAt;
     let reportAt: number = LIMITS.handshakeProgressMilliseconds;
@@ -118,34 +118,34 @@ export class DialWindow {
       waited += delay;
       this.#admit();
     }
-    return dial.place;
+    return dial.slot;
   }
 
   leave(dial: QueuedDial): void {
     if (this.#queue.delete(dial)) dial.wake();
-    if (dial.place !== undefined && this.#places.delete(dial.place)) this.#admit();
+    if (dial.slot !== undefined && this.#slots.delete(dial.slot)) this.#admit();
   }
 
-  /** Keeps a place from expiring, because its dial is still in flight. */
-  renew(place: Place): void {
-    place.renewedAt = Date.now();
-    if (this.#places.delete(place)) this.#places.add(place);
+  /** Keeps a slot from expiring, because its dial is still in flight. */
+  renew(slot: DialSlot): void {
+    slot.renewedAt = Date.now();
+    if (this.#slots.delete(slot)) this.#slots.add(slot);
   }
 
   /** Afterwards, the window is full or the queue is empty. */
   #admit(): void {
-    for (const place of this.#places) {
-      if (isRecent(place.renewedAt, PLACE_MILLISECONDS, Date.now())) break;
-      this.#places.delete(place);
+    for (const slot of this.#slots) {
+      if (isRecent(slot.renewedAt, SLOT_MILLISECONDS, Date.now())) break;
+      this.#slots.delete(slot);
       this.#resize(-1);
     }
-    while (this.#queue.size > 0 && this.#places.size < this.#size) {
+    while (this.#queue.size > 0 && this.#slots.size < this.#size) {
       const dial = this.#queue.shift() as QueuedDial;
       const now = Date.now();
       // A canceled request never leaves the queue by itself.
       if (now >= dial.expiresAt) continue;
-      dial.place = { renewedAt: now };
-      this.#places.add(dial.place);
+      dial.slot = { renewedAt: now };
+      this.#slots.add(dial.slot);
       dial.wake();
     }
   }

@@ -14,7 +14,7 @@
  * retry is safe. The owner is a link's client, and otherwise the edge (`retried-call.ts`). Authorization
  * precedes all attempts, since it charges the caller's limits and chooses the id of a tenant's new lease.
  */
-import type { Call, Forwarded, Outcome, Stage } from "./call.ts";
+import type { Call, Forwarded, AttemptEnd, Stage } from "./call.ts";
 import { createStore } from "./stages/create-store.ts";
 import { hedgeRead } from "./stages/hedge-read.ts";
 import { readAtReplica } from "./stages/read-at-replica.ts";
@@ -27,7 +27,7 @@ const STAGES: readonly Stage[] = [createStore, runFunction, readAtReplica, renew
  * Makes one attempt of an authorized call. A call that no stage takes reaches its transport
  * synchronously, so such calls keep their order.
  */
-export function routeCall(call: Call, stages = STAGES): Forwarded | Promise<Outcome> {
+export function routeCall(call: Call, stages = STAGES): Forwarded | Promise<AttemptEnd> {
   for (const stage of stages) {
     const result = stage(call);
     if (!(result instanceof Promise)) continue;

@@ -42,20 +42,20 @@ export interface Responded {
 }
 
 /** The end of an attempt that has not failed. */
-export type Outcome = Responded | Forwarded;
+export type AttemptEnd = Responded | Forwarded;
 
 /**
  * A step of the path. It declines synchronously if the call is not its concern, so that such a call
  * waits for nothing. It rejects with an `RpcError` if the attempt has failed, and never retries.
  */
-export type Stage = (call: Call) => Declined | Promise<Outcome | Declined>;
+export type Stage = (call: Call) => Declined | Promise<AttemptEnd | Declined>;
 
 /** How an entry point reaches members and replicas. It decides nothing about where a call goes. */
 export interface Transport {
   /** The timers of a transport that carries many calls in one request. */
   readonly after?: Schedule;
   /** Makes one attempt at a member. If the member has failed, the next call goes to another. */
-  callMember(call: Call): Forwarded | Promise<Outcome>;
+  callMember(call: Call): Forwarded | Promise<AttemptEnd>;
   /** Returns the member that gets a hedged read first, or undefined if this read can't be hedged. */
   firstMember(call: Call): Member | Promise<Member> | undefined;
   /** Sends a hedged read to its first member. Settles when that member has responded. */

@@ -2,7 +2,7 @@
 import type { Aborter } from "../../../shared/transport/aborter.ts";
 import type { Reply } from "../members/member-caller.ts";
 import type { Member } from "../members/members.ts";
-import { timeLeft, type Call, type Forwarded, type Outcome, type Transport } from "./call.ts";
+import { timeLeft, type Call, type Forwarded, type AttemptEnd, type Transport } from "./call.ts";
 
 /** Sends a call to this member in a request of its own. */
 export function sendUnary(member: Member, call: Call, aborter?: Aborter): Promise<Reply> {
@@ -13,7 +13,7 @@ export function sendUnary(member: Member, call: Call, aborter?: Aborter): Promis
 }
 
 export abstract class UnaryTransport implements Transport {
-  abstract callMember(call: Call): Promise<Outcome>;
+  abstract callMember(call: Call): Promise<AttemptEnd>;
 
   firstMember(call: Call): Member | Promise<Member> {
     const { members } = call.route;

@@ -9,7 +9,7 @@ import { linkFailure } from "../../../shared/peer/link/link-calls.ts";
 import { errorOf } from "../../../shared/transport/caller.ts";
 import type { Bytes } from "../../../shared/base/bytes.ts";
 import { RPC_DECLINED, GROUPED_CALL_BYTES_MAX, type RpcResult } from "../../cluster/call-group.ts";
-import type { CallFailure, GroupedCall, Outcome } from "../../cluster/call-group.ts";
+import type { CallFailure, GroupedCall, CallOutcome } from "../../cluster/call-group.ts";
 import type { VoterList, VoterNews } from "../../cluster/call-group.ts";
 import { CALLERS_HEADER, httpKindOf, WIDTH_HEADER } from "../../cluster/http-call.ts";
 import { packRequest, unpackResponse } from "../../cluster/http-call.ts";
@@ -165,7 +165,7 @@ export class VoterRoute {
     if (to === undefined && isLoneLinkCall) {
       return first.resolve(await this.#sendAlone(first.batch, callers));
     }
-    const settle = (position: number, outcome: Outcome): void => {
+    const settle = (position: number, outcome: CallOutcome): void => {
       // A voter that declines has no use for relays.
       if (outcome === RPC_DECLINED) this.#advice = { width: 0, at: 0 };
       if (outcome === RPC_DECLINED || outcome instanceof Uint8Array) {

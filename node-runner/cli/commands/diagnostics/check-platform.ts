@@ -31,7 +31,7 @@ const STORE_PREFIX = "platform-check-";
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 const PROGRESS_MILLISECONDS = 250;
 
-type Line = Finding & { readonly name: string };
+type NamedFinding = Finding & { readonly name: string };
 
 export const checkPlatform: Action = async (parsed, output) => {
   const isJson = checkFlags(parsed);
@@ -44,7 +44,7 @@ export const checkPlatform: Action = async (parsed, output) => {
   const timer = setInterval(() => progress.show(() => run.progress), PROGRESS_MILLISECONDS);
   const interrupt = (): void => run.interrupt();
   for (const signal of SIGNALS) process.once(signal, interrupt);
-  let lines: Line[];
+  let lines: NamedFinding[];
   try {
     // A wrong URL or token is an error, not a finding.
     await edge.request({ method: "GET", path: `${STORES_PATH}?usage=false&limit=1` });
@@ -176,8 +176,8 @@ class Run {
   }
 
   /** The checks take turns, so that none loads another's isolate. One that only waits runs beside them. */
-  async all(checks: readonly Check[]): Promise<Line[]> {
-    let turn: Promise<Line[]> = Promise.resolve([]);
+  async all(checks: readonly Check[]): Promise<NamedFinding[]> {
+    let turn: Promise<NamedFinding[]> = Promise.resolve([]);
     const runs = checks.map((check) =>
       check.idleMilliseconds === undefined
         ? (turn = turn.then(() => this.#one(check)))
@@ -186,7 +186,7 @@ class Run {
     return (await Promise.all(runs)).flat();
   }
 
-  async #one(check: Check): Promise<Line[]> {
+  async #one(check: Check): Promise<NamedFinding[]> {
     const { parsed, edge } = this.#options;
     const name = `${this.#prefix}-${check.lines[0]}`;
     const options = await optionsOf(parsed, name);

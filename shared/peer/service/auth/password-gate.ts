@@ -32,7 +32,7 @@ export interface Attempt {
   onAbandoned(callback: () => void): void;
 }
 
-interface Line {
+interface SignInQueue {
   inFlight: number;
   /** The waiting attempts by address. The first address is next. */
   readonly waiting: Map<string, Set<() => void>>;
@@ -40,7 +40,7 @@ interface Line {
 
 export class PasswordGate {
   readonly #host: Pick<Host, "now" | "schedule">;
-  readonly #lines = new Map<string, Line>();
+  readonly #queues = new Map<string, SignInQueue>();
   readonly #attempts = new Tally<string>();
 
   constructor(host: Pick<Host, "now" | "schedule">) {
@@ -50,8 +50,8 @@ export class PasswordGate {
   /** Runs `verify` when it is the attempt's turn, and delays its failure. */
   async try<Result>(attempt: Attempt, verify: () => Promise<Result>): Promise<Result> {
     const { name, address } = attempt;
-    const line: Line = this.#lines.get(name) ?? { inFlight: 0, waiting: new Map() };
-    const isCrowded = (line.waiting.get(address)?.size ?? 0) >= WAITING_MAX;
+    const queue: SignInQueue = this.#queues.get(name) ?? { inFlight: 0, waiting: new Map() };
+    const isCrowded = (queue.waiting.get(address)?.size ?? 0) >= WAITING_MAX;
     if (isCrowded || !this.#attempts.hasShare(address, PASSWORD_TRIES_MAX)) {
       throw new RpcError(
         "resourceExhausted",
@@ -59,12 +59,12 @@ export class PasswordGate {
         { code: "rateLimited" },
       );
     }
-    this.#lines.set(name, line);
+    this.#queues.set(name, queue);
     this.#attempts.add(address, 1);
     try {
-      if (line.inFlight < PASSWORD_TRIES_AT_ONCE) line.inFlight += 1;
-      else await waitForTurn(line, attempt);
-      return await this.#run(verify).finally(() => this.#passOn(name, line));
+      if (queue.inFlight < PASSWORD_TRIES_AT_ONCE) queue.inFlight += 1;
+      else await waitForTurn(queue, attempt);
+      return await this.#run(verify).finally(() => this.#passOn(name, queue));
     } finally {
       this.#attempts.add(address, -1);
     }
@@ -81,31 +81,31 @@ export class PasswordGate {
     }
   }
 
-  /** Passes a slot to the next address, which then goes to the end of the line. */
-  #passOn(name: string, line: Line): void {
-    const [first] = line.waiting;
+  /** Passes a slot to the next address, which then goes to the end of the queue. */
+  #passOn(name: string, queue: SignInQueue): void {
+    const [first] = queue.waiting;
     if (first === undefined) {
-      line.inFlight -= 1;
-      if (line.inFlight === 0) this.#lines.delete(name);
+      queue.inFlight -= 1;
+      if (queue.inFlight === 0) this.#queues.delete(name);
       return;
     }
     const [address, waiting] = first;
     const [next] = waiting;
-    line.waiting.delete(address);
+    queue.waiting.delete(address);
     if (next !== undefined) waiting.delete(next);
-    if (waiting.size > 0) line.waiting.set(address, waiting);
+    if (waiting.size > 0) queue.waiting.set(address, waiting);
     next?.();
   }
 }
 
 /** Resolves once the attempt has a slot. Rejects if it is abandoned before. */
-function waitForTurn(line: Line, attempt: Attempt): Promise<void> {
+function waitForTurn(queue: SignInQueue, attempt: Attempt): Promise<void> {
   return new Promise((resolve, reject) => {
-    const waiting = line.waiting.get(attempt.address) ?? new Set();
-    line.waiting.set(attempt.address, waiting.add(resolve));
+    const waiting = queue.waiting.get(attempt.address) ?? new Set();
+    queue.waiting.set(attempt.address, waiting.add(resolve));
     attempt.onAbandoned(() => {
       if (!waiting.delete(resolve)) return;
-      if (waiting.size === 0) line.waiting.delete(attempt.address);
+      if (waiting.size === 0) queue.waiting.delete(attempt.address);
       reject(new RpcError("canceled", "the sign-in was canceled", { code: "canceled" }));
     });
   });

@@ -47,7 +47,7 @@ export interface LeaderResponse {
 }
 
 /** A key in its queue. */
-interface Place {
+interface LockKey {
   readonly key: Bytes;
   readonly lease: bigint;
   readonly createRevision: number;
@@ -163,7 +163,7 @@ export class LockService {
   async #enter(
     { name, lease, value }: { readonly name: Bytes; readonly lease: bigint; readonly value: Bytes },
     call: CallContext,
-  ): Promise<Place> {
+  ): Promise<LockKey> {
     const id =
       lease !== 0n
         ? lease
@@ -187,7 +187,7 @@ export class LockService {
    */
   async #reachFront(
     name: Bytes,
-    { key, createRevision }: Place,
+    { key, createRevision }: LockKey,
     caller: Caller,
   ): Promise<Header | undefined> {
     const older = { ...queueOf(name), ...LAST, maxCreateRevision: createRevision - 1 };

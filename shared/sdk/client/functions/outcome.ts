@@ -21,7 +21,7 @@ interface Failure {
   readonly data?: unknown;
 }
 
-interface Outcome {
+interface FunctionOutcome {
   readonly value?: unknown;
   readonly error?: Failure;
 }
@@ -74,7 +74,7 @@ export function argumentError(
 
 /** Throws `ValueError` if the value has no JSON form. */
 export function encodeResult(value: unknown): Bytes {
-  return encodeValue(json<Outcome>(), { value });
+  return encodeValue(json<FunctionOutcome>(), { value });
 }
 
 /**
@@ -100,12 +100,14 @@ export function encodeError(error: unknown, substitute?: string): Bytes {
   const data = substitute === undefined ? dataOf(error) : undefined;
   let fault = "is too large";
   try {
-    const outcome = encodeValue(json<Outcome>(), { error: { status, message, code, data } });
+    const outcome = encodeValue(json<FunctionOutcome>(), {
+      error: { status, message, code, data },
+    });
     if (outcome.length <= RECEIPT_BYTES_MAX) return outcome;
   } catch {
     fault = "has no JSON form";
   }
-  return json<Outcome>().encode({
+  return json<FunctionOutcome>().encode({
     error: { status, message: `${message} (its data ${fault})`, code },
   });
 }
@@ -130,7 +132,7 @@ function isPlainObject(value: unknown): value is { readonly message?: unknown } 
 
 /** Returns the result, or throws the `FunctionError`. */
 export function decodeOutcome(outcome: Bytes): unknown {
-  const { value, error } = json<Outcome>().decode(outcome);
+  const { value, error } = json<FunctionOutcome>().decode(outcome);
   if (error === undefined) return value;
   const { status, message, code, data } = error;
   throw new FunctionError({ status, message, code, data });

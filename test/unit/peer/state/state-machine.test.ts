@@ -6,7 +6,7 @@ import { Lessor } from "../../../../shared/lease/lessor.ts";
 import { createStore } from "../../../../shared/mvcc/mvcc-store.ts";
 import type { OpResult } from "../../../../shared/peer/services.ts";
 import { StateMachine } from "../../../../shared/peer/state/state-machine.ts";
-import type { ApplyResult, Outcome } from "../../../../shared/peer/state/state-machine.ts";
+import type { ApplyResult, CommandOutcome } from "../../../../shared/peer/state/state-machine.ts";
 import type { Command } from "../../../../shared/wire/command.ts";
 import { READ_LEASES, encodeReadLease } from "../../../../shared/wire/read-lease.ts";
 import { compare, deleteOp, putOp, rangeOp, texts, txnOp } from "../driven-cluster.ts";
@@ -39,12 +39,12 @@ function applyAll(commands: readonly (Command | undefined)[], term = 1): ApplyRe
   return state.apply(entries, commands, 0);
 }
 
-function apply(command: Command, term = 1): Outcome {
-  return applyAll([command], term)[0] as Outcome;
+function apply(command: Command, term = 1): CommandOutcome {
+  return applyAll([command], term)[0] as CommandOutcome;
 }
 
 function resultOf<Kind extends OpResult["kind"]>(
-  applied: Outcome,
+  applied: CommandOutcome,
   kind: Kind,
 ): OpResult & { kind: Kind } {
   if (applied.kind === "refused" || applied.result?.kind !== kind) {
@@ -230,7 +230,7 @@ describe("deleteRange", () => {
 describe("txn", () => {
   const ops = [putOp("then", "1")];
   const others = [putOp("else", "1")];
-  const branch = (applied: Outcome) => resultOf(applied, "txn").succeeded;
+  const branch = (applied: CommandOutcome) => resultOf(applied, "txn").succeeded;
 
   test.each([
     ["absent keys compare as zeros", compare("x", "version", "equal", 0n), true],

@@ -1,6 +1,6 @@
 /** The parts of a tree of relays in virtual time: its shape, a relay's queue, its size, and its failures. */
 import { describe, expect, test } from "vitest";
-import { packOutcomes, type Outcome } from "../../../../worker/cluster/call-group.ts";
+import { packOutcomes, type CallOutcome } from "../../../../worker/cluster/call-group.ts";
 import * as tree from "../../../../worker/cluster/relay-tree.ts";
 import { addressOf } from "../../../../worker/cluster/roster.ts";
 import { controlledStore } from "../../../../worker/cluster/store-entry.ts";
@@ -211,7 +211,7 @@ describe("a relay that fails", () => {
 
   function start(failure: () => Promise<never>) {
     const clock = new ManualClock();
-    const state = { isBroken: true, outcomes: [] as Outcome[] };
+    const state = { isBroken: true, outcomes: [] as CallOutcome[] };
     const works = async () => ({ outcomes: packOutcomes([[0, Uint8Array.of(1)]]) });
     const stubAt = () => ({ linkGroup: state.isBroken ? failure : works });
     const sender = new GroupSender({ ...hostOf(clock), stubAt }, () => undefined);

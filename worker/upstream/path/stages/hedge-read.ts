@@ -12,7 +12,7 @@ import type { Reply } from "../../members/member-caller.ts";
 import type { Member } from "../../members/members.ts";
 import type { CallRoute } from "../call-route.ts";
 import { DECLINED, timeLeft } from "../call.ts";
-import type { Call, Forwarded, Outcome, Stage } from "../call.ts";
+import type { Call, Forwarded, AttemptEnd, Stage } from "../call.ts";
 
 export const hedgeRead: Stage = (call) => {
   const { route } = call;
@@ -33,7 +33,7 @@ async function readWhileLocating(
   hedges: Hedges,
   locating: Promise<Member>,
   call: Call,
-): Promise<Outcome> {
+): Promise<AttemptEnd> {
   const { route, signal } = call;
   const { request, requireLeader, traceparent } = call.frame;
   const isGet = request.method === "range" && request.op.rangeEnd.length === 0;
@@ -63,7 +63,7 @@ async function race(
   first: Member,
   call: Call,
   ask: Ask<Reply | Forwarded> = (aborter) => call.transport.readMember(first, call, aborter),
-): Promise<Outcome> {
+): Promise<AttemptEnd> {
   const left = timeLeft(call);
   const share = left / call.route.members.count;
   const { client } = call.route;

@@ -14,7 +14,7 @@ import { cancelledError } from "../../../../shared/transport/caller.ts";
 import type { EdgeConfig } from "../../edge-config.ts";
 import type { LeaseHubs } from "../../lease-hubs.ts";
 import { DECLINED, timeLeft } from "../call.ts";
-import type { Call, Declined, Outcome, Responded, Stage } from "../call.ts";
+import type { Call, Declined, AttemptEnd, Responded, Stage } from "../call.ts";
 import { ENTRY_POINTS } from "../entry-points.ts";
 
 /** A hub responds within this time anywhere on earth, and the renewal of a lease of 10 s has three times as long. */
@@ -38,7 +38,7 @@ export const renewAtHub: Stage = (call) => {
 };
 
 /** Once the member has the renewal too, only a response of the hub replaces the member's, and its failure doesn't. */
-function hedged(atHub: Promise<Responded | Declined>, call: Call): Promise<Outcome | Declined> {
+function hedged(atHub: Promise<Responded | Declined>, call: Call): Promise<AttemptEnd | Declined> {
   const { transport } = call;
   if (transport.hedgeRenewal === undefined) return atHub;
   return new Promise((resolve, reject) => {

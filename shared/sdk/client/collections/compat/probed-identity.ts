@@ -56,7 +56,7 @@ const PROBES: readonly Probe[] = [
 ];
 
 /** What a function has done with one made-up record. */
-interface Outcome {
+interface ProbeResult {
   readonly probe: Probe;
   /** The fields that it has read. */
   readonly fields: readonly string[];
@@ -170,7 +170,7 @@ function madeUp(probe: Probe): object {
   );
 }
 
-function outcomeOf({ keysOf }: ProbedIndex, probe: Probe): Outcome {
+function outcomeOf({ keysOf }: ProbedIndex, probe: Probe): ProbeResult {
   const read = new Set<string>();
   const record = madeUp((field) => {
     read.add(field);
@@ -186,7 +186,7 @@ function outcomeOf({ keysOf }: ProbedIndex, probe: Probe): Outcome {
 }
 
 /** Whether the function may give this record other keys in another time zone or locale. */
-function mayBeLocal({ probe, parts }: Outcome, source: string): boolean {
+function mayBeLocal({ probe, parts }: ProbeResult, source: string): boolean {
   if (parts.some(mayBeTime)) return true;
   if (probe !== numberProbe) return false;
   if (/\bDate\b|toLocale|\bIntl\b/.test(source)) return true;

@@ -498,7 +498,7 @@ test("a lone dial ends with its turn", async () => {
   expect(near.sockets.map(({ isDead }) => isDead)).toEqual([true]);
 });
 
-test("dials that time out shrink the window, and keep their places at the next member", async () => {
+test("dials that time out shrink the window, and keep their slots at the next member", async () => {
   const { near, other, open } = await edgeWith(0);
   near.isSilent = true;
   const sockets = Array.from({ length: 100 }, () => open({ watches: false }));
@@ -514,7 +514,7 @@ test("dials that time out shrink the window, and keep their places at the next m
   expect(other.sockets.length).toBeLessThanOrEqual(64 + probesMax);
 });
 
-test("dials keep their places while their member accepts others", async () => {
+test("dials keep their slots while their member accepts others", async () => {
   const { near, other, health, open } = await edgeWith(0);
   near.openMilliseconds = other.openMilliseconds = 60_000;
   Array.from({ length: 100 }, () => open({ watches: false }));

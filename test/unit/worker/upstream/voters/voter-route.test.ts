@@ -10,7 +10,11 @@ import {
   packOutcomes,
   unpackCalls,
 } from "../../../../../worker/cluster/call-group.ts";
-import type { CallGroup, GroupedCall, Outcome } from "../../../../../worker/cluster/call-group.ts";
+import type {
+  CallGroup,
+  GroupedCall,
+  CallOutcome,
+} from "../../../../../worker/cluster/call-group.ts";
 import { packResponse } from "../../../../../worker/cluster/http-call.ts";
 import { makeKey } from "../../../../support/clients/tokens.ts";
 import { MemoryServices } from "../../../../support/peers/memory-services.ts";
@@ -18,7 +22,7 @@ import { MemoryServices } from "../../../../support/peers/memory-services.ts";
 const TOP = "relay:quorate/0:0.0";
 
 /** The relay has the given outcomes first, and throws those that are errors. */
-async function start(faults: (Outcome | Error | "none")[], variables = {}) {
+async function start(faults: (CallOutcome | Error | "none")[], variables = {}) {
   const services = new MemoryServices();
   const link = { clusterId: 1n, memberId: 2n, accepts: () => true, defer: setImmediate };
   const serve = async (batch: Uint8Array) =>
@@ -51,13 +55,13 @@ async function start(faults: (Outcome | Error | "none")[], variables = {}) {
   return { env, store, called, tenants };
 }
 
-const failure = (at: "voter" | "relay" | "queue"): Outcome => ({
+const failure = (at: "voter" | "relay" | "queue"): CallOutcome => ({
   at,
   message: "",
   isOverloaded: false,
 });
 
-test.each<[string, Outcome | Error, string]>([
+test.each<[string, CallOutcome | Error, string]>([
   ["its own failure", new Error("Network connection lost."), TOP],
   ["its parent's failure", failure("relay"), TOP],
   ["its full queue", failure("queue"), TOP],
@@ -70,7 +74,7 @@ test.each<[string, Outcome | Error, string]>([
 
 const OLD = new TypeError('The RPC receiver does not implement the method "linkGroup".');
 
-test.each<[string, Outcome | Error, string | undefined, string[]]>([
+test.each<[string, CallOutcome | Error, string | undefined, string[]]>([
   ["a relay's own failure", new Error("Network connection lost."), "unknown", []],
   ["its parent's failure", failure("relay"), "unknown", []],
   ["the voter's failure", failure("voter"), "unknown", []],
