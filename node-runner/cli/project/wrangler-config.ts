@@ -55,6 +55,11 @@ export class Section {
     return this.environment !== undefined && keys.every((key) => this.get(key) === undefined);
   }
 
+  /** Returns the section whose value of an inheritable key applies to this one. */
+  sourceOf(key: string): Section {
+    return this.inherits(key) ? new Section(this.#draft, this.file) : this;
+  }
+
   append(path: readonly string[], value: unknown, what: string): void {
     this.#draft.insert(this.file, { path: [...this.#path, ...path], value, isItem: true }, what);
   }
@@ -115,22 +120,32 @@ export function bindStore(draft: Draft, file: string, backupBucket: string | und
 /** Lets the Worker load `quorate/edge`. */
 export function prepareRuntime(section: Section): void {
   checkDate(section);
+  warnOfMissingWindow(section);
   if (!section.inherits("compatibility_flags")) addNodeCompatibility(section);
 }
 
 function checkDate(section: Section): void {
   const date = section.get("compatibility_date");
-  if (typeof date !== "string" || date >= WINDOW_NEEDS.date) return;
-  if (date < COMPATIBILITY_DATE_MIN) {
-    throw section.refusal(
-      `has the compatibility_date ${date}, and the store needs ${COMPATIBILITY_DATE_MIN} or later: raise it first`,
+  if (typeof date !== "string" || date >= COMPATIBILITY_DATE_MIN) return;
+  throw section.refusal(
+    `has the compatibility_date ${date}, and the store needs ${COMPATIBILITY_DATE_MIN} or later: raise it first`,
+  );
+}
+
+function warnOfMissingWindow(section: Section): void {
+  // The top level has had its own warning.
+  if (section.inherits("compatibility_date", "compatibility_flags")) return;
+  const date = section.sourceOf("compatibility_date").get("compatibility_date");
+  const flags = section.sourceOf("compatibility_flags").list("compatibility_flags");
+  const { flag } = WINDOW_NEEDS;
+  const problem = "so the Worker can't hold calls back from an overloaded store";
+  if (flags.includes(`no_${flag}`)) {
+    section.note(`has the flag no_${flag}, ${problem}. Remove it.`);
+  } else if (typeof date === "string" && date < WINDOW_NEEDS.date && !flags.includes(flag)) {
+    section.note(
+      `has the compatibility_date ${date}, ${problem}. Raise it to ${WINDOW_NEEDS.date} or later, or add the flag ${flag}.`,
     );
   }
-  if (section.list("compatibility_flags").includes(WINDOW_NEEDS.flag)) return;
-  section.note(
-    `has the compatibility_date ${date}, so the Worker can't hold calls back from an overloaded store. ` +
-      `Raise it to ${WINDOW_NEEDS.date} or later, or add the flag ${WINDOW_NEEDS.flag}.`,
-  );
 }
 
 function addNodeCompatibility(section: Section): void {

@@ -287,3 +287,20 @@ test.for([
   write({ "wrangler.toml": TOML.replace("2026-01-01", each.date) + flags });
   expect((await init()).includes("Raise it to 2024-10-14")).toBe(each.warns);
 });
+
+test.for([
+  { staging: "", warns: false },
+  { staging: 'compatibility_date = "2024-10-02"', warns: false },
+  { staging: "compatibility_flags = []", warns: true },
+  { staging: 'compatibility_date = "2025-01-01"\ncompatibility_flags = []', warns: false },
+  {
+    staging:
+      'compatibility_date = "2025-01-01"\ncompatibility_flags = ["no_handle_cross_request_promise_resolution"]',
+    warns: true,
+  },
+])("an environment inherits the date and the flags apart: $staging", async ({ staging, warns }) => {
+  const flags = 'compatibility_flags = ["handle_cross_request_promise_resolution"]\n';
+  const top = TOML.replace("2026-01-01", "2024-10-01") + flags;
+  write({ "wrangler.toml": `${top}[env.staging]\n${staging}\n` });
+  expect(/\(environment staging\) .* can't hold calls back/.test(await init())).toBe(warns);
+});
