@@ -49,6 +49,8 @@ export interface Queued extends QueueLink {
   readonly queuedAt: number;
   /** When its caller stops waiting for the result. */
   readonly expiresAt: number;
+  /** Whether a shedding queue keeps it for as long as an absorbing one would. */
+  readonly isSpared?: boolean;
   /** The work that was queued or in flight when it arrived. Only the queue sets it. */
   load?: number;
 }
@@ -165,11 +167,11 @@ export class AdmissionQueue<Work extends Queued> {
   }
 
   /** Returns how long work with this timeout may wait, unless a refusal would make room for nobody. */
-  waitMax(timeoutMilliseconds: number, now: number): number {
+  waitMax(timeoutMilliseconds: number, now: number, isSpared?: boolean): number {
     const wait =
       timeoutMilliseconds -
       Math.max(marginOf(timeoutMilliseconds), this.finishMilliseconds, this.reserveMilliseconds);
-    const share = timeoutMilliseconds > this.pushback(now) ? 1 : SHEDDING_SHARE;
+    const share = isSpared || timeoutMilliseconds > this.pushback(now) ? 1 : SHEDDING_SHARE;
     return Math.max(
       timeoutMilliseconds * WAIT_SHARE_MIN,
       Math.min(wait, timeoutMilliseconds * share),
@@ -181,7 +183,7 @@ export class AdmissionQueue<Work extends Queued> {
     const { queuedAt, expiresAt } = work;
     const timeout = expiresAt - queuedAt;
     this.#checkedAt = now;
-    if (now - queuedAt < this.waitMax(timeout, now)) return false;
+    if (now - queuedAt < this.waitMax(timeout, now, work.isSpared)) return false;
     const burst = this.#burst;
     if (burst) {
       // New work will wait longer than this by the factor by which the load has grown.

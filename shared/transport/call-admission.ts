@@ -22,6 +22,7 @@ import { limit } from "../base/time/timers.ts";
 import { isRelease } from "../wire/is-release.ts";
 import {
   isKeyWrite,
+  type LinkMethod,
   type LinkRequest,
   type LinkResponse,
   type LinkResponseOf,
@@ -37,6 +38,7 @@ import {
   REPORT_MILLISECONDS,
   RESERVED_CALLS,
   SHARING_CALLS_MAX,
+  SPARED_RELEASES_MAX,
   TAIL_CHECK_MILLISECONDS,
 } from "./call-tuning.ts";
 import { cancelledError, deadlineError } from "./caller.ts";
@@ -46,8 +48,11 @@ import { isOutage } from "./signals.ts";
 import { unreachableError } from "./unreachable.ts";
 import type { Lanes } from "./write-lanes.ts";
 
-/** A read is local if a follower or a replica may serve it without the leader. */
-type CallKind = "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
+/**
+ * A read is local if a follower or a replica may serve it without the leader. The window of calls on leases never
+ * closes, so those wait only for room on their link.
+ */
+type CallKind = "write" | "release" | "lease" | "function" | `${"local " | ""}${"get" | "scan"}`;
 
 /** The bounds of an ordered client's write, which may already have waited for its turn (`ordered-caller.ts`). */
 interface TurnBounds {
@@ -89,6 +94,8 @@ class CallWindow {
   readonly #kind: CallKind;
   /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
   waiting = 0;
+  /** Those of them that the queue spares. */
+  spared = 0;
   /**
    * Below this size, the window grows instead of opening. An ordered client's queue here runs empty at the end of each
    * turn, although the next turn is waiting, and an open window would send that one all at once.
@@ -118,9 +125,14 @@ class CallWindow {
     return this.#health.get(name);
   }
 
+  /** Reports an attempt that was refused, or had no response. */
+  failed(startedAt: number, now: number): void {
+    if (this.#kind !== "lease") this.limit.failed(startedAt, this.tickets.size, now);
+  }
+
   ended(startedAt: number, { error, response }: CallEnd, now: number): void {
     this.#isUnanswered = isOutage(error);
-    if (this.#isUnanswered) this.limit.failed(startedAt, this.tickets.size, now);
+    if (this.#isUnanswered) this.failed(startedAt, now);
     if (error === undefined) this.#outageAt = -Infinity;
     // Any other error may have come from a check on the way, and so says nothing about the store's queue.
     // A function may rightly take any time, and its server has its own queue.
@@ -185,9 +197,13 @@ class CallWindow {
   }
 }
 
+const LEASE_METHODS: readonly LinkMethod[] = ["leaseGrant", "leaseRevoke", "leaseTimeToLive"];
+
 /** On a link, a release keeps its place among the client's other writes. */
 function kindOf(request: LinkRequest, isOnLink: boolean): CallKind | undefined {
-  if (!("op" in request)) return request.method === "run" ? "function" : undefined;
+  if (request.method === "run") return "function";
+  if (!("op" in request))
+    return isOnLink && LEASE_METHODS.includes(request.method) ? "lease" : undefined;
   const { op } = request;
   if (isKeyWrite(request)) return !isOnLink && isRelease(op) ? "release" : "write";
   const read = op.kind === "range" && op.rangeEnd.length === 0 ? "get" : "scan";
@@ -213,8 +229,9 @@ export class CallAdmission {
     bounds: CallBounds,
   ): Ticket | Promise<Ticket | undefined> | undefined {
     const kind = kindOf(request, this.#callsMax < Infinity);
-    if (kind === undefined)
-      return request.method === "leaseRevoke" ? this.#afterWrites(bounds) : undefined;
+    if (kind === undefined) return undefined;
+    const afterWrites = request.method === "leaseRevoke" && this.#afterWrites(bounds);
+    if (afterWrites) return afterWrites;
     let window = this.#windows.get(kind);
     if (window === undefined) {
       window = new CallWindow(kind, this.#now);
@@ -230,13 +247,20 @@ export class CallAdmission {
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
     const isNext = this.#callsMax === Infinity || !window.waiting;
     if (isNext && this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
-    const queued = { flow: bounds.flow, queuedAt, expiresAt, movingDeadline: turn?.movingDeadline };
+    // A release that is shed among the writes would queue from the start again, while its lock stays held.
+    const isSpared =
+      kind === "write" &&
+      window.spared < SPARED_RELEASES_MAX &&
+      "op" in request &&
+      isRelease(request.op);
+    const movingDeadline = turn?.movingDeadline;
+    const queued = { flow: bounds.flow, queuedAt, expiresAt, movingDeadline, isSpared };
     return this.#wait(window, queued, bounds.signal);
   }
 
   /** Reports that the store has refused an attempt as too much. The call keeps its place. */
   refused(ticket: Ticket | undefined): void {
-    ticket?.window.limit.failed(ticket.startedAt, ticket.window.tickets.size, this.#now());
+    ticket?.window.failed(ticket.startedAt, this.#now());
   }
 
   /** Reports the end of a call. */
@@ -260,7 +284,7 @@ export class CallAdmission {
     turn,
   }: CallBounds): Promise<Ticket | undefined> | undefined {
     const window = this.#windows.get("write");
-    if (this.#callsMax === Infinity || !window?.waiting) return undefined;
+    if (!window?.waiting) return undefined;
     const now = this.#now();
     const movingDeadline = turn?.movingDeadline;
     const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds, movingDeadline };
@@ -296,9 +320,10 @@ export class CallAdmission {
     signal: AbortSignal | undefined,
   ): Promise<Ticket> {
     const { queue } = window;
-    const { queuedAt, expiresAt, movingDeadline } = queued;
+    const { queuedAt, expiresAt, movingDeadline, isSpared } = queued;
     let cancelTimer = (): void => undefined;
     window.waiting += 1;
+    if (isSpared) window.spared += 1;
     const result = await new Promise<Ticket | RpcError>((settle) => {
       const call = { ...queued, settle };
       const fail = (error: RpcError): void => {
@@ -311,7 +336,8 @@ export class CallAdmission {
         if (!queue.has(call)) return;
         const error = window.expiry(call, now);
         if (error) return fail(error);
-        const dueAt = movingDeadline?.() ?? queuedAt + queue.waitMax(expiresAt - queuedAt, now);
+        const dueAt =
+          movingDeadline?.() ?? queuedAt + queue.waitMax(expiresAt - queuedAt, now, isSpared);
         const left = dueAt - now;
         const milliseconds =
           left > 0 ? Math.ceil(Math.min(left, CHECK_MILLISECONDS)) : TAIL_CHECK_MILLISECONDS;
@@ -321,6 +347,7 @@ export class CallAdmission {
       check();
     });
     window.waiting -= 1;
+    if (isSpared) window.spared -= 1;
     // Another request may have admitted the call, and in a Worker only the call's own can cancel its timer.
     cancelTimer();
     if (result instanceof RpcError) throw result;

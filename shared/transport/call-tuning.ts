@@ -4,6 +4,8 @@
 export const LINK_RESERVE = 512;
 /** Each kind may have this many calls in flight, even while the others fill the link. */
 export const RESERVED_CALLS = 8;
+/** A shedding queue spares this many releases. With more, single deletes are the load itself, and must be shed too. */
+export const SPARED_RELEASES_MAX = 64;
 /** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
 export const OVERTAKEN_MILLISECONDS = 1000;
 /**
