@@ -146,7 +146,13 @@ export class LeaseKeeper {
   /** Stops renewing the lease, and aborts its signal with `reason`. */
   end(lease: HeldLease, reason: RpcError): void {
     lease.over ??= reason;
-    this.#update(this.#here());
+    this.#leases.delete(lease);
+    const renewer = this.#here();
+    // An update visits every lease. While others remain, their timer may stay, because it is at worst early.
+    if (this.#leases.size === 0 || !this.#renewers.has(renewer)) return this.#update(renewer);
+    const aborter = renewer.signals.get(lease);
+    renewer.signals.delete(lease);
+    aborter?.abort(lease.over);
   }
 
   close(): void {
