@@ -139,9 +139,8 @@ function warnOfMissingWindow(section: Section): void {
   const flags = section.sourceOf("compatibility_flags").list("compatibility_flags");
   const { flag } = WINDOW_NEEDS;
   const problem = "so the Worker can't hold calls back from an overloaded store";
-  if (flags.includes(`no_${flag}`)) {
-    section.note(`has the flag no_${flag}, ${problem}. Remove it.`);
-  } else if (typeof date === "string" && date < WINDOW_NEEDS.date && !flags.includes(flag)) {
+  if (flags.includes(`no_${flag}`)) section.note(`has the flag no_${flag}, ${problem}. Remove it.`);
+  if (typeof date === "string" && date < WINDOW_NEEDS.date && !flags.includes(flag)) {
     section.note(
       `has the compatibility_date ${date}, ${problem}. Raise it to ${WINDOW_NEEDS.date} or later, or add the flag ${flag}.`,
     );
