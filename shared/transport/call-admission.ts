@@ -37,6 +37,7 @@ import {
   PRUNE_MILLISECONDS,
   REPORT_MILLISECONDS,
   RESERVED_CALLS,
+  RESERVED_LEASE_CALLS,
   SHARING_CALLS_MAX,
   SPARED_RELEASES_MAX,
   TAIL_CHECK_MILLISECONDS,
@@ -48,11 +49,11 @@ import { isOutage } from "./signals.ts";
 import { unreachableError } from "./unreachable.ts";
 import type { Lanes } from "./write-lanes.ts";
 
-/**
- * A read is local if a follower or a replica may serve it without the leader. The window of calls on leases never
- * closes, so those wait only for room on their link.
- */
-type CallKind = "write" | "release" | "lease" | "function" | `${"local " | ""}${"get" | "scan"}`;
+/** The windows of these kinds never close, so their calls wait only for room on their link. */
+type LeaseKind = "lease" | "revocation";
+
+/** A read is local if a follower or a replica may serve it without the leader. */
+type CallKind = LeaseKind | "write" | "release" | "function" | `${"local " | ""}${"get" | "scan"}`;
 
 /** The bounds of an ordered client's write, which may already have waited for its turn (`ordered-caller.ts`). */
 interface TurnBounds {
@@ -92,6 +93,7 @@ class CallWindow {
   readonly tickets = new Set<Ticket>();
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly #kind: CallKind;
+  readonly isForLeases: boolean;
   /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
   waiting = 0;
   /** Those of them that the queue spares. */
@@ -115,6 +117,7 @@ class CallWindow {
 
   constructor(kind: CallKind, now: () => number) {
     this.#kind = kind;
+    this.isForLeases = kind === "lease" || kind === "revocation";
     this.#now = now;
   }
 
@@ -127,7 +130,7 @@ class CallWindow {
 
   /** Reports an attempt that was refused, or had no response. */
   failed(startedAt: number, now: number): void {
-    if (this.#kind !== "lease") this.limit.failed(startedAt, this.tickets.size, now);
+    if (!this.isForLeases) this.limit.failed(startedAt, this.tickets.size, now);
   }
 
   ended(startedAt: number, { error, response }: CallEnd, now: number): void {
@@ -197,13 +200,16 @@ class CallWindow {
   }
 }
 
-const LEASE_METHODS: readonly LinkMethod[] = ["leaseGrant", "leaseRevoke", "leaseTimeToLive"];
+const LEASE_KINDS: Partial<Record<LinkMethod, LeaseKind>> = {
+  leaseGrant: "lease",
+  leaseTimeToLive: "lease",
+  leaseRevoke: "revocation",
+};
 
 /** On a link, a release keeps its place among the client's other writes. */
 function kindOf(request: LinkRequest, isOnLink: boolean): CallKind | undefined {
   if (request.method === "run") return "function";
-  if (!("op" in request))
-    return isOnLink && LEASE_METHODS.includes(request.method) ? "lease" : undefined;
+  if (!("op" in request)) return isOnLink ? LEASE_KINDS[request.method] : undefined;
   const { op } = request;
   if (isKeyWrite(request)) return !isOnLink && isRelease(op) ? "release" : "write";
   const read = op.kind === "range" && op.rangeEnd.length === 0 ? "get" : "scan";
@@ -230,7 +236,7 @@ export class CallAdmission {
   ): Ticket | Promise<Ticket | undefined> | undefined {
     const kind = kindOf(request, this.#callsMax < Infinity);
     if (kind === undefined) return undefined;
-    const afterWrites = request.method === "leaseRevoke" && this.#afterWrites(bounds);
+    const afterWrites = kind === "revocation" && this.#afterWrites(bounds);
     if (afterWrites) return afterWrites;
     let window = this.#windows.get(kind);
     if (window === undefined) {
@@ -291,8 +297,9 @@ export class CallAdmission {
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
-  #hasRoom({ tickets, limit: { size } }: CallWindow, factor = 1): boolean {
-    if (this.#calls >= this.#callsMax && tickets.size >= RESERVED_CALLS) return false;
+  #hasRoom({ tickets, isForLeases, limit: { size } }: CallWindow, factor = 1): boolean {
+    const reserved = isForLeases ? RESERVED_LEASE_CALLS : RESERVED_CALLS;
+    if (this.#calls >= this.#callsMax && tickets.size >= reserved) return false;
     return tickets.size + 1 <= size * factor;
   }
 

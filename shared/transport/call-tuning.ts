@@ -1,9 +1,11 @@
 /** The parameters of a call's path. This file imports nothing, so that bundlers inline them. */
 
-/** The part of a link's limit that is left to renewals, fences, probes and `RESERVED_CALLS`. */
+/** The part of a link's limit that is left to renewals, fences, probes and the reserved calls below. */
 export const LINK_RESERVE = 512;
 /** Each kind may have this many calls in flight, even while the others fill the link. */
 export const RESERVED_CALLS = 8;
+/** Locks depend on grants and revocations, so each of those kinds may have this many instead. */
+export const RESERVED_LEASE_CALLS = 128;
 /** A shedding queue spares this many releases. With more, single deletes are the load itself, and must be shed too. */
 export const SPARED_RELEASES_MAX = 64;
 /** A call that is overtaken by one that started so much later waits for something else than the store's queue. */

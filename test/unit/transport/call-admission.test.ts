@@ -395,6 +395,17 @@ test("an overloaded store stays busy with a short queue, and only writes wait", 
   await expect(waiting).rejects.toMatchObject({ code: "canceled", outcome: "none" });
 });
 
+test("gets that fill a link leave room for grants, and waiting grants for revocations", () => {
+  const admission = new CallAdmission(Date.now, 1000);
+  const sentOf = (request: LinkRequest, count: number) =>
+    Array.from({ length: count }, () => admission.enter(request, BOUNDS)).filter(
+      (entering) => !(entering instanceof Promise),
+    ).length;
+  expect(sentOf(GET, 1100)).toBe(1000);
+  expect(sentOf({ method: "leaseGrant" } as LinkRequest, 200)).toBe(128);
+  expect(sentOf(REVOCATION, 100)).toBe(100);
+});
+
 test("requests that are stopped with a call in flight don't use up the window", async () => {
   const store = queueOf(20);
   let calls = 0;
