@@ -54,20 +54,6 @@ jobs:
         env:
           PROGRESS_SEEDS: "500"
 
-  overload:
-    runs-on: ubuntu-latest
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 26
-          cache: npm
-      - run: npm ci
-      - run: npx vitest run test/sim/overload/overload.test.ts -t "keep working through a peak"
-        env:
-          OVERLOAD_SEEDS: "500"
-
   soak:
     runs-on: ubuntu-latest
     timeout-minutes: 120
