@@ -56,6 +56,7 @@ class Names {
       .replaceAll(/(?<=^l\/)[0-9a-f]{1,16}$/gm, "LEASE")
       .replaceAll(/ *\b[0-9a-f]{1,16}(?= added|, unstarted)/g, " MEMBER")
       .replace(/^( MEMBER, unstarted.*\n)(.*\n)/, "$2$1")
+      .replace(/(?<=^ETCD_INITIAL_CLUSTER=")(m2=[^,"]*),(m1=[^,"]*)/m, "$2,$1")
       .replaceAll(/(?<!\d)59\d\d(?!\d)/g, "6000")
       // The term is masked, also in hex-encoded headers, because a busy machine may need a second
       // election.
