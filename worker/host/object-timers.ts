@@ -53,6 +53,8 @@ export interface Runtime {
   catchUp?(sql: Sql): void;
   /** Moves both clocks up to a time since 1970. Returns how far the platform's clock is behind that. */
   raiseTo?(time: number): number;
+  /** Whether the platform's clock is still behind that time. */
+  isRaised?(): boolean;
 }
 
 const GLOBALS: Runtime = {
@@ -87,6 +89,7 @@ function defaultRuntime(): Runtime {
       beaconTime = Math.max(beaconTime, time);
       return time - heldTime();
     },
+    isRaised: () => beaconTime > 0 && beaconTime > heldTime(),
   };
 }
 
@@ -113,8 +116,11 @@ export class ObjectTimers {
   );
   /** True until the next microtask, once a timer was set for this event's time. It hides no later time yet. */
   #isJustArmed = false;
-  /** After a beacon's correction, a runtime timer may hold the clock before it seems due, so none may stay. */
-  #wasRaised = false;
+  /**
+   * Whether the newest runtime timer was set while a beacon's time was ahead of the platform's. It counts from the
+   * platform's time, so it can hold the clock before it seems due.
+   */
+  #isArmedEarly = false;
   /** When the runtime's timer was first cleared although it was due. */
   #postponedAt = Infinity;
   /** True until the next microtask, once the clock was read without a timer. */
@@ -170,7 +176,6 @@ export class ObjectTimers {
       now: this.now,
       after: (milliseconds, run) => this.after(milliseconds, run),
       raiseTo: (time) => {
-        this.#wasRaised = true;
         this.inputArrived();
         return this.#runtime.raiseTo?.(time) ?? 0;
       },
@@ -257,6 +262,7 @@ export class ObjectTimers {
   /** A free clock may have jumped, as after a laptop's sleep. A long timer then seems due, but is far from firing. */
   get #needsRelease(): boolean {
     if (this.#isClockFree && this.#armed.mayNextStay) return false;
+    if (this.#isArmedEarly) return this.#armed.due < Infinity;
     return this.#clock() >= this.#armed.due;
   }
 
@@ -265,7 +271,8 @@ export class ObjectTimers {
     this.#releases += 1;
     if (!this.#isJustArmed) this.#armed.clear();
     this.#arm();
-    this.#postponedAt = Math.min(this.#postponedAt, this.#clock());
+    const now = this.#clock();
+    if (now >= this.#armed.due) this.#postponedAt = Math.min(this.#postponedAt, now);
     this.#isReleased = true;
     queueMicrotask(() => {
       this.#isReleased = false;
@@ -283,7 +290,8 @@ export class ObjectTimers {
     if (due >= this.#armed.due) return;
     // The platform truncates fractions, which would leave its clock before the timer's time.
     const milliseconds = Math.ceil(due - now);
-    const mayStay = milliseconds <= STAYING_MILLISECONDS_MAX && !this.#wasRaised;
+    this.#isArmedEarly = this.#runtime.isRaised?.() === true;
+    const mayStay = milliseconds <= STAYING_MILLISECONDS_MAX && !this.#isArmedEarly;
     this.#armed.wakeBy({ due, milliseconds, mayStay });
     if (milliseconds > 0) return;
     this.#isJustArmed = true;

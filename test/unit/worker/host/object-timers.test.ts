@@ -270,3 +270,47 @@ test("after a free clock has jumped past a long timer, work doesn't wait for tha
   await event(() => busy.admit(() => busy.defer(() => undefined)));
   expect(after.mock.lastCall?.[0]).toBe(0);
 });
+
+/** Returns timers with one of 100 ms, which was set while a function's timer held the clock 200 ms back. */
+async function afterCorrection() {
+  let beaconTime = 0;
+  const guarded = new ObjectTimers(undefined, {
+    now: () => Math.max(clock.now(), beaconTime),
+    after(milliseconds, run) {
+      const timer = clock.set(milliseconds, run);
+      return () => clock.clear(timer);
+    },
+    raiseTo: (time) => (beaconTime = time) - clock.now(),
+    isRaised: () => beaconTime > clock.now(),
+  });
+  guarded.guardWith({ ask: async () => real, failed() {} }, {});
+  vi.spyOn(guarded, "isSqlClockHeld", "get").mockReturnValue(true);
+  const run = guarded.watchRun();
+  const ofFunction = clock.set(0, () => undefined);
+  real += 200;
+  await event(() => guarded.admit(() => guarded.after(100, () => undefined)));
+  await event(() => {
+    clock.clear(ofFunction);
+    run?.end(true);
+  });
+  expect(beaconTime).toBe(1200);
+  return guarded;
+}
+
+test("a timer that was set after a beacon's correction doesn't hold the clock of a later input", async () => {
+  const guarded = await afterCorrection();
+  real += 300;
+  expect(await event(() => guarded.admit(guarded.now))).toBe(1500);
+});
+
+test("clearing that timer before it is due doesn't make later work run in its own event", async () => {
+  const guarded = await afterCorrection();
+  await event(() => guarded.inputArrived());
+  real += 60;
+  const work = vi.fn<() => void>();
+  await event(() => {
+    guarded.defer(work);
+    guarded.inputArrived();
+  });
+  expect(work).not.toHaveBeenCalled();
+});
