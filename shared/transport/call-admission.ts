@@ -94,6 +94,8 @@ class CallWindow {
   readonly queue = new AdmissionQueue<WaitingCall>(this.tickets);
   readonly #kind: CallKind;
   readonly isForLeases: boolean;
+  /** The calls in flight, with those whose tickets were pruned. It is exact on a link. */
+  calls = 0;
   /** The calls that wait, or have been admitted and not yet resumed. Like `#calls`, it is exact on a link. */
   waiting = 0;
   /** Those of them that the queue spares. */
@@ -277,6 +279,7 @@ export class CallAdmission {
     // The interval may have ended before this response.
     window.update(now);
     window.tickets.delete(ticket);
+    window.calls -= 1;
     this.#calls -= 1;
     window.ended(startedAt, end, now);
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
@@ -297,15 +300,16 @@ export class CallAdmission {
     return this.#wait(window, queued, signal).catch(() => undefined);
   }
 
-  #hasRoom({ tickets, isForLeases, limit: { size } }: CallWindow, factor = 1): boolean {
+  #hasRoom({ tickets, calls, isForLeases, limit: { size } }: CallWindow, factor = 1): boolean {
     const reserved = isForLeases ? RESERVED_LEASE_CALLS : RESERVED_CALLS;
-    if (this.#calls >= this.#callsMax && tickets.size >= reserved) return false;
+    if (this.#calls >= this.#callsMax && calls >= reserved) return false;
     return tickets.size + 1 <= size * factor;
   }
 
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
     const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
+    window.calls += 1;
     this.#calls += 1;
     return ticket;
   }

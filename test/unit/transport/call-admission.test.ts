@@ -406,6 +406,17 @@ test("gets that fill a link leave room for grants, and waiting grants for revoca
   expect(sentOf(REVOCATION, 100)).toBe(100);
 });
 
+test("on a full link, grants that a later call has overtaken still count against their reserve", async () => {
+  const admission = new CallAdmission(Date.now, 1000);
+  const grant = () => admission.enter({ method: "leaseGrant" } as LinkRequest, BOUNDS);
+  for (let gets = 0; gets < 1000; gets += 1) void admission.enter(GET, BOUNDS);
+  for (let grants = 0; grants < 127; grants += 1) void grant();
+  vi.advanceTimersByTime(1500);
+  admission.leave(await grant(), {});
+  vi.advanceTimersByTime(200);
+  expect([grant(), grant()].map((each) => each instanceof Promise)).toEqual([false, true]);
+});
+
 test("requests that are stopped with a call in flight don't use up the window", async () => {
   const store = queueOf(20);
   let calls = 0;
