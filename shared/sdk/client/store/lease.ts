@@ -127,7 +127,7 @@ export class LeaseKeeper {
     const sentAt = this.#platform.now();
     const { ttlSeconds } = await this.#caller.call(request, options);
     lease.answered(sentAt, ttlSeconds[0]);
-    this.#update(this.#here());
+    this.#changed(lease);
     if (lease.over) throw lease.over;
   }
 
@@ -146,13 +146,7 @@ export class LeaseKeeper {
   /** Stops renewing the lease, and aborts its signal with `reason`. */
   end(lease: HeldLease, reason: RpcError): void {
     lease.over ??= reason;
-    this.#leases.delete(lease);
-    const renewer = this.#here();
-    // An update visits every lease. While others remain, their timer may stay, because it is at worst early.
-    if (this.#leases.size === 0 || !this.#renewers.has(renewer)) return this.#update(renewer);
-    const aborter = renewer.signals.get(lease);
-    renewer.signals.delete(lease);
-    aborter?.abort(lease.over);
+    this.#changed(lease);
   }
 
   close(): void {
@@ -186,6 +180,17 @@ export class LeaseKeeper {
     return { isHere: markRequest(), signals: new Map(), off() {}, timerAt: Infinity };
   }
 
+  /** Follows a renewal or the end of one lease. Unlike an update, it visits no other lease if their timer can stay. */
+  #changed(lease: HeldLease): void {
+    if (lease.over) this.#leases.delete(lease);
+    const renewer = this.#here();
+    const hasTimer = this.#renewers.has(renewer) && renewer.timerAt <= lease.dueAt;
+    // After a pause of the process, a response may be read before the overdue timer fires.
+    const isDue = lease.dueAt <= this.#platform.now();
+    if (hasTimer && !isDue && this.#leases.size > 0) abortIfOver(renewer, lease);
+    else this.#update(renewer);
+  }
+
   /** Renews the leases that are due, aborts those that are lost, and sets the next timer. */
   #update(renewer: Renewer): void {
     const now = this.#platform.now();
@@ -214,12 +219,7 @@ export class LeaseKeeper {
     for (let start = 0; start < due.length; start += LIMITS.leaseRenewIdsMax) {
       void this.#renew(renewer, due.slice(start, start + LIMITS.leaseRenewIdsMax));
     }
-    // A signal must be aborted in the request that created it.
-    for (const [lease, aborter] of renewer.signals) {
-      if (!lease.over) continue;
-      renewer.signals.delete(lease);
-      aborter.abort(lease.over);
-    }
+    for (const lease of renewer.signals.keys()) abortIfOver(renewer, lease);
   }
 
   async #renew(renewer: Renewer, leases: readonly HeldLease[]): Promise<void> {
@@ -240,6 +240,14 @@ export class LeaseKeeper {
     }
     this.#update(renewer);
   }
+}
+
+/** A signal must be aborted in the request that created it, so `renewer` must be the current one. */
+function abortIfOver({ signals }: Renewer, lease: HeldLease): void {
+  if (!lease.over) return;
+  const aborter = signals.get(lease);
+  signals.delete(lease);
+  aborter?.abort(lease.over);
 }
 
 /** An app may read `lost` in a loop, and each new promise would add a listener for the lease's life. */
