@@ -273,16 +273,8 @@ test("after a free clock has jumped past a long timer, work doesn't wait for tha
 
 /** Returns timers with one of 100 ms, which was set while a function's timer held the clock 200 ms back. */
 async function afterCorrection() {
-  let beaconTime = 0;
-  const guarded = new ObjectTimers(undefined, {
-    now: () => Math.max(clock.now(), beaconTime),
-    after(milliseconds, run) {
-      const timer = clock.set(milliseconds, run);
-      return () => clock.clear(timer);
-    },
-    raiseTo: (time) => (beaconTime = time) - clock.now(),
-    isRaised: () => beaconTime > clock.now(),
-  });
+  vi.stubGlobal("navigator", { userAgent: "Cloudflare-Workers" });
+  const guarded = new ObjectTimers();
   guarded.guardWith({ ask: async () => real, failed() {} }, {});
   vi.spyOn(guarded, "isSqlClockHeld", "get").mockReturnValue(true);
   const run = guarded.watchRun();
@@ -293,7 +285,7 @@ async function afterCorrection() {
     clock.clear(ofFunction);
     run?.end(true);
   });
-  expect(beaconTime).toBe(1200);
+  expect([clock.now(), guarded.wallClock()]).toEqual([1100, 1200]);
   return guarded;
 }
 
