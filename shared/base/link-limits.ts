@@ -20,8 +20,10 @@ export const frameDepthMax = 64;
  */
 export const clientTxnDepthMax = frameDepthMax / 2 - 2;
 
-/** Calls in flight on one link connection. */
-export const linkCallsMax = 4096;
+/** Calls in flight beyond which a client's calls wait. It is the link's limit of 0.5.0, whose client sent so many at once. */
+export const clientCallsMax = 4096;
+/** Calls in flight on one link connection. The rest is for renewals, fences, probes and each kind's reserved calls. */
+export const linkCallsMax = clientCallsMax + 512;
 
 /** How long the client waits for a link to open before it tries the next endpoint. */
 export const clientConnectMilliseconds = 2000;

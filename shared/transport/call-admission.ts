@@ -17,7 +17,7 @@ import { RpcError } from "../api/errors.ts";
 import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
 import { DelayWindow } from "../base/delay-window.ts";
 import { isWorkerd } from "../base/is-workerd.ts";
-import { linkCallsMax } from "../base/link-limits.ts";
+import { clientCallsMax } from "../base/link-limits.ts";
 import { limit } from "../base/time/timers.ts";
 import { isRelease } from "../wire/is-release.ts";
 import {
@@ -31,7 +31,6 @@ import {
   CHECK_MILLISECONDS,
   CONVOY_GAP_MILLISECONDS,
   GROUP_FACTOR,
-  LINK_RESERVE,
   OUTAGE_NEWS_MILLISECONDS,
   OVERTAKEN_MILLISECONDS,
   PRUNE_MILLISECONDS,
@@ -368,7 +367,7 @@ export class CallAdmission {
 
 /** Returns the admission control of a client with a socket of its own. */
 export function linkAdmission(platform: ClientPlatform): CallAdmission {
-  return new CallAdmission(() => platform.now(), linkCallsMax - LINK_RESERVE);
+  return new CallAdmission(() => platform.now(), clientCallsMax);
 }
 
 const byLanes = /* @__PURE__ */ new WeakMap<Lanes, CallAdmission>();

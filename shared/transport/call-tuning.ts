@@ -1,7 +1,5 @@
 /** The parameters of a call's path. This file imports nothing, so that bundlers inline them. */
 
-/** The part of a link's limit that is left to renewals, fences, probes and the reserved calls below. */
-export const LINK_RESERVE = 512;
 /** Each kind may have this many calls in flight, even while the others fill the link. */
 export const RESERVED_CALLS = 8;
 /** Locks depend on grants and revocations, so each of those kinds may have this many instead. */

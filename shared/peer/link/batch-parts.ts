@@ -21,7 +21,7 @@ import { linkFailure } from "./link-calls.ts";
 /** Frames of one batch, each of which may cost a response. A real call takes over 16 bytes. */
 const BATCH_FRAMES_MAX = LIMITS.frameBytesMax / 16;
 /** Each unknown call costs an exception, and a link has no more calls in flight than these. */
-const UNKNOWN_CALLS_MAX = 4096;
+const UNKNOWN_CALLS_MAX = LIMITS.linkCallsMax;
 
 /** A frame's first item. */
 const HELLO = 0;

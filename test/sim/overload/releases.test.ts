@@ -52,6 +52,20 @@ test("single deletes that are the load itself are shed like puts", () =>
     expect(new Set(await stopping)).toEqual(new Set(["succeeded", "refused"]));
   }));
 
+test("4096 calls leave at once, so that no put overtakes the grant of its lease", () =>
+  onCostlyStore({ ...MEMBER, putMilliseconds: 0.01 }, 1, async (deployment) => {
+    await using store = deployment.connect("socket");
+    // The kind that was used first would leave the queues first.
+    await store.put("k", "v");
+    const ids = Array.from({ length: 2048 }, (_, index) => BigInt(index + 1));
+    const calls = ids.flatMap((id) => [
+      store.lease({ ttl: 600, id }),
+      store.put(`${id}`, "v", { lease: id }),
+    ]);
+    const results = await Promise.allSettled(calls);
+    expect(results.filter(({ status }) => status === "rejected")).toHaveLength(0);
+  }));
+
 test("6000 leases are granted, read and revoked at once on one socket", () =>
   onCostlyStore({ ...MEMBER, putMilliseconds: 0.01 }, 1, async (deployment) => {
     await using store = deployment.connect("socket");
