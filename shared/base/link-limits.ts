@@ -20,7 +20,7 @@ export const frameDepthMax = 64;
  */
 export const clientTxnDepthMax = frameDepthMax / 2 - 2;
 
-/** Calls in flight beyond which a client's calls wait. It is the link's limit of 0.5.0, whose client sent so many at once. */
+/** Calls in flight beyond which a client's calls wait. A client of 0.5.0 could have as many. */
 export const clientCallsMax = 4096;
 /** Calls in flight on one link connection. The rest is for renewals, fences, probes and each kind's reserved calls. */
 export const linkCallsMax = clientCallsMax + 512;

@@ -217,6 +217,11 @@ function kindOf(request: LinkRequest, isOnLink: boolean): CallKind | undefined {
   return "serializable" in request && request.serializable ? `local ${read}` : read;
 }
 
+/** Whether it revokes a lease, or grants one with a chosen ID. */
+function changesNamedLease(request: LinkRequest): boolean {
+  return request.method === "leaseRevoke" || (request.method === "leaseGrant" && request.id !== 0n);
+}
+
 export class CallAdmission {
   readonly #now: () => number;
   readonly #windows = new Map<CallKind, CallWindow>();
@@ -237,7 +242,7 @@ export class CallAdmission {
   ): Ticket | Promise<Ticket | undefined> | undefined {
     const kind = kindOf(request, this.#callsMax < Infinity);
     if (kind === undefined) return undefined;
-    const afterWrites = kind === "revocation" && this.#afterWrites(bounds);
+    const afterWrites = changesNamedLease(request) && this.#afterWrites(bounds);
     if (afterWrites) return afterWrites;
     let window = this.#windows.get(kind);
     if (window === undefined) {
@@ -284,7 +289,7 @@ export class CallAdmission {
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 
-  /** On a link, a revocation must not overtake the writes that use its lease. If it waits too long, it goes anyway. */
+  /** On a link, a call must not overtake earlier ones that may name its lease. If it waits too long, it goes anyway. */
   #afterWrites({
     flow,
     timeoutMilliseconds,
@@ -296,7 +301,8 @@ export class CallAdmission {
     const now = this.#now();
     const movingDeadline = turn?.movingDeadline;
     const queued = { flow, queuedAt: now, expiresAt: now + timeoutMilliseconds, movingDeadline };
-    return this.#wait(window, queued, signal).catch(() => undefined);
+    // A `catch` here would resume this call a microtask late, after the writes that were admitted behind it.
+    return this.#wait(window, queued, signal, { goesAnyway: true });
   }
 
   #hasRoom({ tickets, calls, isForLeases, limit: { size } }: CallWindow, factor = 1): boolean {
@@ -328,7 +334,8 @@ export class CallAdmission {
     window: CallWindow,
     queued: Omit<WaitingCall, "settle">,
     signal: AbortSignal | undefined,
-  ): Promise<Ticket> {
+    { goesAnyway = false } = {},
+  ): Promise<Ticket | undefined> {
     const { queue } = window;
     const { queuedAt, expiresAt, movingDeadline, isSpared } = queued;
     let cancelTimer = (): void => undefined;
@@ -360,8 +367,9 @@ export class CallAdmission {
     if (isSpared) window.spared -= 1;
     // Another request may have admitted the call, and in a Worker only the call's own can cancel its timer.
     cancelTimer();
-    if (result instanceof RpcError) throw result;
-    return result;
+    if (!(result instanceof RpcError)) return result;
+    if (goesAnyway) return undefined;
+    throw result;
   }
 }
 

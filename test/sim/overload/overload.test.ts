@@ -269,7 +269,7 @@ test("a revocation doesn't overtake its client's queued writes", () =>
     async (deployment) => {
       await using store = deployment.connect("socket");
       const lease = await store.lease(10);
-      const puts = Array.from({ length: 4000 }, (_, key) =>
+      const puts = Array.from({ length: 6000 }, (_, key) =>
         outcomeOf(store.put(`${key}`, "v", { lease })),
       );
       await lease.revoke();

@@ -66,6 +66,23 @@ test("4096 calls leave at once, so that no put overtakes the grant of its lease"
     expect(results.filter(({ status }) => status === "rejected")).toHaveLength(0);
   }));
 
+test("behind queued puts, the calls that name a lease keep their order", () =>
+  onCostlyStore(MEMBER, 1, async (deployment) => {
+    await using store = deployment.connect("socket");
+    const stop = overload(deployment, () => store.put("k", "v"));
+    await sleep(2500);
+    const { client } = store.scope;
+    const id = 7n;
+    // Calls leave the queue in groups, whose bounds differ from round to round.
+    const rounds = Array.from({ length: 10 }, () => [
+      client.call({ method: "leaseGrant", id, ttlSeconds: 60n }),
+      store.put("leased", "v", { lease: id }),
+      client.call({ method: "leaseRevoke", id }),
+    ]);
+    const [outcomes] = await Promise.all([stop(), ...rounds.flat()]);
+    expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
+  }));
+
 test("6000 leases are granted, read and revoked at once on one socket", () =>
   onCostlyStore({ ...MEMBER, putMilliseconds: 0.01 }, 1, async (deployment) => {
     await using store = deployment.connect("socket");
