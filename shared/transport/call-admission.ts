@@ -217,9 +217,10 @@ function kindOf(request: LinkRequest, isOnLink: boolean): CallKind | undefined {
   return "serializable" in request && request.serializable ? `local ${read}` : read;
 }
 
-/** Whether it revokes a lease, or grants one with a chosen ID. */
-function changesNamedLease(request: LinkRequest): boolean {
-  return request.method === "leaseRevoke" || (request.method === "leaseGrant" && request.id !== 0n);
+/** Whether it changes a lease or a revision that an earlier write may name. */
+function followsWrites(request: LinkRequest): boolean {
+  if (request.method === "leaseGrant") return request.id !== 0n;
+  return request.method === "leaseRevoke" || request.method === "compact";
 }
 
 export class CallAdmission {
@@ -240,10 +241,11 @@ export class CallAdmission {
     request: LinkRequest,
     bounds: CallBounds,
   ): Ticket | Promise<Ticket | undefined> | undefined {
-    const kind = kindOf(request, this.#callsMax < Infinity);
-    if (kind === undefined) return undefined;
-    const afterWrites = changesNamedLease(request) && this.#afterWrites(bounds);
+    const isOnLink = this.#callsMax < Infinity;
+    const afterWrites = isOnLink && followsWrites(request) && this.#afterWrites(bounds);
     if (afterWrites) return afterWrites;
+    const kind = kindOf(request, isOnLink);
+    if (kind === undefined) return undefined;
     let window = this.#windows.get(kind);
     if (window === undefined) {
       window = new CallWindow(kind, this.#now);
@@ -289,7 +291,7 @@ export class CallAdmission {
     for (const each of this.#windows.values()) if (each.queue.size > 0) this.#admit(each, now);
   }
 
-  /** On a link, a call must not overtake earlier ones that may name its lease. If it waits too long, it goes anyway. */
+  /** Queues a call behind the writes that wait, if any do. If it waits too long, it goes anyway. */
   #afterWrites({
     flow,
     timeoutMilliseconds,

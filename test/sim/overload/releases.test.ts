@@ -1,7 +1,7 @@
 /** Locks and leases at a client whose socket is full, or whose writes are shed. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { Mutex, openSession } from "../../../shared/sdk/client/index.ts";
+import { get, Mutex, openSession, put } from "../../../shared/sdk/client/index.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { onCostlyStore, type CostlyStore } from "./peak.ts";
 
@@ -81,6 +81,20 @@ test("behind queued puts, the calls that name a lease keep their order", () =>
     ]);
     const [outcomes] = await Promise.all([stop(), ...rounds.flat()]);
     expect(new Set(outcomes)).toEqual(new Set(["succeeded"]));
+  }));
+
+test("a compaction doesn't overtake a queued transaction that reads an old revision", () =>
+  onCostlyStore(MEMBER, 1, async (deployment) => {
+    await using store = deployment.connect("socket");
+    const { revision } = await store.put("k", "old");
+    const stop = overload(deployment, () => store.put("k", "v"));
+    await sleep(2500);
+    const [{ results }] = await Promise.all([
+      store.txn({ do: [get("k", { revision }), put("done", "v")] }),
+      store.compact(revision + 1),
+      stop(),
+    ]);
+    expect(results[0]?.entries[0]?.value).toBe("old");
   }));
 
 test("6000 leases are granted, read and revoked at once on one socket", () =>
