@@ -221,7 +221,7 @@ export class LinkCaller implements Caller {
     const round = this.#posts ? this.#options.endpoints.ring.count : 1;
     const movingDeadline = options.deadline;
     const schedule = movingDeadline && timerUntil(movingDeadline, this.#options.platform);
-    let attempter: Attempt | undefined;
+    let attempter = place ? undefined : this.#posts?.attempter();
     let earlyRenewal: Promise<LinkResponse> | undefined;
     const once: Attempt = (attempts, bounds, attempt) => {
       const posts = this.#posts;

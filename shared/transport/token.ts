@@ -67,6 +67,15 @@ export async function withToken<Result>(
   }
 }
 
+/** Calls a token function now, and returns one whose first result is that token. */
+export function askedNow(token: Token | PresentedToken): Token | PresentedToken {
+  if (typeof token !== "function") return token;
+  const asked = (async () => token())();
+  asked.catch(() => undefined);
+  const unused = [asked];
+  return (refused) => unused.pop() ?? token(refused);
+}
+
 /**
  * Returns a `token` function for a page, which gets each token from a route of your app. The GET
  * carries the page's cookies, and the response's text is the token. A 401 or 403 fails calls as

@@ -27,7 +27,7 @@ import type { UnaryOptions } from "./unary-call.ts";
 import { unaryCall, exchangeFrames, ResponseError } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
 import { attemptTimeout, type AttemptPlan } from "./attempt-timeout.ts";
-import { withToken, type Greeting } from "./token.ts";
+import { askedNow, withToken, type Greeting } from "./token.ts";
 import { reasonAt, unreachableText } from "./unreachable.ts";
 
 /** A connection that serves one watch. */
@@ -70,7 +70,9 @@ export class UnaryCaller implements Caller {
 
   /** Returns the function that makes the attempts of one call. */
   attempter(): Attempt {
-    const { endpoints, platform, role, token } = this.#options;
+    const { endpoints, platform, role } = this.#options;
+    // The app's user may change while the call waits for its window.
+    const token = askedNow(this.#options.token);
     let reasons: string[] = [];
     return async (attempts, bounds, attempt) => {
       if (this.closed) throw closedError();

@@ -1,7 +1,9 @@
-/** Locks and leases at a client whose socket is full, or whose writes are shed. */
+/** Locks, leases and the order of calls at a client whose socket is full, or whose writes are shed. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { get, Mutex, openSession, put } from "../../../shared/sdk/client/index.ts";
+import { assert } from "../../../shared/base/assert.ts";
+import type { ClientPlatform } from "../../../shared/sdk/client/index.ts";
+import { connect, get, Mutex, openSession, put } from "../../../shared/sdk/client/index.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
 import { onCostlyStore, type CostlyStore } from "./peak.ts";
 
@@ -14,6 +16,18 @@ function overload({ capacity }: CostlyStore, call: () => Promise<unknown>) {
   return () => {
     clearInterval(interval);
     return Promise.all(outcomes);
+  };
+}
+
+/** Makes a client with the default transport fall back to POST. */
+function withoutSockets({ fetch }: Partial<ClientPlatform> = {}): Partial<ClientPlatform> {
+  assert(fetch !== undefined, "a deployment has its own fetch");
+  return {
+    openSocket() {
+      throw new Error("HTTP 501");
+    },
+    fetch: async (url, init) =>
+      url.endsWith("?sockets") ? new Response(null, { status: 501 }) : fetch(url, init),
   };
 }
 
@@ -96,6 +110,29 @@ test("a compaction doesn't overtake a queued transaction that reads an old revis
     ]);
     expect(results[0]?.entries[0]?.value).toBe("old");
   }));
+
+test.for(["post", undefined] as const)(
+  "a queued POST has the token of the user who made the call (transport: %s)",
+  (transport) =>
+    onCostlyStore(MEMBER, 1, async (deployment) => {
+      let user = "ada";
+      const users = new Set<string>();
+      const token = (): string => {
+        users.add(user);
+        return "";
+      };
+      await using store = deployment.connect("post", (given) =>
+        connect({ ...given, token, transport, platform: withoutSockets(given.platform) }),
+      );
+      await store.get("k");
+      const stop = overload(deployment, () => store.put("k", "v"));
+      await sleep(2500);
+      const stopping = stop();
+      user = "grace";
+      expect(new Set(await stopping)).toEqual(new Set(["succeeded"]));
+      expect([...users]).toEqual(["ada"]);
+    }),
+);
 
 test("6000 leases are granted, read and revoked at once on one socket", () =>
   onCostlyStore({ ...MEMBER, putMilliseconds: 0.01 }, 1, async (deployment) => {
