@@ -68,14 +68,17 @@ export class UnaryCaller implements Caller {
     return response as Promise<LinkResponseOf<Method>>;
   }
 
-  /** Returns the function that makes the attempts of one call. */
+  /**
+   * Returns the function that makes the attempts of one call. While the call waits for its window, the app may change
+   * its user or close the client. Neither affects the first attempt, just as if the call had left at once.
+   */
   attempter(): Attempt {
+    if (this.closed) return () => Promise.reject(closedError());
     const { endpoints, platform, role } = this.#options;
-    // The app's user may change while the call waits for its window.
     const token = askedNow(this.#options.token);
     let reasons: string[] = [];
     return async (attempts, bounds, attempt) => {
-      if (this.closed) throw closedError();
+      if (this.closed && attempt > 1) throw closedError();
       const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
       if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;

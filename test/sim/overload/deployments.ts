@@ -42,6 +42,8 @@ export interface Deployment {
   connect(transport: "socket" | "post", sdk?: typeof connect): Store<string>;
   /** Puts without a client of its own: as etcd's clients do at members, and by `openStore` at voters. */
   put(key: string): Promise<unknown>;
+  /** Gives `use` a store from `openStore`, in a request of its own. Only an edge has it. */
+  inRequest?(use: (store: Store<string>) => Promise<unknown>): Promise<unknown>;
   /** Runs a function that reads and writes this key. Only an edge before members has it. */
   runFunction?(key: string): Promise<unknown>;
   /** The sockets that clients have opened. */
@@ -217,13 +219,15 @@ export async function startEdge(run: Run, count: number, costs: Costs): Promise<
 
 async function throughEdge(run: Run): Promise<Omit<Deployment, "outages" | "stop">> {
   const { platform, prng } = run;
-  const put = (key: string) =>
-    platform.edge(prng.below(3)).withStore(undefined, (store) => store.put(key, "v"));
+  const inRequest = (use: (store: Store<string>) => Promise<unknown>) =>
+    platform.edge(prng.below(3)).withStore(undefined, use);
+  const put = (key: string) => inRequest((store) => store.put(key, "v"));
   await put("first");
   await sleep(2000);
   const shape = { latencyMilliseconds: 10, bytesPerMillisecond: 100_000 };
   const line = new PageLine(run, platform.newIsolate("apps"), shape);
   return {
+    inRequest,
     connect: (transport, sdk = connect) =>
       sdk({ edge: "http://localhost", token: SECRET, transport, platform: line.platform }),
     put,

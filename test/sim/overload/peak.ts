@@ -82,6 +82,16 @@ export async function onCostlyStore<Result>(
   return result as Result;
 }
 
+/** Starts calls at three times the capacity. Returns a function that stops them, and waits for their outcomes. */
+export function overload({ capacity }: CostlyStore, call: () => Promise<unknown>) {
+  const outcomes: Promise<string>[] = [];
+  const interval = setInterval(() => outcomes.push(outcomeOf(call())), 1000 / (3 * capacity));
+  return () => {
+    clearInterval(interval);
+    return Promise.all(outcomes);
+  };
+}
+
 /** Starts `rate` functions a second. Returns a function that stops this, and waits for those in flight. */
 function startFunctions(store: CostlyStore, rate: number | undefined): () => Promise<unknown> {
   const calls: Promise<unknown>[] = [];

@@ -22,6 +22,7 @@ export async function callRetrying(
 ): Promise<Responded> {
   assert(route.entry.retriedBy === "edge", "only one layer retries a call");
   const { client, members } = route;
+  if (client.closed) throw closedError();
   const attemptAtMember = client.attempter();
   const isHurried = options.timeoutMilliseconds === undefined && request.method !== "run";
   const firstRoundMilliseconds = isHurried ? route.firstRoundMilliseconds : Infinity;
@@ -30,7 +31,7 @@ export async function callRetrying(
   let responded: Responded | undefined;
 
   const attempt: Attempt = async (attempts, bounds, number) => {
-    if (client.closed) throw closedError();
+    if (client.closed && number > 1) throw closedError();
     firstRoundEnd ??= route.config.platform.now() + firstRoundMilliseconds;
     const { deadline, signal, requireLeader, traceparent } = bounds;
     // An idempotency key needs a member's welcome. Other writes get that on their way to the member.
