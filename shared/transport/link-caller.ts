@@ -58,6 +58,8 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly lanes: Lanes;
   /** @internal The admission control of calls without a socket. A socket has its own. */
   readonly admission?: CallAdmission | undefined;
+  /** @internal Whether cookies or the app's functions may name another user by the time that a queued POST leaves. */
+  readonly mayChangeUser?: boolean;
   /**
    * Which calls keep their order: a socket's single writes, or all writes and function calls on any
    * transport. A proxy of unrelated clients sets neither, so that they don't wait for each other.
@@ -259,7 +261,7 @@ export class LinkCaller implements Caller {
    * Writes get their places in the order of their calls, so none holds a place that an earlier one waits for.
    */
   #admissionOf(request: LinkRequest, options: SendOptions): CallAdmission | undefined {
-    if (request === EMPTY_WRITE || options.isApart) return undefined;
+    if (this.closed || request === EMPTY_WRITE || options.isApart) return undefined;
     if (options.deadline && (this.#posts || request.method === "run")) return undefined;
     if (this.#posts) return this.#options.admission;
     return (this.#admission ??= linkAdmission(this.#options.platform));

@@ -56,7 +56,7 @@ export class UnaryCaller implements Caller {
   ): Promise<LinkResponseOf<Method>> {
     const { count } = this.#options.endpoints.ring;
     const once = this.attempter();
-    const { admission } = this.#options;
+    const admission = this.closed ? undefined : this.#options.admission;
     const response = callWithRetries(
       request as LinkRequest,
       options,
@@ -70,15 +70,16 @@ export class UnaryCaller implements Caller {
 
   /**
    * Returns the function that makes the attempts of one call. While the call waits for its window, the app may change
-   * its user or close the client. Neither affects the first attempt, just as if the call had left at once.
+   * its user or close the client. A POST that had left at once would complete, so a queued one still gets its first
+   * attempt, unless that could run as the next user.
    */
   attempter(): Attempt {
     if (this.closed) return () => Promise.reject(closedError());
-    const { endpoints, platform, role } = this.#options;
+    const { endpoints, platform, role, mayChangeUser } = this.#options;
     const token = askedNow(this.#options.token);
     let reasons: string[] = [];
     return async (attempts, bounds, attempt) => {
-      if (this.closed && attempt > 1) throw closedError();
+      if (this.closed && (attempt > 1 || mayChangeUser)) throw closedError();
       const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
       if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;

@@ -1,6 +1,6 @@
 /** A call that waits in its client has the order, the user and the result that it would have had without the wait. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { assert } from "../../../shared/base/assert.ts";
 import type { ClientPlatform } from "../../../shared/sdk/client/index.ts";
 import { connect, get, put } from "../../../shared/sdk/client/index.ts";
@@ -93,19 +93,66 @@ test.for(["post", undefined] as const)(
   "a queued POST completes although its client is closed, and a later one fails (transport: %s)",
   (transport) =>
     onCostlyStore(MEMBER, 1, async (deployment) => {
-      const token = vi.fn<() => string>(() => "");
       const store = deployment.connect("post", (given) =>
-        connect({ ...given, token, transport, platform: withoutSockets(given.platform) }),
+        connect({ ...given, share: true, transport, platform: withoutSockets(given.platform) }),
       );
       await store.get("k");
       const stop = overload(deployment, () => store.put("k", "v"));
       await sleep(2500);
       const stopping = stop();
       store.close();
-      token.mockClear();
       await expect(store.put("k", "v")).rejects.toMatchObject({ code: "clientClosed" });
       expect(new Set(await stopping)).toEqual(new Set(["succeeded"]));
-      expect(token).not.toHaveBeenCalled();
+    }),
+);
+
+test.for([
+  { end: "signIn", credentials: "cookie" },
+  { end: "signIn", credentials: "token" },
+  { end: "close", credentials: "cookie" },
+  { end: "close", credentials: "token" },
+] as const)("after $end, no queued POST has the next user's $credentials", ({ end, credentials }) =>
+  onCostlyStore(MEMBER, 1, async (deployment) => {
+    let user = "ada";
+    const admitted = new Set<string>();
+    await using store = deployment.connect("post", (given) => {
+      const fetch: ClientPlatform["fetch"] = async (url, init) => {
+        assert(given.platform?.fetch !== undefined, "a deployment has its own fetch");
+        const bearer = new Headers(init.headers).get("authorization");
+        // The previous user's token is revoked.
+        if (bearer && bearer !== `Bearer ${user}`) return new Response(null, { status: 401 });
+        admitted.add(user);
+        return given.platform.fetch(url, init);
+      };
+      const token = credentials === "token" ? () => user : undefined;
+      return connect({ ...given, token, share: token !== undefined, platform: { fetch } });
+    });
+    const stop = overload(deployment, () => store.put("k", "v"));
+    await sleep(2500);
+    const stopping = stop();
+    await sleep(50);
+    user = "grace";
+    store[end]();
+    expect(new Set(await stopping)).toEqual(new Set(["succeeded", "refused"]));
+    expect([...admitted]).toEqual(["ada"]);
+  }),
+);
+
+test.for(["post", undefined] as const)(
+  "a call of a closed client fails without waiting (transport: %s)",
+  (transport) =>
+    onCostlyStore(MEMBER, 1, async (deployment) => {
+      const store = deployment.connect("post", (given) =>
+        connect({ ...given, transport, platform: withoutSockets(given.platform) }),
+      );
+      await store.get("k");
+      const stop = overload(deployment, () => store.put("k", "v"));
+      await sleep(2500);
+      store.close();
+      const closedAt = performance.now();
+      await expect(store.put("k", "v")).rejects.toMatchObject({ code: "clientClosed" });
+      expect(performance.now()).toBe(closedAt);
+      await stop();
     }),
 );
 

@@ -90,10 +90,19 @@ export class RemoteCore implements ClientCore {
   #open(token: CallerOptions["token"]): [CallerOptions, Caller, LeaseKeeper] {
     const { transport, ordered, sharing, ...settings } = this.#settings;
     const { platform } = settings;
-    const { lanes, cache } = userMemoryOf(sharing.forUser(token), platform);
+    const user = sharing.forUser(token);
+    const { lanes, cache } = userMemoryOf(user, platform);
     this.cache = cache;
     const admission = unaryAdmission(lanes, platform);
-    const options = { ...settings, lanes, admission, token, role: "client" } as const;
+    const { mayChangeUser } = user;
+    const options = {
+      ...settings,
+      lanes,
+      admission,
+      mayChangeUser,
+      token,
+      role: "client",
+    } as const;
     const posts = new UnaryCaller(
       options,
       sharing.batchesPosts ? batchedExchange(() => platform.now()) : undefined,

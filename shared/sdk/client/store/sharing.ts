@@ -32,6 +32,8 @@ export interface UserSharing {
   readonly hasCache: boolean;
   /** The key of the cache, and of the write lanes, which spare a new client its handshake. */
   readonly key: string | undefined;
+  /** Whether cookies or the app's functions say who the user is, so that the client can't see a change. */
+  readonly mayChangeUser: boolean;
 }
 
 export function sharingOf(options: Route, transport: "socket" | "post"): Sharing {
@@ -57,7 +59,9 @@ export function sharingOf(options: Route, transport: "socket" | "post"): Sharing
       // A token function may name another user for each POST.
       const hasCache = mayCache && typeof token !== "function";
       const isShared = hasCache && joinsOthers && usesPosts;
-      return { hasCache, key: isShared ? JSON.stringify([target, token]) : undefined };
+      const mayChangeUser = !mayShare || typeof token === "function" || isBrowser();
+      const key = isShared ? JSON.stringify([target, token]) : undefined;
+      return { hasCache, key, mayChangeUser };
     },
   };
 }
