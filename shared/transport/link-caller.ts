@@ -24,7 +24,7 @@ import type {
   PresentedToken,
 } from "../wire/link.ts";
 import { ConnectTimeoutError, backoff, callWithRetries } from "./retry-loop.ts";
-import type { Attempt, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
+import type { Attempt, Attempter, Attempts, Bounds, SendOptions } from "./retry-loop.ts";
 import { linkAdmission, type CallAdmission } from "./call-admission.ts";
 import { BACKOFF_MILLISECONDS_MAX } from "./call-tuning.ts";
 import { closedError, deadlineError, isClosed } from "./caller.ts";
@@ -58,7 +58,7 @@ export interface CallerOptions extends Pick<Greeting, "role"> {
   readonly lanes: Lanes;
   /** @internal The admission control of calls without a socket. A socket has its own. */
   readonly admission?: CallAdmission | undefined;
-  /** @internal Whether cookies or the app's functions may name another user by the time that a queued POST leaves. */
+  /** @internal Whether cookies or the app's own `fetch` may name another user by the time that a queued POST leaves. */
   readonly mayChangeUser?: boolean;
   /**
    * Which calls keep their order: a socket's single writes, or all writes and function calls on any
@@ -89,7 +89,7 @@ export function heard(options: CallerOptions, welcome: LinkWelcome): void {
 
 /** The transport that takes over from a `LinkCaller` when its fallback is on. */
 interface HttpTransport extends Pick<Caller, "watch" | "close"> {
-  attempter(): Attempt;
+  attempter(): Attempter;
 }
 
 interface SocketBounds extends Bounds {
@@ -240,8 +240,10 @@ export class LinkCaller implements Caller {
       this.#handshakes.close();
       const send = (): Promise<LinkResponse> => {
         const deadline = movingDeadline?.() ?? bounds.deadline;
+        // A call that has waited for its turn or for a socket ends with its client.
+        if (!attempter && this.closed) return Promise.reject(closedError());
         attempter ??= posts.attempter();
-        return attempter(attempts, { ...bounds, deadline }, attempt);
+        return attempter.once(attempts, { ...bounds, deadline }, attempt);
       };
       if (!place) return send();
       return postInOrder(
@@ -250,7 +252,8 @@ export class LinkCaller implements Caller {
       );
     };
     const admission = this.#admissionOf(request, options);
-    return callWithRetries(request, options, this.#options, round, once, admission);
+    const plan = { caller: this, round, once, beforeWait: attempter?.beforeWait, admission };
+    return callWithRetries(request, options, this.#options, plan);
   }
 
   /**
@@ -261,7 +264,7 @@ export class LinkCaller implements Caller {
    * Writes get their places in the order of their calls, so none holds a place that an earlier one waits for.
    */
   #admissionOf(request: LinkRequest, options: SendOptions): CallAdmission | undefined {
-    if (this.closed || request === EMPTY_WRITE || options.isApart) return undefined;
+    if (request === EMPTY_WRITE || options.isApart) return undefined;
     if (options.deadline && (this.#posts || request.method === "run")) return undefined;
     if (this.#posts) return this.#options.admission;
     return (this.#admission ??= linkAdmission(this.#options.platform));

@@ -18,8 +18,8 @@ import {
   BACKOFF_MILLISECONDS_MAX,
   BACKPRESSURE_DOUBLINGS,
 } from "./call-tuning.ts";
-import { cancelledError, mayRepeat, withOutcome } from "./caller.ts";
-import type { CallOptions } from "./caller.ts";
+import { cancelledError, closedError, mayRepeat, withOutcome } from "./caller.ts";
+import type { Caller, CallOptions } from "./caller.ts";
 import type { ClientPlatform } from "./platform.ts";
 import type { Lanes } from "./write-lanes.ts";
 
@@ -52,6 +52,22 @@ export type Attempt = (
   attempt: number,
 ) => Promise<LinkResponse>;
 
+/** A transport's part of one call. */
+export interface Attempter {
+  readonly once: Attempt;
+  /** Runs as the call starts, if it must wait for its window. */
+  readonly beforeWait?: (() => void) | undefined;
+}
+
+export interface CallPlan extends Attempter {
+  readonly caller: Pick<Caller, "closed">;
+  /** The number of attempts between two backoffs. */
+  readonly round: number;
+  /** Where the call waits before its first attempt, in its `flow`. */
+  readonly admission?: CallAdmission | undefined;
+  readonly flow?: number | undefined;
+}
+
 /** A connect has hit the deadline. The previous attempt's error, if any, is reported instead. */
 export class ConnectTimeoutError extends RpcError {
   constructor() {
@@ -75,7 +91,9 @@ function pushbackFor(request: LinkRequest, { pushbackMilliseconds = 0 }: RpcErro
 
 /**
  * Retries a call until it succeeds, fails permanently or reaches its deadline.
- * `round` is the number of attempts between two backoffs. With `admission`, the call first waits there, in its `flow`.
+ *
+ * A closed caller starts no call and makes no retry. But a POST that had left at once would complete, so a call that
+ * waits for its window still gets its first attempt, unless that could run as the next user.
  */
 export async function callWithRetries(
   request: LinkRequest,
@@ -84,11 +102,9 @@ export async function callWithRetries(
     readonly lanes: Lanes;
     readonly platform: ClientPlatform;
     readonly timeoutMilliseconds: number;
+    readonly mayChangeUser?: boolean;
   },
-  round: number,
-  once: Attempt,
-  admission?: CallAdmission,
-  flow?: number,
+  { caller, round, once, beforeWait, admission, flow }: CallPlan,
 ): Promise<LinkResponse> {
   const { platform } = parts;
   const { serializable } = request as { readonly serializable?: boolean };
@@ -99,16 +115,20 @@ export async function callWithRetries(
   let last: RpcError | undefined;
   const end: { error?: unknown; response?: LinkResponse } = {};
   try {
+    attempts.check(signal);
+    if (caller.closed) throw closedError();
     const turn = options.deadline && {
       deadline: options.deadline,
       movingDeadline: options.timeoutMilliseconds ? undefined : options.deadline,
     };
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow, turn });
+    if (entering instanceof Promise) beforeWait?.();
     attempts.ticket = entering instanceof Promise ? await entering : entering;
     deadline = options.deadline?.() ?? deadline;
     for (let attempt = 1; ; attempt += 1) {
       attempts.check(signal);
       try {
+        if (caller.closed && (attempt > 1 || parts.mayChangeUser)) throw closedError();
         // A serializable read prefers a member with a leader, and takes any member after one round.
         const requireLeader = attempt <= round || !serializable;
         const bounds = {

@@ -4,6 +4,7 @@ import { textOf } from "../base/bytes.ts";
 import { within } from "../base/time/timers.ts";
 import type { LinkRole, PresentedToken } from "../wire/link.ts";
 import { invalid, textFrom } from "../api/arguments.ts";
+import type { Caller } from "./caller.ts";
 import type { ResponseLike } from "./platform.ts";
 
 /** Who opens a link, as its hello says. */
@@ -46,7 +47,7 @@ export async function withToken<Result>(
   if (typeof token !== "function") return use(token);
   const ask = async (refused?: string): Promise<string> => {
     try {
-      const asked = (async () => token(refused))();
+      const asked = resultOf(token, refused);
       return await within(asked, { milliseconds }, () => new Error("it timed out"));
     } catch (cause) {
       if (cause instanceof RpcError) throw cause;
@@ -67,13 +68,23 @@ export async function withToken<Result>(
   }
 }
 
-/** Calls a token function now, and returns one whose first result is that token. */
-export function askedNow(token: Token | PresentedToken): Token | PresentedToken {
+/**
+ * Returns the token of a call that must wait, during which the app may change its user. A token function is asked
+ * now. It is asked for a replacement only while the caller is open, because `signIn` closes the previous user's.
+ */
+export function pinned(
+  token: Token | PresentedToken,
+  caller: Pick<Caller, "closed">,
+): Token | PresentedToken {
   if (typeof token !== "function") return token;
-  const asked = (async () => token())();
-  asked.catch(() => undefined);
-  const unused = [asked];
-  return (refused) => unused.pop() ?? token(refused);
+  const first = resultOf(token);
+  first.catch(() => undefined);
+  const unused = [first];
+  return (refused) => unused.pop() ?? (caller.closed ? first : token(refused));
+}
+
+async function resultOf(token: Exclude<Token, string>, refused?: string): Promise<string> {
+  return token(refused);
 }
 
 /**

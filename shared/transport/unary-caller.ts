@@ -16,8 +16,8 @@ import type {
   WatchCreate,
 } from "../wire/link.ts";
 import { callWithRetries } from "./retry-loop.ts";
-import type { Attempt, Attempts, Bounds } from "./retry-loop.ts";
-import { closedError, isReportedByMember } from "./caller.ts";
+import type { Attempt, Attempter, Attempts, Bounds } from "./retry-loop.ts";
+import { isReportedByMember } from "./caller.ts";
 import { isEndpointFailure, reportFailure } from "./endpoint-health.ts";
 import type { CallOptions, Caller, WatchHandle, WatchListener } from "./caller.ts";
 import { LinkCaller, heard } from "./link-caller.ts";
@@ -27,7 +27,7 @@ import type { UnaryOptions } from "./unary-call.ts";
 import { unaryCall, exchangeFrames, ResponseError } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
 import { attemptTimeout, type AttemptPlan } from "./attempt-timeout.ts";
-import { askedNow, withToken, type Greeting } from "./token.ts";
+import { pinned, withToken, type Greeting } from "./token.ts";
 import { reasonAt, unreachableText } from "./unreachable.ts";
 
 /** A connection that serves one watch. */
@@ -54,32 +54,18 @@ export class UnaryCaller implements Caller {
     request: LinkRequestOf<Method>,
     options: CallOptions = {},
   ): Promise<LinkResponseOf<Method>> {
-    const { count } = this.#options.endpoints.ring;
-    const once = this.attempter();
-    const admission = this.closed ? undefined : this.#options.admission;
-    const response = callWithRetries(
-      request as LinkRequest,
-      options,
-      this.#options,
-      count,
-      once,
-      admission,
-    );
+    const { endpoints, admission } = this.#options;
+    const { once, beforeWait } = this.attempter();
+    const plan = { caller: this, round: endpoints.ring.count, once, beforeWait, admission };
+    const response = callWithRetries(request as LinkRequest, options, this.#options, plan);
     return response as Promise<LinkResponseOf<Method>>;
   }
 
-  /**
-   * Returns the function that makes the attempts of one call. While the call waits for its window, the app may change
-   * its user or close the client. A POST that had left at once would complete, so a queued one still gets its first
-   * attempt, unless that could run as the next user.
-   */
-  attempter(): Attempt {
-    if (this.closed) return () => Promise.reject(closedError());
-    const { endpoints, platform, role, mayChangeUser } = this.#options;
-    const token = askedNow(this.#options.token);
+  attempter(): Attempter {
+    const { endpoints, platform, role } = this.#options;
+    let { token } = this.#options;
     let reasons: string[] = [];
-    return async (attempts, bounds, attempt) => {
-      if (this.closed && (attempt > 1 || mayChangeUser)) throw closedError();
+    const once: Attempt = async (attempts, bounds, attempt) => {
       const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
       if (locating) await locating;
       const { current: endpoint, count } = endpoints.ring;
@@ -115,6 +101,7 @@ export class UnaryCaller implements Caller {
         });
       }
     };
+    return { once, beforeWait: () => void (token = pinned(token, this)) };
   }
 
   /** Opens a connection for this watch alone, since a Worker's requests cannot share one. */

@@ -89,12 +89,17 @@ test.for(["post", undefined] as const)(
     }),
 );
 
-test.for(["post", undefined] as const)(
-  "a queued POST completes although its client is closed, and a later one fails (transport: %s)",
-  (transport) =>
+test.for([
+  { transport: "post", token: "" },
+  { transport: "post", token: () => "" },
+  { transport: undefined, token: "" },
+  { transport: undefined, token: () => "" },
+] as const)(
+  "a queued POST completes although its client is closed, and a later one fails (%o)",
+  (options) =>
     onCostlyStore(MEMBER, 1, async (deployment) => {
       const store = deployment.connect("post", (given) =>
-        connect({ ...given, share: true, transport, platform: withoutSockets(given.platform) }),
+        connect({ ...given, ...options, share: true, platform: withoutSockets(given.platform) }),
       );
       await store.get("k");
       const stop = overload(deployment, () => store.put("k", "v"));

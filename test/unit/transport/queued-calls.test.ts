@@ -22,7 +22,8 @@ const PARTS = {
   timeoutMilliseconds: 10_000,
 };
 
-const call = (once: Attempt) => outcomeOf(callWithRetries(request, {}, untyped(PARTS), 1, once));
+const call = (once: Attempt) =>
+  outcomeOf(callWithRetries(request, {}, untyped(PARTS), { caller: {}, round: 1, once }));
 
 test("calls with little of their timeout left still share a POST, and none ends early", async () => {
   const endpoint = { name: "a", link: vi.fn(() => new Promise(() => {})) };
@@ -58,4 +59,12 @@ test("a call that is cancelled during a probe leaves its shared POST at the busy
   first.abort();
   await vi.advanceTimersByTimeAsync(1000);
   expect(fetch).toHaveBeenCalledTimes(2);
+});
+
+test("a call that is cancelled from the start asks for no token", async () => {
+  const token = vi.fn(() => "t");
+  await using store = connect({ endpoints: ["http://a.invalid"], transport: "post", token });
+  const signal = AbortSignal.abort();
+  await expect(store.get("a", { signal })).rejects.toMatchObject({ status: "canceled" });
+  expect(token).not.toHaveBeenCalled();
 });

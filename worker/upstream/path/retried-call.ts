@@ -4,7 +4,6 @@
  * idempotency key through all attempts, and the final error accounts for all of them.
  */
 import { assert } from "../../../shared/base/assert.ts";
-import { closedError } from "../../../shared/transport/caller.ts";
 import { callWithRetries } from "../../../shared/transport/retry-loop.ts";
 import type { Attempt, SendOptions } from "../../../shared/transport/retry-loop.ts";
 import type { LinkRequest, LinkResponse } from "../../../shared/wire/link.ts";
@@ -22,16 +21,14 @@ export async function callRetrying(
 ): Promise<Responded> {
   assert(route.entry.retriedBy === "edge", "only one layer retries a call");
   const { client, members } = route;
-  if (client.closed) throw closedError();
-  const attemptAtMember = client.attempter();
+  const { once: attemptAtMember, beforeWait } = client.attempter();
   const isHurried = options.timeoutMilliseconds === undefined && request.method !== "run";
   const firstRoundMilliseconds = isHurried ? route.firstRoundMilliseconds : Infinity;
   /** The first round begins after the wait for admission. */
   let firstRoundEnd: number | undefined;
   let responded: Responded | undefined;
 
-  const attempt: Attempt = async (attempts, bounds, number) => {
-    if (client.closed && number > 1) throw closedError();
+  const once: Attempt = async (attempts, bounds, number) => {
     firstRoundEnd ??= route.config.platform.now() + firstRoundMilliseconds;
     const { deadline, signal, requireLeader, traceparent } = bounds;
     // An idempotency key needs a member's welcome. Other writes get that on their way to the member.
@@ -57,16 +54,9 @@ export async function callRetrying(
     return outcome.response;
   };
 
-  const { admission, tenant } = route;
-  await callWithRetries(
-    request,
-    options,
-    client.options,
-    members.count,
-    attempt,
-    admission,
-    tenant,
-  );
+  const { admission, tenant: flow } = route;
+  const plan = { caller: client, round: members.count, once, beforeWait, admission, flow };
+  await callWithRetries(request, options, client.options, plan);
   assert(responded !== undefined, "the loop returns after an attempt has succeeded");
   return responded;
 }

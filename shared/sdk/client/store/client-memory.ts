@@ -25,10 +25,7 @@ const ringsByTarget = /* @__PURE__ */ new Map<string, RingMemory>();
 /** Clients that share their memory need one clock. */
 let sharedPlatform: ClientPlatform | undefined;
 
-export function userMemoryOf(
-  { hasCache, key }: Pick<UserSharing, "hasCache" | "key">,
-  platform: ClientPlatform,
-): UserMemory {
+export function userMemoryOf({ hasCache, key }: UserSharing, platform: ClientPlatform): UserMemory {
   if (key === undefined) {
     const lanes = new WriteLanes((count) => platform.randomBytes(count));
     return { lanes, cache: hasCache ? new ClientCache(() => platform.now()) : undefined };

@@ -90,11 +90,10 @@ export class RemoteCore implements ClientCore {
   #open(token: CallerOptions["token"]): [CallerOptions, Caller, LeaseKeeper] {
     const { transport, ordered, sharing, ...settings } = this.#settings;
     const { platform } = settings;
-    const user = sharing.forUser(token);
-    const { lanes, cache } = userMemoryOf(user, platform);
+    const { lanes, cache } = userMemoryOf(sharing.forUser(token), platform);
     this.cache = cache;
     const admission = unaryAdmission(lanes, platform);
-    const { mayChangeUser } = user;
+    const { mayChangeUser } = sharing;
     const options = {
       ...settings,
       lanes,

@@ -24,6 +24,8 @@ export interface Sharing {
   readonly batchesPosts: boolean;
   /** The key of the `RingMemory`, which holds nothing of any user. */
   readonly ringKey: string | undefined;
+  /** Whether cookies or the app's `fetch` may say who the user is, so that the client can't see a change. */
+  readonly mayChangeUser: boolean;
   forUser(token: unknown): UserSharing;
 }
 
@@ -32,8 +34,6 @@ export interface UserSharing {
   readonly hasCache: boolean;
   /** The key of the cache, and of the write lanes, which spare a new client its handshake. */
   readonly key: string | undefined;
-  /** Whether cookies or the app's functions say who the user is, so that the client can't see a change. */
-  readonly mayChangeUser: boolean;
 }
 
 export function sharingOf(options: Route, transport: "socket" | "post"): Sharing {
@@ -48,20 +48,20 @@ export function sharingOf(options: Route, transport: "socket" | "post"): Sharing
   const mayCache = share ?? (mayShare || isOneSocket);
   // Clients with their own sockets, clock or randomness may not even be on the same network.
   const hasUsualRuntime = !platform || Object.keys(platform).join() === "fetch";
-  // A browser's cookies may name another user by the time of the next client.
-  const joinsOthers = mayShare && hasUsualRuntime && !isBrowser();
+  const mayChangeUser = !mayShare || isBrowser();
+  const joinsOthers = hasUsualRuntime && !mayChangeUser;
   const owners = [fetcher, fetch].map((each) => each && ownerId(each));
   const target = [owners, endpoints, edge, store, typeof clusterId, String(clusterId)];
   return {
     batchesPosts: mayShare,
     ringKey: joinsOthers ? JSON.stringify(target) : undefined,
+    mayChangeUser,
     forUser(token) {
       // A token function may name another user for each POST.
       const hasCache = mayCache && typeof token !== "function";
       const isShared = hasCache && joinsOthers && usesPosts;
-      const mayChangeUser = !mayShare || typeof token === "function" || isBrowser();
       const key = isShared ? JSON.stringify([target, token]) : undefined;
-      return { hasCache, key, mayChangeUser };
+      return { hasCache, key };
     },
   };
 }
