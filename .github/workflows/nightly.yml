@@ -1,4 +1,4 @@
-# Runs the simulator on fresh seeds, and each soak run for an hour. A failed seed prints the command that replays it.
+# Runs the simulators on fresh seeds, and each soak run for an hour. A failed seed prints the command that replays it.
 name: Nightly
 
 on:
@@ -53,6 +53,20 @@ jobs:
       - run: npx vitest run test/sim/progress/progress.test.ts
         env:
           PROGRESS_SEEDS: "500"
+
+  overload:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          cache: npm
+      - run: npm ci
+      - run: npx vitest run test/sim/overload/overload.test.ts -t "keep working through a peak"
+        env:
+          OVERLOAD_SEEDS: "500"
 
   soak:
     runs-on: ubuntu-latest
