@@ -11,7 +11,8 @@
  * fails here only at its deadline.
  *
  * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
- * has its own timer, and a place in a window expires.
+ * has its own timer, and a place in a window expires. Until then, stopped calls could fill a window at an idle store. So
+ * one call passes a window in which nothing moves, like TCP's window probe. Its response shows the others as overtaken.
  */
 import { RpcError } from "../api/errors.ts";
 import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
@@ -39,6 +40,7 @@ import {
   RESERVED_LEASE_CALLS,
   SHARING_CALLS_MAX,
   SPARED_RELEASES_MAX,
+  STALL_MILLISECONDS,
   TAIL_CHECK_MILLISECONDS,
 } from "./call-tuning.ts";
 import { cancelledError, deadlineError } from "./caller.ts";
@@ -104,6 +106,8 @@ class CallWindow {
    * turn, although the next turn is waiting, and an open window would send that one all at once.
    */
   openingSize = 0;
+  /** When a call last got a place, or left it. */
+  movedAt = -Infinity;
   /** The start of the newest call that has had a response, and the time of the last response. */
   #servedUpTo = -Infinity;
   #servedAt = -Infinity;
@@ -285,6 +289,7 @@ export class CallAdmission {
     // The interval may have ended before this response.
     window.update(now);
     window.tickets.delete(ticket);
+    window.movedAt = now;
     window.calls -= 1;
     this.#calls -= 1;
     window.ended(startedAt, end, now);
@@ -313,9 +318,15 @@ export class CallAdmission {
     return tickets.size + 1 <= size * factor;
   }
 
+  /** The probe is the call that asks, because the queue's first one may have been stopped too. A link has no stopped calls. */
+  #needsProbe({ movedAt }: CallWindow, now: number): boolean {
+    return this.#callsMax === Infinity && now - movedAt > STALL_MILLISECONDS;
+  }
+
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {
     const ticket = { window, startedAt: now, expiresAt };
     window.tickets.add(ticket);
+    window.movedAt = now;
     window.calls += 1;
     this.#calls += 1;
     return ticket;
@@ -355,6 +366,8 @@ export class CallAdmission {
         if (!queue.has(call)) return;
         const error = window.expiry(call, now);
         if (error) return fail(error);
+        if (this.#needsProbe(window, now) && queue.delete(call))
+          return settle(this.#issue(window, expiresAt, now));
         const dueAt =
           movingDeadline?.() ?? queuedAt + queue.waitMax(expiresAt - queuedAt, now, isSpared);
         const left = dueAt - now;
