@@ -29,6 +29,14 @@ export interface GrpcHandlerOptions {
   readonly loggedElsewhere?: readonly string[];
 }
 
+/** A revocation or an unlock must not wait for others' calls, nor overtake the puts that its connection sent before. */
+const URGENT = [
+  "etcdserverpb.Lease",
+  "etcdserverpb.Auth",
+  "v3lockpb.Lock",
+  "v3electionpb.Election",
+];
+
 export function createGrpcHandler(options: GrpcHandlerOptions): GrpcHandler {
   const { gate } = options;
   const grpc = createGrpc(options);
@@ -47,8 +55,9 @@ function createGrpc(options: GrpcHandlerOptions): GrpcServer {
   const queue = new GrpcQueue();
   registerQueueMetrics(metrics, queue);
   return new GrpcServer({
-    // Renewals, revocations, unlocks and health checks belong to other services, and so pass the queue.
-    queues: { "etcdserverpb.KV": queue },
+    // Renewals are streams, and health checks belong to other services, so both pass the queue.
+    queues: Object.fromEntries(["etcdserverpb.KV", ...URGENT].map((service) => [service, queue])),
+    urgent: URGENT,
     // Gets pass the queue in which listings wait.
     partlyQueued: ["/etcdserverpb.KV/Range"],
     services: grpcServices(methods, config.clientTls.clientCertAuth),

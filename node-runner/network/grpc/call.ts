@@ -40,6 +40,8 @@ export interface CallRoute {
   /** The queue that a unary call must pass, if any, and the throttle before it. */
   readonly queue: GrpcQueue | undefined;
   readonly throttle: CallThrottle | undefined;
+  /** Whether a call waits in the queue only behind calls of its own connection. */
+  readonly isUrgent: boolean;
 }
 
 /** A call's request, as its headers describe it. The call copies it, for the reason given at `QueuedCall`. */

@@ -10,6 +10,7 @@
  * surplus out of this queue.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
+import { Tally } from "../../../shared/base/fair-share.ts";
 
 /** It is half of the apply loop's time, so that an iteration starts no more writes than it can finish. */
 const WINDOW_MILLISECONDS = 10;
@@ -38,6 +39,7 @@ export interface QueuedCall extends Queued {
 export class GrpcQueue {
   refusedCount = 0;
   readonly #queue = new AdmissionQueue<QueuedCall>();
+  readonly #byFlow = new Tally<Queued["flow"]>();
   #bytes = 0;
   #startedCount = 0;
   /** The end of the current window. It is defined exactly while `#nextIteration` is scheduled. */
@@ -63,6 +65,11 @@ export class GrpcQueue {
     return true;
   }
 
+  /** Whether any call of this connection waits. */
+  holds(flow: Queued["flow"]): boolean {
+    return this.#byFlow.of(flow) > 0;
+  }
+
   add(call: QueuedCall): void {
     if (this.size === 0) {
       this.#iterations = [];
@@ -71,15 +78,20 @@ export class GrpcQueue {
       this.#waitedMilliseconds = 0;
     }
     this.#queue.add(call);
-    this.#bytes += CALL_BYTES + call.requestBytes;
+    this.#count(call, 1);
     while (this.#bytes > BYTES_MAX) this.#startNext(call.queuedAt);
   }
 
   /** Drops a call that has ended while it waited. */
   delete(call: QueuedCall): void {
     if (!this.#queue.delete(call)) return;
-    this.#bytes -= CALL_BYTES + call.requestBytes;
+    this.#count(call, -1);
     if (this.#queue.expires(call, performance.now())) this.refusedCount += 1;
+  }
+
+  #count({ flow, requestBytes }: QueuedCall, change: number): void {
+    this.#byFlow.add(flow, change);
+    this.#bytes += change * (CALL_BYTES + requestBytes);
   }
 
   #hasTime(): boolean {
@@ -119,7 +131,7 @@ export class GrpcQueue {
   /** Starts the next call that can still finish, and refuses those before it. */
   #startNext(now: number): void {
     for (let call = this.#queue.shift(); call !== undefined; call = this.#queue.shift()) {
-      this.#bytes -= CALL_BYTES + call.requestBytes;
+      this.#count(call, -1);
       this.#waitedMilliseconds = now - call.queuedAt;
       if (!this.#queue.expires(call, now)) {
         this.#startedCount += 1;

@@ -29,6 +29,8 @@ export interface GrpcOptions {
   readonly callsMax?: number;
   /** The queues that the unary calls of some services must pass, by the service's name. */
   readonly queues?: Readonly<Record<string, GrpcQueue>>;
+  /** The services whose calls wait only behind calls of their own connection, and are never throttled. */
+  readonly urgent?: readonly string[];
   /** The paths of the methods of which some calls wait in the service's own queue, while others pass it. */
   readonly partlyQueued?: readonly string[];
   onUnexpectedError?(error: unknown, info: MethodInfo): void;
@@ -63,8 +65,9 @@ export class GrpcServer {
         const queue = method.kind === "unary" ? options.queues?.[service] : undefined;
         const path = `/${service}/${name}`;
         const isPartlyQueued = options.partlyQueued?.includes(path) === true;
-        const throttle = queue && new CallThrottle({ isPartlyQueued });
-        this.#methods.set(path, { method, info, queue, throttle });
+        const isUrgent = options.urgent?.includes(service) === true;
+        const throttle = queue && !isUrgent ? new CallThrottle({ isPartlyQueued }) : undefined;
+        this.#methods.set(path, { method, info, queue, throttle, isUrgent });
         options.observer?.serves?.(info);
       }
     }

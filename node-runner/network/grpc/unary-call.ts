@@ -29,6 +29,10 @@ export class UnaryCall extends ServedCall implements QueuedCall {
     return this.deadline;
   }
 
+  get isSpared(): boolean {
+    return this.route.isUrgent;
+  }
+
   get requestBytes(): number {
     return this.#requestBytes;
   }
@@ -65,8 +69,9 @@ export class UnaryCall extends ServedCall implements QueuedCall {
     }
     this.#requestBytes = bytes.length;
     this.hold(-bytes.length);
-    const { queue } = this.route;
-    if (queue === undefined || queue.admits()) return this.start();
+    const { queue, isUrgent } = this.route;
+    if (queue === undefined) return this.start();
+    if (isUrgent ? !queue.holds(this.flow) : queue.admits()) return this.start();
     this.#isQueued = true;
     this.queuedAt = performance.now();
     queue.add(this);
