@@ -269,8 +269,8 @@ export class Proposals {
   }
 
   /**
-   * Hands the queue to Raft, in portions that fit a message. Without a leader, or during a
-   * transfer, the rest stays queued until its deadline. If too much is uncommitted, it is rejected.
+   * Hands the queue to Raft, in portions that fit a message. Without a leader, during a transfer,
+   * or while too much is uncommitted, the rest stays queued until its deadline.
    */
   flush(raft: ProposalTaker, now: number): void {
     this.#due = false;
@@ -281,12 +281,7 @@ export class Proposals {
       const message = emptyMessage(raft);
       const taken = this.#fill(message);
       if (taken.length === 0) continue;
-      const refusal = raft.propose(entriesOf(message));
-      if (refusal === "tooMuchUncommitted") {
-        for (const proposal of taken) this.#fail(proposal, rpcError("requestTooManyRequests"));
-        continue;
-      }
-      if (refusal !== undefined) {
+      if (raft.propose(entriesOf(message)) !== undefined) {
         this.#queue = [...taken, ...this.#queue];
         return;
       }
@@ -409,6 +404,8 @@ export class Proposals {
     if (proposal === undefined) return;
     this.#remove(proposal);
     this.appliedCount += 1;
+    // Its commit has made room among the uncommitted entries.
+    if (this.#queue.length > 0) this.#due = true;
     if (result.kind === "heldBack") return this.#hold(proposal, result);
     const { succession, owner } = proposal;
     if (succession?.isPipelined === true) this.#dropOvertaken(proposal);

@@ -60,6 +60,22 @@ describe("proposals", () => {
     return { proposals, raft, outcomes, submit, settle };
   }
 
+  test("a write waits while too much is uncommitted, and is offered again after a commit", () => {
+    const { proposals, raft, outcomes, submit, settle } = setUp();
+    submit();
+    proposals.flush(raft, 0);
+    raft.refusal = "tooMuchUncommitted";
+    submit();
+    proposals.flush(raft, 0);
+    expect([outcomes, proposals.due]).toEqual([[], false]);
+    raft.refusal = undefined;
+    settle(0);
+    expect(proposals.due).toBe(true);
+    proposals.flush(raft, 0);
+    settle(1);
+    expect(outcomes).toEqual(["applied", "applied"]);
+  });
+
   test("what an earlier term took is offered again, in order, once a later term's entry is applied", () => {
     const { proposals, raft, outcomes, submit, settle } = setUp();
     submit();
