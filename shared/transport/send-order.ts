@@ -53,7 +53,7 @@ export type Step =
   | { readonly kind: "overtaken"; readonly isKeySpent: boolean }
   /** It fails, because its seal is unanswered and the channel can't seal. */
   | { readonly kind: "unsettled" }
-  | { readonly kind: "send"; readonly isKeySpent: boolean };
+  | { readonly kind: "send"; readonly isKeySpent: boolean; readonly repeatsFence: boolean };
 
 /** The fences that leave just before a write, and the predecessor that it names. */
 export interface Departure {
@@ -161,7 +161,9 @@ export class SendOrder {
     if (write.state === "sealing") return { kind: "unsettled" };
     const isKeySpent = write.state === "sealed";
     if (isKeySpent) write.state = "unused";
-    return { kind: this.#isLate(write) ? "overtaken" : "send", isKeySpent };
+    if (this.#isLate(write)) return { kind: "overtaken", isKeySpent };
+    const repeatsFence = this.#toFenceWith(write).some(({ fences }) => fences > 0);
+    return { kind: "send", isKeySpent, repeatsFence };
   }
 
   /** Must directly follow the step `send`. A POST may not have its key yet. */
@@ -183,10 +185,7 @@ export class SendOrder {
     // A fence erases what a seal would find, so it must not pass the writes that may need to know that.
     let after = ahead?.key;
     const fences: EmptyWrite[] = [];
-    for (const abandoned of this.#abandoned) {
-      const isCovered =
-        ahead && abandoned.number < previous.number && abandoned.abandonment <= ahead.abandonments;
-      if (isCovered || abandoned.number > write.number) continue;
+    for (const abandoned of this.#toFenceWith(write)) {
       const fence = this.fenceOf(abandoned);
       fences.push({ write: abandoned, identity: { ...fence, after } });
       after = fence;
@@ -262,6 +261,17 @@ export class SendOrder {
     const earlier = all.filter(({ number }) => number < write.number);
     if (earlier.length > FENCES_MAX) return earlier;
     return all.filter(({ maySeal }) => !maySeal);
+  }
+
+  /** Returns the earlier abandoned writes whose fences have not left with the write before this one. */
+  #toFenceWith(write: Write): readonly Write[] {
+    const previous = neighbourOf(write, "previous");
+    const ahead = previous?.sending;
+    return [...this.#abandoned].filter((abandoned) => {
+      const isCovered =
+        ahead && abandoned.number < previous.number && abandoned.abandonment <= ahead.abandonments;
+      return !(isCovered || abandoned.number > write.number);
+    });
   }
 
   /** To avoid refusals, a write is sent on a connection only after the one before it was sent there. */

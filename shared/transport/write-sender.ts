@@ -1,4 +1,10 @@
-/** Performs the steps of `send-order.ts`: it sends writes, fences and seals, waits, and reports each result. */
+/**
+ * Performs the steps of `send-order.ts`: it sends writes, fences and seals, waits, and reports each result.
+ *
+ * At a slow store, a write can time out while its fences or seals are in flight, and the next write needs the same ones.
+ * If each sent them again, n timeouts would cost n² empty writes, which would cause the next timeouts. So a connection
+ * has one round of seals or of repeated fences in flight, and a write that needs another waits for the end of that one.
+ */
 import { RpcError } from "../api/errors.ts";
 import { isCauseCode } from "../base/cause-codes.ts";
 import type { TxnOp, WriteIdentity } from "../wire/command.ts";
@@ -46,8 +52,8 @@ export class WriteSender {
   readonly #wakes = new Map<Write, () => void>();
   /** The attempts in flight. Each settles after the order has its result. */
   readonly #attempts = new Map<Write, Promise<unknown>>();
-  /** The fences for which writes wait, which they all share. */
-  #fencing: Promise<unknown> | undefined;
+  /** The rounds of empty writes in flight, by connection. Fences that travel without a write have none. */
+  readonly #rounds = new Map<Channel["connection"], Promise<unknown>>();
 
   constructor(sendRetrying: SendEmpty) {
     this.#sendRetrying = sendRetrying;
@@ -69,9 +75,12 @@ export class WriteSender {
     attempt.attempts.check(attempt.signal);
     const step = this.#order.next(write, attempt.channel);
     if ("isKeySpent" in step && step.isKeySpent) attempt.attempts.dropKey();
+    const { connection } = attempt.channel;
     switch (step.kind) {
-      case "send":
-        return this.#send(write, attempt);
+      case "send": {
+        const round = step.repeatsFence && this.#rounds.get(connection);
+        return round ? waitFor(round, attempt) : this.#send(write, attempt, step.repeatsFence);
+      }
       case "wait":
         return waitFor(new Promise<void>((wake) => void this.#wakes.set(write, wake)), attempt);
       case "drain":
@@ -79,10 +88,15 @@ export class WriteSender {
           Promise.allSettled(step.writes.map(async (each) => this.#attempts.get(each))),
           attempt,
         );
-      case "fence":
-        return waitFor(this.#fenceFirst(step.writes), attempt);
-      case "seal":
-        return waitFor(Promise.all(step.seals.map((seal) => this.#seal(seal, attempt))), attempt);
+      case "fence": {
+        const fence = (each: Write): Promise<void> =>
+          this.#fence(each, this.#sendRetrying(this.#order.fenceOf(each)));
+        return waitFor(this.#roundOn(undefined, step.writes, fence), attempt);
+      }
+      case "seal": {
+        const seal = (each: EmptyWrite): Promise<void> => this.#seal(each, attempt);
+        return waitFor(this.#roundOn(connection, step.seals, seal), attempt);
+      }
       case "overtaken":
         throw new RpcError("aborted", OVERTAKEN, { code: "writeOvertaken" });
       case "unsettled":
@@ -90,7 +104,11 @@ export class WriteSender {
     }
   }
 
-  async #send(write: Write, attempt: WriteAttempt): Promise<LinkResponse | typeof AGAIN> {
+  async #send(
+    write: Write,
+    attempt: WriteAttempt,
+    repeatsFence: boolean,
+  ): Promise<LinkResponse | typeof AGAIN> {
     const { channel, attempts, isOrdered } = attempt;
     // If the store has forgotten a write's floor, it also refuses all writes behind that one. With their old floors,
     // they would then fail one by one, each taking the rest with it. So resent writes and fences get the current floor.
@@ -103,7 +121,9 @@ export class WriteSender {
       return this.#fence(fence.write, attempt.sendEmpty({ ...identity, isOrdered }));
     });
     // A fence's failure matters only if the write is refused because of it.
-    for (const each of fencing) each.catch(() => undefined);
+    const settle = (fence: Promise<void>): Promise<void> => fence.catch(() => undefined);
+    if (repeatsFence) void this.#roundOn(channel.connection, fencing, settle);
+    else for (const each of fencing) void settle(each);
     const response = attempt.send(key && channel.keepsOrder ? { ...key, after, isOrdered } : key);
     this.#attempts.set(write, response);
     this.#wakeNext(write);
@@ -121,11 +141,17 @@ export class WriteSender {
     return waitFor(Promise.all(fencing), attempt);
   }
 
-  #fenceFirst(writes: readonly Write[]): Promise<unknown> {
-    const fence = (write: Write): Promise<void> =>
-      this.#fence(write, this.#sendRetrying(this.#order.fenceOf(write)));
-    this.#fencing ??= Promise.all(writes.map(fence)).finally(() => (this.#fencing = undefined));
-    return this.#fencing;
+  /** Returns the connection's round. If none is in flight, it starts one by sending each item. */
+  #roundOn<Item>(
+    connection: Channel["connection"],
+    items: readonly Item[],
+    send: (item: Item) => Promise<void>,
+  ): Promise<unknown> {
+    const round =
+      this.#rounds.get(connection) ??
+      Promise.all(items.map(send)).finally(() => this.#rounds.delete(connection));
+    this.#rounds.set(connection, round);
+    return round;
   }
 
   async #fence(write: Write, response: Promise<unknown>): Promise<void> {
