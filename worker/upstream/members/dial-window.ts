@@ -12,7 +12,7 @@
  * The other sockets wait in the order of their arrival, and tenants take turns. A client before 0.6.0 adds a spare
  * socket every few seconds and closes it after two, so in a long queue only its first socket is ever dialled.
  *
- * A request may be canceled at any moment, so its slot in the window also expires.
+ * A request may be canceled at any moment, so its place in the queue or the window expires unless it is renewed.
  */
 import { AdmissionQueue, type Queued } from "../../../shared/base/admission-queue.ts";
 import { LIMITS } from "../../../shared/base/limits.ts";
@@ -34,6 +34,7 @@ const FASTEST_KEPT_MILLISECONDS = 60_000;
 const DRAIN_ROUNDS = 1.5;
 /** The slot of a canceled request must expire well within the default timeout of the calls that wait. */
 const SLOT_MILLISECONDS = 2 * LIMITS.clientConnectMilliseconds;
+const RENEW_MILLISECONDS = SLOT_MILLISECONDS / 2;
 /** A socket reports its wait whenever that has grown by this factor, which is less than its client allows. */
 const REPORT_FACTOR = 2.5;
 /** Where one request can't wake another, a socket looks for its slot this often. */
@@ -53,10 +54,17 @@ export class QueuedDial implements Queued {
   readonly expiresAt = this.queuedAt + LIMITS.clientHandshakeMilliseconds;
   /** It is set when the socket leaves the queue for the window. */
   slot: DialSlot | undefined;
+  /** When its request last ran. */
+  renewedAt = this.queuedAt;
+  hasLeft = false;
   wake = (): void => undefined;
 
   constructor(flow: Queued["flow"]) {
     this.flow = flow;
+  }
+
+  get isWaiting(): boolean {
+    return this.slot === undefined && !this.hasLeft;
   }
 }
 
@@ -70,7 +78,7 @@ export class DialWindow {
   #resizedAt = -Infinity;
   /** When the window was last resized from above its minimum. */
   #wideAt = -Infinity;
-  /** The slots are in the order of their last renewals. */
+  /** The slots are in the order of their admissions and renewals. */
   readonly #slots = new Set<DialSlot>();
   readonly #queue = new AdmissionQueue<QueuedDial>();
   readonly #fastest = new Map<string, { readonly milliseconds: number; readonly at: number }>();
@@ -102,12 +110,13 @@ export class DialWindow {
     const waitMax = dial.expiresAt - dial.queuedAt;
     let reportAt: number = LIMITS.handshakeProgressMilliseconds;
     let waited = 0;
-    while (this.#queue.has(dial) && waited < waitMax) {
+    while (dial.isWaiting && waited < waitMax) {
       if (waited >= reportAt) {
         report();
         reportAt *= REPORT_FACTOR;
       }
-      const delay = mayWake ? Math.min(reportAt, waitMax) - waited : POLL_MILLISECONDS;
+      const dueAt = Math.min(reportAt, waitMax, waited + RENEW_MILLISECONDS);
+      const delay = mayWake ? dueAt - waited : POLL_MILLISECONDS;
       let cancelTimer = (): void => undefined;
       await new Promise<void>((resolve) => {
         cancelTimer = runtimeTimer(delay, resolve);
@@ -116,12 +125,16 @@ export class DialWindow {
       // In a Worker, only the request that has set a timer can cancel it.
       cancelTimer();
       waited += delay;
+      dial.renewedAt = Date.now();
+      // If the isolate has stalled, the request may have passed for a canceled one.
+      if (dial.isWaiting && !this.#queue.has(dial)) this.#queue.add(dial);
       this.#admit();
     }
     return dial.slot;
   }
 
   leave(dial: QueuedDial): void {
+    dial.hasLeft = true;
     if (this.#queue.delete(dial)) dial.wake();
     if (dial.slot !== undefined && this.#slots.delete(dial.slot)) this.#admit();
   }
@@ -141,10 +154,10 @@ export class DialWindow {
     }
     while (this.#queue.size > 0 && this.#slots.size < this.#size) {
       const dial = this.#queue.shift() as QueuedDial;
-      const now = Date.now();
+      const { renewedAt } = dial;
       // A canceled request never leaves the queue by itself.
-      if (now >= dial.expiresAt) continue;
-      dial.slot = { renewedAt: now };
+      if (!isRecent(renewedAt, SLOT_MILLISECONDS, Date.now())) continue;
+      dial.slot = { renewedAt };
       this.#slots.add(dial.slot);
       dial.wake();
     }

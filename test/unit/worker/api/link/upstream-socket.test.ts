@@ -14,6 +14,7 @@ import {
 import { ClientWindow } from "../../../../../worker/api/link/client-window.ts";
 import { UpstreamSocket } from "../../../../../worker/api/link/upstream-socket.ts";
 import { SharedTimer } from "../../../../../worker/cluster/shared-timer.ts";
+import { QueuedDial } from "../../../../../worker/upstream/members/dial-window.ts";
 import { DialTimeoutError } from "../../../../../worker/upstream/members/member-dial.ts";
 import { HealthTable } from "../../../../../worker/upstream/members/member-health.ts";
 import type { Member } from "../../../../../worker/upstream/members/members.ts";
@@ -358,6 +359,27 @@ test.each([
     expect(socket.member).toBe(near);
   },
 );
+
+test.for([0, 3000, 20_000])(
+  "canceled requests that were queued %i ms ago delay no socket for long",
+  async (milliseconds) => {
+    const { near, open, ring, health } = await edgeWith(0);
+    // A canceled request doesn't resume when it is woken.
+    for (let index = 0; index < 500; index += 1) health.dialsTo(ring).enter(new QueuedDial(0));
+    await vi.advanceTimersByTimeAsync(milliseconds);
+    const socket = open();
+    await vi.advanceTimersByTimeAsync(5000);
+    expect(socket.member).toBe(near);
+  },
+);
+
+test("queued sockets still get their turn after their isolate has stalled", async () => {
+  const { near, open } = await edgeWith(0);
+  const sockets = Array.from({ length: 500 }, () => open());
+  vi.setSystemTime(Date.now() + 5000);
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(new Set(sockets.map(({ member }) => member))).toEqual(new Set([near]));
+});
 
 test("a request whose clock lags respects the dials of the others", async () => {
   const { near, open } = await edgeWith(0);
