@@ -114,7 +114,6 @@ class CallWindow {
   #prunedAt = -Infinity;
   /** Whether the last call has had no response. */
   #isUnanswered = false;
-  #usedAt = -Infinity;
   /** When a retry last found no leader or no endpoint, unless a call has succeeded since. */
   #outageAt = -Infinity;
   readonly #health = new Map<string, WindowHealth>();
@@ -178,8 +177,7 @@ class CallWindow {
         if (isOldest || !hasGap) break;
       }
     }
-    if (queue.load > 0) this.#usedAt = now;
-    else this.limit.idle(now - this.#usedAt);
+    if (queue.load === 0) this.limit.idle(now - this.movedAt);
     if (this.limit.isDue(now))
       this.limit.adjust(tickets.size, queue.size > 0 || this.limit.size < this.openingSize, now);
     queue.reserveMilliseconds = this.limit.finishMilliseconds;
@@ -340,6 +338,8 @@ export class CallAdmission {
       const call = window.queue.shift() as WaitingCall;
       const expiresAt = call.movingDeadline?.() ?? call.expiresAt;
       call.settle(window.expiry(call, now) ?? this.#issue(window, expiresAt, now));
+      // Stopped calls may have hidden that the window has long been idle.
+      if (window.queue.load === 0) window.update(now);
     }
   }
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { assert } from "../../../shared/base/assert.ts";
-import { connect, type ClientPlatform } from "../../../shared/sdk/client/index.ts";
+import { connect, type ClientPlatform, type Store } from "../../../shared/sdk/client/index.ts";
 import {
   currentProcess,
   ProgramProcess,
@@ -25,9 +25,9 @@ function inIsolate(isolate: ProgramProcess, { fetch }: Partial<ClientPlatform> =
   } satisfies Partial<ClientPlatform>;
 }
 
-// Ten calls leave the window open until they are stopped. With 150, some are stopped while they wait.
-test.for([10, 150])("an import that is stopped with %i calls fails no later call", (lanes) =>
-  onCostlyStore(MEMBER, 1, async (deployment) => {
+/** Runs `play` in the isolate of an import that has just been stopped, with so many calls in flight or waiting. */
+function afterImport(lanes: number, play: (store: Store<string>) => Promise<Promise<string>[]>) {
+  return onCostlyStore(MEMBER, 1, async (deployment) => {
     const isolate = currentProcess();
     assert(isolate instanceof ProgramProcess, "a scenario runs as a program");
     await using store = deployment.connect("post", (given) =>
@@ -38,15 +38,28 @@ test.for([10, 150])("an import that is stopped with %i calls fails no later call
     const importKeys = async (): Promise<void> => {
       for (let index = 0; index < 1000; index += 1) await store.put("k", "v");
     };
-    request.enter(() => void Promise.all(Array.from({ length: lanes }, importKeys)));
+    request.enter(() => void Promise.allSettled(Array.from({ length: lanes }, importKeys)));
     await sleep(3000);
     request.kill();
+    expect(new Set(await Promise.all(await play(store)))).toEqual(new Set(["succeeded"]));
+  });
+}
+
+// Ten calls leave the window open until they are stopped. With 150, some are stopped while they wait.
+test.for([10, 150])("an import that is stopped with %i calls fails no later call", (lanes) =>
+  afterImport(lanes, async (store) => {
     await sleep(1500);
     const outcomes: Promise<string>[] = [];
     for (let index = 0; index < 10; index += 1) {
       outcomes.push(outcomeOf(store.put("later", "v", { timeoutMilliseconds: 5000 })));
       await sleep(500);
     }
-    expect(new Set(await Promise.all(outcomes))).toEqual(new Set(["succeeded"]));
+    return outcomes;
   }),
 );
+
+test("calls that were stopped while they waited fail none of a burst a minute later", () =>
+  afterImport(150, async (store) => {
+    await sleep(60_000);
+    return Array.from({ length: 780 }, () => outcomeOf(store.put("later", "v")));
+  }));
