@@ -36,7 +36,8 @@ import { assert } from "./assert.ts";
  * A place in a flow's circular list. Only the queue sets it. A `Set` would drag all work that passes through it into
  * the old generation, as `rising-map.ts` explains.
  *
- * V8 stops a Worker's request only at a function's entry or in a loop, so a change of the list has neither.
+ * V8 stops a Worker's request only in a call or a loop, so a change of the list has neither. A stop in a call of the
+ * map may lose a list, whose work then waits until it expires. But it never leaves an empty list there.
  */
 export interface QueueLink {
   previous?: QueueLink | undefined;
@@ -75,6 +76,7 @@ export class AdmissionQueue<Work extends Queued> {
   reserveMilliseconds = 0;
   /** The sentinels of lists that are never empty, in the order of their turns. `next` is the oldest work. */
   readonly #flows = new Map<Queued["flow"], QueueLink>();
+  /** A stopped request may leave it wrong, until the queue is next empty. */
   #size = 0;
   /** When the owner last asked whether some work expires, as it does for all work that leaves. */
   #checkedAt = -Infinity;
@@ -96,12 +98,13 @@ export class AdmissionQueue<Work extends Queued> {
     this.#inFlight = inFlight;
   }
 
+  /** It is positive exactly if `shift` returns work. */
   get size(): number {
-    return this.#size;
+    return this.#flows.size && Math.max(1, this.#size);
   }
 
   get load(): number {
-    return this.#size + this.#inFlight.size;
+    return this.size + this.#inFlight.size;
   }
 
   has(work: Work): boolean {
@@ -110,34 +113,34 @@ export class AdmissionQueue<Work extends Queued> {
 
   add(work: Work): void {
     assert(!this.has(work), "work is queued once");
-    const hasRested = this.#size === 0 && work.queuedAt - this.#checkedAt > REST_MILLISECONDS;
+    const hasRested = this.size === 0 && work.queuedAt - this.#checkedAt > REST_MILLISECONDS;
     if (hasRested) {
       this.#shedsUntil = -Infinity;
       this.#excess = undefined;
       this.#restedAt = work.queuedAt;
       this.#burst = { served: 0, startLoad: 0, setbackAt: -Infinity };
     }
-    this.#size += 1;
-    work.load = this.load;
+    work.load = this.load + 1;
     if (this.#burst && work.queuedAt - this.#restedAt < BURST_START_MILLISECONDS)
       this.#burst.startLoad = Math.max(this.#burst.startLoad, work.load);
+    this.#size = this.size + 1;
     const flow = this.#flows.get(work.flow) ?? {};
-    this.#flows.set(work.flow, flow);
     work.previous = flow.previous ?? flow;
     work.next = flow;
     work.previous.next = work;
     flow.previous = work;
+    this.#flows.set(work.flow, flow);
   }
 
   /** Returns false if the work is not in the queue. */
   delete(work: Work): boolean {
     if (!work.previous || !work.next) return false;
-    const isLast = work.previous === work.next;
+    const isLast = work.previous === work.next && work.next === this.#flows.get(work.flow);
+    if (isLast) this.#flows.delete(work.flow);
     work.previous.next = work.next;
     work.next.previous = work.previous;
     work.previous = undefined;
     work.next = undefined;
-    if (isLast) this.#flows.delete(work.flow);
     this.#size -= 1;
     if (this.#excess) this.#excess.left += 1;
     return true;

@@ -4,6 +4,7 @@
  */
 import { Script, createContext } from "node:vm";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { AdmissionQueue } from "../../../shared/base/admission-queue.ts";
 import { utf8 } from "../../../shared/base/bytes.ts";
 import { ByteWriter } from "../../../shared/base/byte-writer.ts";
 import { encodeKeyValueProto, encodeTombstoneProto } from "../../../shared/mvcc/key-value-proto.ts";
@@ -109,5 +110,20 @@ test("the readers' budget is whole again once the stopped readers are evicted", 
     expect(next.isOver).toBe(false);
     next.leave();
     expect(readers.bytes).toBe(0);
+  }
+});
+
+test.each([1, 3])("a queue of %i flows still serves, wherever a change was stopped", (flows) => {
+  const queue = new AdmissionQueue();
+  const add = (flow: number): void => queue.add({ flow, queuedAt: 0, expiresAt: 1000 });
+  for (let stop = 0; stop < STOPS; stop += 1) {
+    stopDuring(() => {
+      for (let index = 0; index < 2 * flows; index += 1) add(index % flows);
+      while (queue.size > 0) queue.shift();
+    });
+    while (queue.size > 0) expect(queue.shift()).toBeDefined();
+    add(0);
+    add(0);
+    expect(queue.size).toBe(2);
   }
 });
