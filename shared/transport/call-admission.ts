@@ -229,6 +229,7 @@ export class CallAdmission {
   readonly #now: () => number;
   readonly #windows = new Map<CallKind, CallWindow>();
   readonly #callsMax: number;
+  readonly #isOnLink: boolean;
   /** The calls of all kinds in flight. It is exact wherever it has a limit, because a link ends with its request. */
   #calls = 0;
 
@@ -236,6 +237,7 @@ export class CallAdmission {
   constructor(now: () => number, callsMax = Infinity) {
     this.#now = now;
     this.#callsMax = callsMax;
+    this.#isOnLink = callsMax < Infinity;
   }
 
   /** Returns the call's ticket, at once if it needn't wait. Returns undefined if it needs none. */
@@ -243,10 +245,9 @@ export class CallAdmission {
     request: LinkRequest,
     bounds: CallBounds,
   ): Ticket | Promise<Ticket | undefined> | undefined {
-    const isOnLink = this.#callsMax < Infinity;
-    const afterWrites = isOnLink && followsWrites(request) && this.#afterWrites(bounds);
+    const afterWrites = this.#isOnLink && followsWrites(request) && this.#afterWrites(bounds);
     if (afterWrites) return afterWrites;
-    const kind = kindOf(request, isOnLink);
+    const kind = kindOf(request, this.#isOnLink);
     if (kind === undefined) return undefined;
     let window = this.#windows.get(kind);
     if (window === undefined) {
@@ -261,7 +262,7 @@ export class CallAdmission {
     this.#admit(window, now);
     window.limit.arrived(timeoutMilliseconds);
     // Calls that have just been admitted resume later, and on a link this one must not overtake them.
-    const isNext = this.#callsMax === Infinity || !window.waiting;
+    const isNext = !this.#isOnLink || !window.waiting;
     if (isNext && this.#hasRoom(window)) return this.#issue(window, expiresAt, now);
     // A release that is shed among the writes would queue from the start again, while its lock stays held.
     const isSpared =
@@ -318,7 +319,7 @@ export class CallAdmission {
 
   /** The probe is the call that asks, because the queue's first one may have been stopped too. A link has no stopped calls. */
   #needsProbe({ movedAt }: CallWindow, now: number): boolean {
-    return this.#callsMax === Infinity && now - movedAt > STALL_MILLISECONDS;
+    return !this.#isOnLink && now - movedAt > STALL_MILLISECONDS;
   }
 
   #issue(window: CallWindow, expiresAt: number, now: number): Ticket {

@@ -278,16 +278,14 @@ export class LinkCaller implements Caller {
   #writeAttempt(
     attempts: Attempts,
     bounds: Bounds,
-    { channel, send, sendEmpty }: Pick<WriteAttempt, "channel" | "send" | "sendEmpty">,
+    route: Pick<WriteAttempt, "channel" | "send" | "sendEmpty">,
   ): WriteAttempt {
     const { signal } = bounds;
     const late = (): Error => (this.#open ? deadlineError({ write: false }) : connectTimeout());
     const inTime: WriteAttempt["inTime"] = (awaited) =>
       within(awaited, { milliseconds: this.#timeLeft(bounds), signal }, late);
     return {
-      channel,
-      send,
-      sendEmpty,
+      ...route,
       attempts,
       signal,
       inTime,

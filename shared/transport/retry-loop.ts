@@ -122,8 +122,10 @@ export async function callWithRetries(
       movingDeadline: options.timeoutMilliseconds ? undefined : options.deadline,
     };
     const entering = admission?.enter(request, { timeoutMilliseconds, signal, flow, turn });
-    if (entering instanceof Promise) beforeWait?.();
-    attempts.ticket = entering instanceof Promise ? await entering : entering;
+    if (entering instanceof Promise) {
+      beforeWait?.();
+      attempts.ticket = await entering;
+    } else attempts.ticket = entering;
     deadline = options.deadline?.() ?? deadline;
     for (let attempt = 1; ; attempt += 1) {
       attempts.check(signal);
