@@ -4,7 +4,6 @@ import { textOf } from "../base/bytes.ts";
 import { within } from "../base/time/timers.ts";
 import type { LinkRole, PresentedToken } from "../wire/link.ts";
 import { invalid, textFrom } from "../api/arguments.ts";
-import type { Caller } from "./caller.ts";
 import type { ResponseLike } from "./platform.ts";
 
 /** Who opens a link, as its hello says. */
@@ -38,11 +37,15 @@ export interface Credentials {
   readonly password?: string | undefined;
 }
 
-/** Runs `use` with the current token. `milliseconds` is the timeout for a token function. */
+/**
+ * Runs `use` with the current token. `milliseconds` is the timeout for a token function. A rejected token is replaced,
+ * unless `hasNewUser` says that the function may now return another user's.
+ */
 export async function withToken<Result>(
   token: Token | PresentedToken,
   milliseconds: number,
   use: (presented: PresentedToken) => Promise<Result>,
+  hasNewUser?: () => boolean,
 ): Promise<Result> {
   if (typeof token !== "function") return use(token);
   const ask = async (refused?: string): Promise<string> => {
@@ -62,25 +65,19 @@ export async function withToken<Result>(
     return await use(presented);
   } catch (error) {
     if (!(error instanceof RpcError) || error.status !== "unauthenticated") throw error;
-    const next = await ask(presented);
+    const next = hasNewUser?.() ? presented : await ask(presented);
     if (next === presented) throw error;
     return use(next);
   }
 }
 
-/**
- * Returns the token of a call that must wait, during which the app may change its user. A token function is asked
- * now. It is asked for a replacement only while the caller is open, because `signIn` closes the previous user's.
- */
-export function pinned(
-  token: Token | PresentedToken,
-  caller: Pick<Caller, "closed">,
-): Token | PresentedToken {
+/** Calls a token function now, and returns one whose first result is that token. */
+export function askedNow(token: Token | PresentedToken): Token | PresentedToken {
   if (typeof token !== "function") return token;
   const first = resultOf(token);
   first.catch(() => undefined);
   const unused = [first];
-  return (refused) => unused.pop() ?? (caller.closed ? first : token(refused));
+  return (refused) => unused.pop() ?? token(refused);
 }
 
 async function resultOf(token: Exclude<Token, string>, refused?: string): Promise<string> {

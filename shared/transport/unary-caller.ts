@@ -27,7 +27,7 @@ import type { UnaryOptions } from "./unary-call.ts";
 import { unaryCall, exchangeFrames, ResponseError } from "./unary-call.ts";
 import { markRequest, type Endpoint } from "./platform.ts";
 import { attemptTimeout, type AttemptPlan } from "./attempt-timeout.ts";
-import { pinned, withToken, type Greeting } from "./token.ts";
+import { askedNow, withToken, type Greeting } from "./token.ts";
 import { reasonAt, unreachableText } from "./unreachable.ts";
 
 /** A connection that serves one watch. */
@@ -61,9 +61,20 @@ export class UnaryCaller implements Caller {
     return response as Promise<LinkResponseOf<Method>>;
   }
 
+  /**
+   * A call has the user who made it, so one that must wait asks for its token at once. Its token isn't replaced after
+   * `signIn`, nor after `close` if it has waited, because the app has then had seconds to change its user.
+   */
   attempter(): Attempter {
     const { endpoints, platform, role } = this.#options;
     let { token } = this.#options;
+    const { signIns } = endpoints;
+    let hasWaited = false;
+    const hasNewUser = (): boolean => endpoints.signIns !== signIns || (hasWaited && this.closed);
+    const beforeWait = (): void => {
+      hasWaited = true;
+      token = askedNow(token);
+    };
     let reasons: string[] = [];
     const once: Attempt = async (attempts, bounds, attempt) => {
       const locating = endpoints.ring.locate?.(bounds.deadline - platform.now());
@@ -73,8 +84,16 @@ export class UnaryCaller implements Caller {
       const window = attempts.ticket?.window;
       try {
         const milliseconds = Math.max(1, bounds.deadline - platform.now());
-        const response = await withToken(token, milliseconds, (presented) =>
-          this.#try(endpoint, attempts, { ...bounds, turns, greeting: { role, token: presented } }),
+        const response = await withToken(
+          token,
+          milliseconds,
+          (presented) =>
+            this.#try(endpoint, attempts, {
+              ...bounds,
+              turns,
+              greeting: { role, token: presented },
+            }),
+          hasNewUser,
         );
         window?.healthOf(endpoint)?.served();
         return response;
@@ -101,7 +120,7 @@ export class UnaryCaller implements Caller {
         });
       }
     };
-    return { once, beforeWait: () => void (token = pinned(token, this)) };
+    return { once, beforeWait };
   }
 
   /** Opens a connection for this watch alone, since a Worker's requests cannot share one. */

@@ -1,6 +1,6 @@
 /** `Store.signIn`: after a change of user, nothing runs with the previous user's credentials. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { LiveValue, Mutex } from "../../../../shared/sdk/client/index.ts";
+import { connect, LiveValue, Mutex } from "../../../../shared/sdk/client/index.ts";
 import { replicate } from "../../../../shared/sdk/replica/index.ts";
 import { startTestCluster } from "../../../../shared/sdk/testing/index.ts";
 import type { TestCluster } from "../../../../shared/sdk/testing/index.ts";
@@ -67,6 +67,29 @@ test("without credentials it calls the token function again", async () => {
   expect(store.connection.state).toBe("idle");
   await store.get("a");
   expect(calls).toBe(2);
+});
+
+test.for([
+  { end: "signIn", tokens: ["ann"] },
+  { end: "close", tokens: ["ann", "next"] },
+] as const)("a POST that is rejected after $end is sent with $tokens", async ({ end, tokens }) => {
+  let token = "ann";
+  const sent: (string | null)[] = [];
+  const store = connect({
+    endpoints: ["http://a.invalid"],
+    transport: "post",
+    token: () => token,
+    platform: {
+      fetch(_url, init) {
+        sent.push(new Headers(init.headers).get("authorization"));
+        token = "next";
+        if (sent.length === 1) store[end]();
+        return Promise.resolve(new Response(null, { status: 401 }));
+      },
+    },
+  });
+  await expect(store.get("k")).rejects.toMatchObject({ status: "unauthenticated" });
+  expect(sent).toEqual(tokens.map((each) => `Bearer ${each}`));
 });
 
 test("invalid credentials leave the client as it was, and a closed client stays closed", async () => {
