@@ -604,6 +604,7 @@ export class Consensus {
       this.#proposals.forwardAgain(this.#raft, now);
       const isBehind = this.#applier.isBehindLargeWrite(now);
       this.#proposals.sweep(now, (startedAt) => this.#timeoutReason(startedAt), isBehind);
+      if (this.isLeaderless) this.#proposals.failEmptyWrites();
       this.#changes.sweep(now, (startedAt) => this.#timeoutReason(startedAt));
       this.#confirmations.sweep(this.#readIndex, now, isBehind);
       this.#logKeeper.cut(this.#applier.raftApplied);

@@ -39,6 +39,7 @@ import {
   writeIdentityOf,
 } from "../../wire/command-codec.ts";
 import type { Author, Command, WriteIdentity } from "../../wire/command.ts";
+import { isEmptyTxn } from "../../wire/is-empty-txn.ts";
 import type { Host } from "../host.ts";
 import type { CallContext } from "../services.ts";
 import type { HeldBack } from "../state/apply-operations.ts";
@@ -59,6 +60,8 @@ interface Proposal extends QueuedWrite {
   readonly sequence: number;
   readonly data: Bytes;
   readonly succession: Succession | undefined;
+  /** A client's fence or seal. */
+  readonly isEmptyWrite: boolean;
   readonly owner: ProposalOwner;
   /** This member's own timeout doesn't count the wait for the window. */
   deadline: number;
@@ -244,6 +247,8 @@ export class Proposals {
       sequence,
       data,
       succession,
+      isEmptyWrite:
+        succession?.mayConflict === false && command.kind === "txn" && isEmptyTxn(command),
       owner,
       connection,
       flow: options.caller,
@@ -520,6 +525,20 @@ export class Proposals {
     }
     if (this.#held.length > 0) this.#forgetHeld();
     if (dropQueued) this.#queue = this.#queue.filter((each) => this.#pending.has(each.sequence));
+  }
+
+  /**
+   * Fails the fences and seals, because this member has no leader. Their clients' new writes wait for them
+   * (`transport/write-sender.ts`), and so would not get the refusal that sends them to another member.
+   */
+  failEmptyWrites(): void {
+    const failedBefore = this.failedCount;
+    for (const proposal of this.#pending.values()) {
+      if (proposal.isEmptyWrite)
+        this.#fail(proposal, rpcError("timeoutDueToLeaderFail", { outcome: outcomeOf(proposal) }));
+    }
+    if (this.failedCount > failedBefore)
+      this.#queue = this.#queue.filter((each) => this.#pending.has(each.sequence));
   }
 
   /** Fails everything, because the member stops. */

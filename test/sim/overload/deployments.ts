@@ -52,6 +52,8 @@ export interface Deployment {
   disconnect(): void;
   /** Sets the time that a message takes between the clients and an edge, if there is one. */
   setLatency?(milliseconds: number): void;
+  /** Cuts the member at this URL off from the others, but not from its clients. Only members without an edge have it. */
+  isolate?(url: string): void;
   readonly outages: Outages;
   stop(): void;
 }
@@ -131,7 +133,9 @@ async function startCluster({ world }: Run, count: number, costs: Costs, program
       return () => servers.forEach(({ member, process }) => process.enter(() => member.start()));
     },
   };
-  return { urls: members.map(({ url }) => url), servers, platform, putAt, outages, stop };
+  const isolate = (url: string): void =>
+    network.isolate(String(memberAt(members, `${url}/link`).id));
+  return { urls: members.map(({ url }) => url), servers, platform, putAt, isolate, outages, stop };
 }
 
 export async function startMembers(run: Run, count: number, costs: Costs): Promise<Deployment> {
@@ -139,7 +143,7 @@ export async function startMembers(run: Run, count: number, costs: Costs): Promi
   const program = currentProcess();
   assert(program instanceof ProgramProcess, "a scenario runs as a program");
   const cluster = await startCluster(run, count, costs, program);
-  const { urls, servers, platform, putAt, outages, stop } = cluster;
+  const { urls, servers, platform, putAt, isolate, outages, stop } = cluster;
   let dials = 0;
   const openSocket: ClientPlatform["openSocket"] = (url) => {
     dials += 1;
@@ -154,6 +158,7 @@ export async function startMembers(run: Run, count: number, costs: Costs): Promi
     put: (key) => putAt(prng.below(count), key),
     dials: () => dials,
     disconnect: () => servers.forEach(({ links }) => links.reset()),
+    isolate,
     outages,
     stop,
   };

@@ -1,6 +1,7 @@
 /** A write that times out costs its store a fence, and maybe a seal. Those must not cause the next timeouts. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
+import { connect } from "../../../shared/sdk/client/index.ts";
 import { LinkConnection } from "../../../shared/transport/link-connection.ts";
 import { EMPTY_WRITE } from "../../../shared/transport/write-sender.ts";
 import { outcomeOf } from "../../support/open-loop.ts";
@@ -42,9 +43,9 @@ test.for(
   ({ servers, clients, timeoutMilliseconds }) =>
     onCostlyStore({ servers, count: 1, readShare: 0.5 }, 1, async (deployment) => {
       await using stack = new AsyncDisposableStack();
-      const connect = () => stack.use(deployment.connect("socket"));
-      const importer = connect();
-      const impatient = Array.from({ length: clients }, connect);
+      const open = () => stack.use(deployment.connect("socket"));
+      const importer = open();
+      const impatient = Array.from({ length: clients }, open);
       await Promise.all([importer, ...impatient].map((store) => store.put("k", "v")));
       using emptyWrites = countEmptyWrites();
       // These take the store four seconds.
@@ -61,5 +62,25 @@ test.for(
       await Promise.all([...burst, ...loops]);
       expect(Math.max(...failures)).toSatisfy((last: number) => last > 3000 && last < 10_000);
       expect(emptyWrites.count()).toBeLessThanOrEqual(failures.length);
+    }),
+);
+
+test.for([1, 2, 3])(
+  "writes that wait for fences leave a member as soon as it has lost its leader (seed %i)",
+  (seed) =>
+    onCostlyStore({ servers: "members", count: 3, readShare: 0.5 }, seed, async (deployment) => {
+      let url = "";
+      await using store = deployment.connect("socket", ((options: { endpoints: [string] }) => {
+        [url] = options.endpoints;
+        return connect(options);
+      }) as typeof connect);
+      await store.put("k", "v");
+      deployment.isolate?.(url);
+      const isolatedAt = performance.now();
+      const put = () => outcomeOf(store.put("k", "v", { timeoutMilliseconds: 300 }));
+      while ((await put()) !== "succeeded" && performance.now() - isolatedAt < 10_000)
+        await sleep(20);
+      // The member's own timeout of a write is seven seconds.
+      expect(performance.now() - isolatedAt).toSatisfy((time: number) => time > 500 && time < 3500);
     }),
 );

@@ -6,6 +6,7 @@ import { RESTORE_PATH } from "../../../shared/peer/backup/restore-protocol.ts";
 import { batchParts } from "../../../shared/peer/link/batch-parts.ts";
 import { plainPath } from "../../../shared/peer/proto/gateway-paths.ts";
 import type { Op } from "../../../shared/wire/command.ts";
+import { isEmptyTxn } from "../../../shared/wire/is-empty-txn.ts";
 import { isLinkWrite } from "../../../shared/wire/link.ts";
 import type { LinkCallFrame } from "../../../shared/wire/link.ts";
 
@@ -52,11 +53,7 @@ export function isCreatingFrame(frame: LinkCallFrame): boolean {
 export function isFence(frame: LinkCallFrame): boolean {
   if (frame.kind !== "call" || frame.request.method !== "txn") return false;
   const { op } = frame.request;
-  return frame.identity !== undefined && isLinkWrite(frame.request) && isEmpty(op);
-}
-
-function isEmpty(op: Op): boolean {
-  return op.kind === "txn" && [...op.success, ...op.failure].every(isEmpty);
+  return frame.identity !== undefined && isLinkWrite(frame.request) && isEmptyTxn(op);
 }
 
 function hasPut(op: Op): boolean {
