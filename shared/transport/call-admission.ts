@@ -11,8 +11,9 @@
  * fails here only at its deadline.
  *
  * A Worker's request may be stopped at any line, so nothing here relies on a call reporting its end: each waiting call
- * has its own timer, and a place in a window expires. Until then, stopped calls could fill a window at an idle store. So
- * one call passes a window in which nothing moves, like TCP's window probe. Its response shows the others as overtaken.
+ * has its own timer, and a place in a window expires. Until then, stopped calls could fill a window at an idle store.
+ * So one call passes a window in which nothing moves, like TCP's window probe. Its response shows that the others have
+ * been overtaken.
  */
 import { RpcError } from "../api/errors.ts";
 import { AdmissionQueue, type Queued } from "../base/admission-queue.ts";
@@ -317,7 +318,7 @@ export class CallAdmission {
     return tickets.size + 1 <= size * factor;
   }
 
-  /** The probe is the call that asks, because the queue's first one may have been stopped too. A link has no stopped calls. */
+  /** The call that asks is the probe, because the queue's first one may be stopped too. On a link, none is stopped. */
   #needsProbe({ movedAt }: CallWindow, now: number): boolean {
     return !this.#isOnLink && now - movedAt > STALL_MILLISECONDS;
   }

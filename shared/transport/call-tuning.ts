@@ -8,7 +8,7 @@ export const RESERVED_LEASE_CALLS = 128;
 export const SPARED_RELEASES_MAX = 64;
 /** A call that is overtaken by one that started so much later waits for something else than the store's queue. */
 export const OVERTAKEN_MILLISECONDS = 1000;
-/** One call passes a window in which nothing has moved for this longer time. Sooner, it would often just precede a convoy. */
+/** One call passes a window in which nothing has moved for this long. Sooner, it would often just precede a convoy. */
 export const STALL_MILLISECONDS = 1500;
 /**
  * Waiting calls fill their window to this multiple, so that they leave in groups and share a POST or a frame. If each

@@ -1,9 +1,10 @@
 /**
  * Performs the steps of `send-order.ts`: it sends writes, fences and seals, waits, and reports each result.
  *
- * At a slow store, a write can time out while its fences or seals are in flight, and the next write needs the same ones.
+ * At a slow store, a write can time out while its fences or seals are in flight, and the next write needs the same.
  * If each sent them again, n timeouts would cost n² empty writes, which would cause the next timeouts. So a connection
  * has one round of seals or of repeated fences in flight, and a write that needs another waits for the end of that one.
+ * A member that loses its leader ends the round (`Proposals.failEmptyWrites`), so that the wait delays no failover.
  */
 import { RpcError } from "../api/errors.ts";
 import { isCauseCode } from "../base/cause-codes.ts";

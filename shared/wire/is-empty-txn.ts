@@ -1,3 +1,4 @@
+/** Recognizes the empty writes with which a client keeps its writes in order. */
 import type { Op } from "./command.ts";
 
 /** Whether it holds no operation at any depth, like a client's fence or seal (`transport/send-order.ts`). */

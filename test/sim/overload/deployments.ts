@@ -52,7 +52,7 @@ export interface Deployment {
   disconnect(): void;
   /** Sets the time that a message takes between the clients and an edge, if there is one. */
   setLatency?(milliseconds: number): void;
-  /** Cuts the member at this URL off from the others, but not from its clients. Only members without an edge have it. */
+  /** Cuts the member at this URL off from the others, but not from its clients. An edge has no such fault. */
   isolate?(url: string): void;
   readonly outages: Outages;
   stop(): void;

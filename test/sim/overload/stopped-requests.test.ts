@@ -1,4 +1,4 @@
-/** A Worker's request ends when its visitor leaves. Its calls then report nothing to the window that its isolate shares. */
+/** A Worker's request ends when its visitor leaves. Its calls then report nothing to their isolate's window. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { assert } from "../../../shared/base/assert.ts";
